@@ -1,20 +1,16 @@
-//! Publishes to topics, reads them, and works on their items.
+//! Reads a topic from a position, as pages or as events.
 
 use {
-    super::{
-        DEFAULT_PAGE,
-        leases::{self, Lease},
-    },
+    super::{check_name, item_key, members, topic, unix_ms},
     crate::{
+        api::DEFAULT_PAGE,
         caller::Context,
         dispatch::Reply,
         events::{self, Event, Position, Source},
         json::{self, number, object, text},
-        limits::SERVER_TIMEOUT,
-        objects::is_plain,
         problem::{Kind, Problem},
-        request::{Request, header_text},
-        routes::{DELAY, FROM, GROUP_START, ITEM_KEY, LAST_EVENT_ID, LIMIT, MAX_ATTEMPTS, WAIT},
+        request::Request,
+        routes::{FROM, LAST_EVENT_ID, LIMIT},
     },
     core::{
         sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -27,102 +23,12 @@ use {
     },
     mosaik::{
         dynamic::{Shape, Value},
-        topics::{Error, Item, Reader, Start, Topic, Worker},
+        topics::{Error, Item, Reader, Start},
     },
-    parking_lot::Mutex,
     std::{sync::Arc, time::SystemTime},
-    tokio::time::Instant,
 };
 
-const HEADER_PREFIX: &str = "mosaik-header-";
 const PAGE_BYTES: usize = 1 << 20;
-const MAX_NAME_BYTES: usize = 128;
-const MAX_KEY_BYTES: usize = 255;
-const MAX_IDLE_WORKERS: usize = 64;
-const DEFAULT_ATTEMPTS: u64 = 10;
-
-fn check_name(what: &str, name: &str) -> Result<(), Problem> {
-    let length = name.trim_end_matches(".dead").len();
-    if (1..=MAX_NAME_BYTES).contains(&length) && is_plain(name) {
-        return Ok(());
-    }
-    Err(Kind::NotFound.because(format_args!(
-        "the name of a {what} has 1 to {MAX_NAME_BYTES} bytes, without control characters or spaces at its ends"
-    )))
-}
-
-fn item_key(request: &Request) -> Result<&str, Problem> {
-    match request.params.get(&ITEM_KEY).unwrap_or_default() {
-        key if key.len() > MAX_KEY_BYTES => {
-            Err(Kind::TooLarge.because(format_args!("a key can have {MAX_KEY_BYTES} bytes")))
-        }
-        key => Ok(key),
-    }
-}
-
-pub(crate) fn topic(context: &Context, name: &str) -> Result<Topic<Value>, Problem> {
-    check_name("topic", name)?;
-    Ok(Topic::new(&context.caller.network, name).with_timeout(SERVER_TIMEOUT))
-}
-
-fn unix_ms(time: SystemTime) -> u64 {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH);
-    since.unwrap_or_default().as_millis() as u64
-}
-
-fn members(item: Item<Value>, shapes: &[Arc<Shape>]) -> Vec<(&'static str, Value)> {
-    let mut members = vec![
-        ("offset", number(item.offset())),
-        ("time_ms", number(unix_ms(item.time()))),
-        ("key", text(String::from_utf8_lossy(item.key()))),
-        (
-            "headers",
-            object(Item::headers(&item).map(|(name, value)| (name, text(value)))),
-        ),
-    ];
-    members.extend(Item::due(&item).map(|it| ("due_ms", number(unix_ms(it)))));
-    members.extend(item.dead_letter().map(|it| {
-        let origin = [
-            ("group", text(&it.group)),
-            ("offset", number(it.offset)),
-            ("attempts", number(it.deliveries)),
-            ("reason", text(&it.reason)),
-        ];
-        ("dead_letter", object(origin))
-    }));
-    members.push(("value", json::shown(item.into_value(), shapes)));
-    members
-}
-
-pub(crate) async fn publish(request: &Request) -> Result<Reply, Problem> {
-    let (context, name, key) = (&request.context, &request.names[0], item_key(request)?);
-    let id = request.params.idempotency_key()?;
-    let opening = async {
-        let publisher = topic(context, name)?.publisher();
-        publisher.online().await?;
-        Ok((publisher, false))
-    };
-    let publisher = context.handle("publisher", &[name], opening).await?;
-    let mut item = publisher
-        .publish(json::fitted(&request.body, &publisher.shapes())?)
-        .key(key);
-    for (name, value) in &request.headers {
-        let name = name.as_str();
-        if let Some(name) = name
-            .strip_prefix(HEADER_PREFIX)
-            .or((name == "traceparent").then_some(name))
-        {
-            item = item.header(name, header_text(name, value.as_bytes())?);
-        }
-    }
-    if let Some(id) = id {
-        item = item.id(id);
-    }
-    if let Some(delay) = request.params.millis(&DELAY).filter(|it| !it.is_zero()) {
-        item = item.after(delay);
-    }
-    Ok(object([("offset", number(item.await?))]).into())
-}
 
 #[derive(Clone, Copy)]
 enum Beginning {
@@ -342,73 +248,4 @@ pub(crate) async fn list(request: &Request) -> Result<Reply, Problem> {
     Ok(Reply::Json(format!(
         r#"{{{notice}"items":[{items}],"next":"{next}","is_last":{is_last}}}"#
     )))
-}
-
-pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
-    let (context, params) = (&request.context, &request.params);
-    let (name, group) = (&request.names[0], &request.names[1]);
-    check_name("consumer group", group)?;
-    let (wait, length) = (
-        params.millis(&WAIT).unwrap_or_default(),
-        leases::length(request),
-    );
-    // A topic remembers a limited number of sessions, so requests reuse their workers.
-    let kind = if wait.is_zero() {
-        "polling workers"
-    } else {
-        "waiting workers"
-    };
-    let opening = async { Ok((Mutex::<Vec<Worker<Value>>>::default(), false)) };
-    let idle = context.handle(kind, &[name, group], opening).await?;
-    let reused = idle.lock().pop();
-    let worker = if let Some(worker) = reused {
-        worker
-    } else {
-        context.caller.count_lookup()?;
-        let start = if params.get(&GROUP_START) == Some("now") {
-            Start::Now
-        } else {
-            Start::First
-        };
-        let worker = topic(context, name)?.worker(group).start(start);
-        if wait.is_zero() {
-            worker.until_empty()
-        } else {
-            worker
-        }
-    };
-    let attempts = params.integer(&MAX_ATTEMPTS).unwrap_or(DEFAULT_ATTEMPTS);
-    let (mut worker, end) = (
-        worker.with_lease(length).with_max_attempts(attempts as u32),
-        Instant::now() + wait,
-    );
-    let mut job = worker.try_next().await?;
-    while job.is_none() && Instant::now() < end && !context.shared.stopping.is_cancelled() {
-        job = worker.try_next().await?;
-    }
-    let mut reply = Reply::Nothing;
-    if let Some(job) = job {
-        let (attempt, left) = (
-            job.attempt(),
-            length.saturating_sub(job.leased_at().elapsed()),
-        );
-        let (item, lease) = worker.detach(job)?;
-        let mut members = members(item, &worker.shapes());
-        members.push(("attempt", number(attempt)));
-        reply = Lease::Topic(name.clone(), group.clone(), lease).granted(left, members);
-    }
-    let mut idle = idle.lock();
-    if idle.len() < MAX_IDLE_WORKERS {
-        idle.push(worker);
-    }
-    Ok(reply)
-}
-
-pub(super) async fn settler(
-    context: &Context,
-    name: &str,
-    group: &str,
-) -> Result<Arc<Worker<Value>>, Problem> {
-    let opening = async { Ok((topic(context, name)?.settler(group), false)) };
-    context.handle("settler", &[name, group], opening).await
 }
