@@ -1,4 +1,6 @@
 //! Safe resends, with real networks and processes.
+//!
+//! A server that stalls for 2 s counts as crashed, which can lose a message. So the tests that count losses are `timed_`.
 
 use {
     crate::{
@@ -13,7 +15,7 @@ use {
 
 // Guarantees: Z1
 #[tokio::test(flavor = "multi_thread")]
-async fn clean_restarts_and_a_move_from_unsafe_resends_lose_no_message() {
+async fn timed_clean_restarts_and_a_move_from_unsafe_resends_lose_no_message() {
     const KEYS: [u8; 3] = [1, 2, 3];
     let cluster = Cluster::new(4).await;
     let old = config(&[4]).with_operator(public(&[9])[0]);
@@ -101,7 +103,7 @@ fn problems(tool: &Tool) -> BTreeSet<String> {
 
 // Guarantees: Z1
 #[test]
-fn after_a_crash_each_message_is_read_once_or_reported_as_lost() {
+fn timed_after_a_crash_each_message_is_read_once_or_reported_as_lost() {
     const MESSAGES: usize = 12;
     let tool = Tool::init("");
     let server = |number| tool.start(&format!("server --key server-{number}.key"));
