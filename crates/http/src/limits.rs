@@ -137,3 +137,34 @@ impl Lookups {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_resource_has_a_share_and_a_total_and_returns_with_its_permit() {
+        use Resource::{Feeds, Memory, Requests, Waits};
+        for resource in [Requests, Waits, Feeds, Memory] {
+            let (totals, own) = (Totals::new(), RESOURCES[resource as usize].1);
+            let shares = [(); 3].map(|()| Share::new(&totals));
+            let refusal = |share: &Share| share.take(resource, 1).err().map(|it| it.kind);
+            let first = shares[0].take(resource, own).ok().unwrap();
+            assert!(refusal(&shares[0]) == Some(Kind::TooMany));
+            let _second = shares[1].take(resource, own).ok().unwrap();
+            assert!(refusal(&shares[2]) == Some(Kind::Unavailable));
+            drop(first);
+            assert!(shares[2].take(resource, own).is_ok());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lookups_have_a_rate_and_idle_time_saves_up_only_one_burst() {
+        let lookups = Lookups::new();
+        for (idle, allowed) in [(0, 2_000), (1, 500), (3_600, 2_000)] {
+            tokio::time::advance(Duration::from_secs(idle)).await;
+            let taken = (0..10_000).filter(|_| lookups.take("").is_ok());
+            assert_eq!(taken.count(), allowed);
+        }
+    }
+}

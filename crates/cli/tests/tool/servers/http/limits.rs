@@ -2,13 +2,13 @@
 
 use {
     super::{
-        Response,
+        Api, Response,
         access::{as_holder, secured},
         single,
     },
     serde_json::json,
-    std::{io::Write, net::TcpStream, thread},
-    testkit::until_some,
+    std::{io::Write, net::TcpStream, process::Command, thread},
+    testkit::{Process, piped, until, until_some},
 };
 
 #[test]
@@ -148,4 +148,52 @@ fn a_caller_beyond_its_share_is_refused_and_others_are_not() {
     other
         .send("PUT /maps/m/entries/k", json!("x".repeat(3_000_000)))
         .ok();
+}
+
+#[cfg(unix)]
+#[test]
+fn a_client_beyond_the_limit_on_connections_is_told_so() {
+    let (shell, _server, direct) = single();
+    direct.send("PUT /maps/m/entries/k", 1).ok();
+    let gateway = shell.command("gateway -n shop --http 127.0.0.1:0");
+    let mut limited = Command::new("sh");
+    limited
+        .args(["-c", r#"ulimit -n 200 && exec "$@""#, "sh"])
+        .arg(gateway.get_program())
+        .args(gateway.get_args());
+    for (name, value) in gateway.get_envs() {
+        match value {
+            Some(value) => limited.env(name, value),
+            None => limited.env_remove(name),
+        };
+    }
+    let gateway = Process::start(piped(&mut limited));
+    let api = Api::of(&gateway);
+    let mut readers: Vec<_> = (0..100).map(|_| api.follow("/maps/m/events")).collect();
+    api.ask("GET /maps/m/entries/k")
+        .refused(503, "100 connections");
+    readers.pop();
+    until("the connection's place is free", || {
+        api.ask("GET /maps/m/entries/k").json == 1
+    });
+}
+
+#[test]
+fn a_reader_beyond_the_limit_on_followed_objects_is_told_so_and_waits_for_a_place() {
+    let (_shell, _server, api) = single();
+    api.send("POST /topics/t/items?key=last", 1).ok();
+    let follow = |key: &str| {
+        let mut events = api.follow(&format!("/topics/t/events?from=first&key={key}"));
+        events.expect("ready");
+        events
+    };
+    let mut readers: Vec<_> = (0..512).map(|it| follow(&it.to_string())).collect();
+    // A reader has its place once it has had an item.
+    api.send("POST /topics/t/items?key=511", 2).ok();
+    assert_eq!(readers[511].news("item")["value"], 2);
+    let mut last = follow("last");
+    let problem = last.expect("problem");
+    assert_eq!(problem["detail"], "a caller can have 512 followed objects");
+    readers.pop();
+    assert_eq!(last.news("item")["value"], 1);
 }
