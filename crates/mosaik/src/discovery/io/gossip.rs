@@ -40,6 +40,9 @@ const NEIGHBOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// The layer is restarted after this many neighbours have left. iroh-gossip 0.101 never frees the
 /// addresses and send queues of some departed peers, about 1 kB on average.
 const MAX_DEPARTURES: usize = 4_096;
+/// How long the neighbours have to notice that the layer has stopped. In iroh-gossip 0.101, a peer that
+/// takes the new connection first ignores all joins on it, until [`Task::close_unused`] closes it.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::discovery) enum Neighbor {
@@ -282,6 +285,11 @@ impl Task {
     async fn restart(&mut self) -> bool {
         // Fails only if the layer has already stopped.
         let _ = self.layer.shutdown().await;
+        if !self.active_view.lock().is_empty() {
+            // The driver sends its broadcasts directly meanwhile.
+            self.forget_neighbors().await;
+            tokio::time::sleep(RESTART_DELAY).await;
+        }
         let links = self.transport.links();
         let Some(endpoint) = links.endpoint() else {
             return false;
