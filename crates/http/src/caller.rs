@@ -9,7 +9,10 @@ use {
         problem::{Kind, Problem},
     },
     core::{any::Any, time::Duration},
-    mosaik::{Digest, Network},
+    mosaik::{
+        Digest, Network,
+        keepers::{self, Cluster, Selection},
+    },
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::{sync::OnceCell, time::Instant},
@@ -18,6 +21,7 @@ use {
 
 /// How soon a value that does not fit has its object's types looked up again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A caller's id, a kind of handle, and the names that it was opened with.
 type Key = (Digest, &'static str, Vec<String>);
@@ -136,6 +140,21 @@ impl Shared {
         };
         caller.check()?;
         Ok(self.callers.insert(id, caller))
+    }
+
+    /// A node stays with the first cluster that answers it, so an idle gateway would adopt any later one. Credentials
+    /// rule other clusters out.
+    pub(crate) async fn choose_cluster(&self) {
+        if self.needs_tokens {
+            return;
+        }
+        let cluster = Cluster::new(&self.root);
+        while let Err(keepers::Error::Unavailable(_)) =
+            Box::pin(cluster.list(Selection::named([""]))).await
+        {
+            tokio::time::sleep(SEARCH_INTERVAL).await;
+        }
+        tracing::info!("the gateway has chosen its cluster");
     }
 
     pub(crate) async fn sweep(&self) {

@@ -112,7 +112,7 @@ impl Gateway {
         let (acceptor, certificate) = self.tls.unzip();
         let upkeep = async {
             let renewal = futures::future::OptionFuture::from(certificate.map(Certificate::renew));
-            tokio::join!(renewal, self.shared.sweep());
+            tokio::join!(renewal, self.shared.choose_cluster(), self.shared.sweep());
         };
         tokio::select! {
             () = connections::serve(self.listener, acceptor, &self.shared, stop) => {}

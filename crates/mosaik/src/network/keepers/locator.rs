@@ -2,7 +2,7 @@
 
 use {
     super::{
-        ClusterId, Named, Obstacle, Settings,
+        ClusterId, Named, Obstacle, Role, Settings,
         rivals::advertised_by,
         wire::{Reply, Request, function},
     },
@@ -14,7 +14,10 @@ use {
         tickets::{Jwt, Policy},
         util::{PeerId, impl_debug},
     },
-    core::time::Duration,
+    core::{
+        sync::atomic::{AtomicBool, Ordering},
+        time::Duration,
+    },
     futures::{FutureExt, StreamExt, stream::FuturesUnordered},
     mosaik_primitives::{Digest, time::Instant as Time},
     mosaik_state::cluster::{
@@ -46,6 +49,8 @@ pub(crate) struct Locator {
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
     trust: Arc<Mutex<Trust>>,
+    /// Whether this node is a keeper that has not confirmed its own cluster yet.
+    is_joining: Arc<AtomicBool>,
     settings: Settings,
     foreign_since: Mutex<Option<Instant>>,
 }
@@ -70,6 +75,7 @@ impl Locator {
             rule: Policy::new(&node.network.id, "the rule for keepers", |_| true, &rules),
             is_verified: watch::Sender::new(rules.is_empty()),
             trust: Arc::new(Mutex::new(Trust::new(settings.cluster.map(|it| it.0)))),
+            is_joining: Arc::new(settings.role.is_some_and(|it| it != Role::Client).into()),
             foreign_since: Mutex::default(),
         }
     }
@@ -83,6 +89,7 @@ impl Locator {
             rule: self.rule.clone(),
             is_verified: self.is_verified.clone(),
             trust: Arc::clone(&self.trust),
+            is_joining: Arc::clone(&self.is_joining),
             settings: self.settings.clone(),
             foreign_since: Mutex::default(),
         }
@@ -129,14 +136,16 @@ impl Locator {
             .map(|seen| Stamp { generation, ..seen })
     }
 
-    /// Makes a keeper's own handles use its cluster.
+    /// Makes a keeper's own handles use its cluster, even if another cluster has answered them first.
     pub(super) fn join(&self, own: Stamp) {
         let mut trust = self.trust.lock();
-        if trust.seen().is_none() {
+        if !trust.is_pinned() && trust.seen().is_none_or(|it| it.cluster != own.cluster) {
+            *trust = Trust::default();
             trust
                 .accept(Some(own))
                 .expect("the first cluster is accepted");
         }
+        self.is_joining.store(false, Ordering::Release);
     }
 
     /// Checks the stamp of a server's reply.
@@ -231,6 +240,15 @@ impl Locator {
         is_exempt: bool,
         greet: impl Fn(PeerId, Arc<[PeerId]>) -> F,
     ) -> Located<T> {
+        // The callers of a server's own gateway must never reach the servers of another cluster.
+        if self.functions.guest().is_some() && self.is_joining.load(Ordering::Acquire) {
+            return Located {
+                answers: Vec::new(),
+                foreign: Some(Obstacle::passing(
+                    "this server has not joined its cluster yet",
+                )),
+            };
+        }
         let access = self.discovery.access().filter(|_| !is_exempt);
         if let Some(access) = access {
             if let Err(why) = access.check_own() {

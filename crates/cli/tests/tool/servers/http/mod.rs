@@ -2,6 +2,7 @@
 
 mod access;
 mod clients;
+mod clusters;
 mod events;
 mod limits;
 mod objects;

@@ -621,36 +621,3 @@ fn without_servers_nothing_looks_empty_and_no_write_looks_refused_if_it_may_have
         );
     }
 }
-
-#[test]
-fn servers_of_another_cluster_are_unavailable_for_open_and_new_objects() {
-    let (shell, mut first, _) = single();
-    let (_gateway, api) = gateway(&shell, "");
-    for line in [
-        "PUT /maps/a/entries/k",
-        "PUT /queues/a/jobs/k",
-        "POST /topics/a/items",
-    ] {
-        api.send(line, 1).ok();
-    }
-    first.kill();
-    let _stranger = super::server(&shell, "b", 1, "");
-    thread::scope(|scope| {
-        for line in [
-            "GET /maps/a/entries",
-            "GET /maps/b/entries",
-            "GET /queues/a/jobs/k",
-            "GET /topics/a/items",
-        ] {
-            let api = &api;
-            scope.spawn(move || {
-                until("the cause is named", || {
-                    api.ask(line)
-                        .refused(503, "")
-                        .to_string()
-                        .contains("wrong cluster")
-                });
-            });
-        }
-    });
-}
