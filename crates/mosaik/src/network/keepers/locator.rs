@@ -49,6 +49,8 @@ pub(crate) struct Locator {
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
     trust: Arc<Mutex<Trust>>,
+    /// A keeper's guests have their own, because another cluster may answer the node's handles first.
+    guests_trust: Arc<Mutex<Trust>>,
     /// Whether this node is a keeper that has not confirmed its own cluster yet.
     is_joining: Arc<AtomicBool>,
     settings: Settings,
@@ -67,6 +69,9 @@ pub(crate) struct Located<T> {
 impl Locator {
     pub(in crate::network) fn new(settings: &Settings, node: &Inspector) -> Self {
         let rules = settings.rules();
+        let is_keeper = settings.role.is_some_and(|it| it != Role::Client);
+        let new_trust = || Arc::new(Mutex::new(Trust::new(settings.cluster.map(|it| it.0))));
+        let trust = new_trust();
         Self {
             discovery: node.discovery.clone(),
             functions: node.functions.clone(),
@@ -74,8 +79,13 @@ impl Locator {
             settings: settings.clone(),
             rule: Policy::new(&node.network.id, "the rule for keepers", |_| true, &rules),
             is_verified: watch::Sender::new(rules.is_empty()),
-            trust: Arc::new(Mutex::new(Trust::new(settings.cluster.map(|it| it.0)))),
-            is_joining: Arc::new(settings.role.is_some_and(|it| it != Role::Client).into()),
+            guests_trust: if is_keeper {
+                new_trust()
+            } else {
+                Arc::clone(&trust)
+            },
+            trust,
+            is_joining: Arc::new(is_keeper.into()),
             foreign_since: Mutex::default(),
         }
     }
@@ -88,7 +98,8 @@ impl Locator {
             caller: OnceLock::new(),
             rule: self.rule.clone(),
             is_verified: self.is_verified.clone(),
-            trust: Arc::clone(&self.trust),
+            trust: Arc::clone(&self.guests_trust),
+            guests_trust: Arc::clone(&self.guests_trust),
             is_joining: Arc::clone(&self.is_joining),
             settings: self.settings.clone(),
             foreign_since: Mutex::default(),
@@ -136,14 +147,15 @@ impl Locator {
             .map(|seen| Stamp { generation, ..seen })
     }
 
-    /// Makes a keeper's own handles use its cluster, even if another cluster has answered them first.
+    /// Makes a keeper's own handles and its guests use its cluster.
     pub(super) fn join(&self, own: Stamp) {
-        let mut trust = self.trust.lock();
-        if !trust.is_pinned() && trust.seen().is_none_or(|it| it.cluster != own.cluster) {
-            *trust = Trust::default();
-            trust
-                .accept(Some(own))
-                .expect("the first cluster is accepted");
+        for trust in [&self.trust, &self.guests_trust] {
+            let mut trust = trust.lock();
+            if trust.seen().is_none() {
+                trust
+                    .accept(Some(own))
+                    .expect("the first cluster is accepted");
+            }
         }
         self.is_joining.store(false, Ordering::Release);
     }
