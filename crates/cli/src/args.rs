@@ -144,6 +144,18 @@ mod tests {
     }
 
     #[test]
+    fn every_limit_on_stored_bytes_takes_units() {
+        for command in ["server|--data-dir|d", "limit|p*", "topic|configure|t"] {
+            let limit = |size| parse(&format!("mosaik|{command}|-n|a|--max-bytes|{size}"));
+            for size in ["4294967296", "4GiB", " 500 mb"] {
+                assert!(limit(size).is_ok(), "{command} {size}");
+            }
+            assert!(limit("4 gigs").is_err(), "{command}");
+        }
+        assert!(parse("mosaik|server|--data-dir|d|-n|a|--max-bytes|0").is_err());
+    }
+
+    #[test]
     fn frames_option_takes_an_optional_size() {
         let frames = |line: &str| match parse(line) {
             Ok(Command::Pub(args)) => Ok((args.frames, args.stream)),

@@ -1,7 +1,10 @@
 //! `mosaik server`: keeps the collections of stateless programs.
 
 use {
-    super::gateway::{self, HttpArgs},
+    super::{
+        gateway::{self, HttpArgs},
+        topic::parse::size,
+    },
     crate::{
         admission::{RoleArgs, Rule},
         args::{ListenArgs, NetworkArgs},
@@ -66,11 +69,18 @@ pub(crate) struct ServerArgs {
     /// Refuse new collections and topics beyond this number [default: 10000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     max_collections: Option<u32>,
-    /// Refuse writes that add data while all keys, values and topics' state exceed this many bytes [default: 4294967296]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Refuse writes that add data while all keys, values and topics' state exceed this size, such as 500MB [default: 4GiB]
+    #[arg(long, value_name = "SIZE", value_parser = positive_size)]
     max_bytes: Option<u64>,
     #[command(flatten)]
     http: HttpArgs,
+}
+
+fn positive_size(text: &str) -> Result<u64, &'static str> {
+    match size(text)? {
+        0 => Err("the size must be at least one byte"),
+        bytes => Ok(bytes),
+    }
 }
 
 struct Health {
