@@ -44,7 +44,7 @@ spec:
             matchLabels: { app: mosaik-server }
       containers:
         - name: server
-          image: localhost/mosaik:0.7.0
+          image: localhost/mosaik:0.8.0
           imagePullPolicy: IfNotPresent
           args: [server, --network=shop, --node-name=$(POD), "--health=[::]:8080", "--metrics=[::]:9464"]
           env:
@@ -130,7 +130,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: worker
-          image: localhost/mosaik:0.7.0
+          image: localhost/mosaik:0.8.0
           imagePullPolicy: IfNotPresent
           args: [queue, work, --network=shop, jobs, --, cat]
           env:
