@@ -30,7 +30,7 @@ fn client(shell: &Shell, line: &str) -> Vec<String> {
     shell.output(&line.replace('*', "-n shop --role client"))
 }
 
-fn sh(shell: &Shell, script: &str) {
+pub(crate) fn sh(shell: &Shell, script: &str) {
     let status = Command::new("sh")
         .args(["-ec", script])
         .current_dir(shell.0.file(""))

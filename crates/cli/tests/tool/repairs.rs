@@ -11,7 +11,7 @@ use {
     testkit::{Process, seconds, until},
 };
 
-fn objects(shell: &Shell, line: &str) -> Vec<Value> {
+pub(crate) fn objects(shell: &Shell, line: &str) -> Vec<Value> {
     let lines = shell.output(line);
     lines
         .iter()

@@ -6,6 +6,7 @@ mod clusters;
 mod events;
 mod limits;
 mod objects;
+mod released;
 
 use {
     super::{program, server_command, succeeds},
