@@ -1,26 +1,36 @@
-//! Folders, receipts and validators of the last release.
+//! Folders, receipts and validators of released versions.
+//!
+//! 0.6.0 wrote `fixtures/group-95a27974.tgz` with `fixtures/write-group.sh`, and 0.7.0 wrote
+//! `fixtures/group-a4585e67.tgz` with `fixtures/write-upgraded-group.sh`. Their keys are only for tests.
 
 use {
     crate::tool::{PROGRAM, Tool},
-    std::process::Command,
+    mosaik::{
+        Digest,
+        inspect::{Problem, problem_kind},
+    },
+    mosaik_bft::{Charter, Receipt},
+    std::{fs, process::Command},
     testkit::Process,
 };
 
-#[test]
-fn released_folders_continue_and_released_receipts_verify() {
-    let tool = Tool::in_network("bft-released");
-    let archive = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/fixtures/group-95a27974.tgz"
-    );
+fn unpack(archive: &str, network: &str) -> Tool {
+    let tool = Tool::in_network(network);
+    let archive = format!("{}/tests/fixtures/{archive}", env!("CARGO_MANIFEST_DIR"));
     let mut tar = Command::new("tar");
     assert!(
-        tar.args(["xzf", archive])
+        tar.args(["xzf", &archive])
             .current_dir(tool.directory.path())
             .status()
             .unwrap()
             .success()
     );
+    tool
+}
+
+#[test]
+fn released_folders_continue_and_released_receipts_verify() {
+    let tool = unpack("group-95a27974.tgz", "bft-released");
     for (receipt, entry, text) in [
         ("one", "entry 1,", "notarised: \"one\""),
         ("two", "entry 2,", "cannot tell"),
@@ -37,6 +47,42 @@ fn released_folders_continue_and_released_receipts_verify() {
         let submitted = tool.run("submit NET charter more --sealed").unwrap();
         assert!(submitted.starts_with(entry), "{submitted}");
         tool.wait_for_upgrade();
+    }
+}
+
+#[test]
+fn a_released_group_keeps_its_adopted_rules_and_its_ledger() {
+    let tool = unpack("group-a4585e67.tgz", "bft-upgraded");
+    // The second entry is sealed, and opens with the key beside its receipt.
+    for (entry, text) in (1..).zip(["one", "two", "three"]) {
+        let verified = tool.run(&format!("verify charter {text}")).unwrap();
+        assert!(
+            verified.starts_with(&format!("entry {entry},"))
+                && verified.contains(&format!("notarised: {text:?}")),
+            "{verified}"
+        );
+    }
+    let charter = Charter::read(tool.directory.file("charter")).unwrap();
+    let receipt = |name| {
+        let bytes = fs::read(tool.directory.file(name)).unwrap();
+        Receipt::<(u64, Digest)>::verify(&bytes, &charter.key().unwrap()).unwrap()
+    };
+    // Each of three validators is needed for a quorum. They could adopt no rules before the next checkpoint.
+    for (folders, previous, text) in [([0, 1, 2], "three", "four"), ([1, 2, 3], "four", "five")] {
+        let validators = folders.map(|at| tool.validator(PROGRAM, at));
+        tool.run(&format!(
+            "submit NET charter {text} --sealed --receipt {text}"
+        ))
+        .unwrap();
+        let (previous, added) = (receipt(previous), receipt(text));
+        let (count, hash) = previous.result().unwrap();
+        let hash = hash.derive(added.sender().as_bytes()).derive(text);
+        assert_eq!(added.result(), Some(&(count + 1, hash)));
+        tool.wait_for_validators(validators.len(), |report| {
+            let is_pending = |problem: &Problem| problem.kind == problem_kind::PENDING_UPGRADE;
+            assert!(!report.problems.iter().any(is_pending), "{report:?}");
+            report.groups[0].applied >= added.height()
+        });
     }
 }
 

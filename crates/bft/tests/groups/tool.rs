@@ -66,17 +66,26 @@ impl Tool {
 
     /// Waits until four validators report no problem, and so no pending upgrade.
     pub(crate) fn wait_for_upgrade(&self) {
+        self.wait_for_validators(4, |report| report.problems.is_empty());
+    }
+
+    /// Waits until the reports of `count` validators meet the condition.
+    pub(crate) fn wait_for_validators(
+        &self,
+        count: usize,
+        condition: impl Fn(&inspect::Report) -> bool,
+    ) {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        testkit::until("four healthy validators", || {
+        testkit::until("the validators report the expected state", || {
             let mut nodes = inspect::local_nodes();
             nodes.retain(|node| node.is_in(&self.network.as_str().into()) == Some(true));
             let reports = runtime.block_on(join_all(nodes.iter().map(inspect::LocalNode::report)));
             // Killed nodes do not answer.
             let reports = reports.into_iter().flatten();
             reports
-                .filter(|it| !it.groups.is_empty() && it.problems.is_empty())
+                .filter(|report| !report.groups.is_empty() && condition(report))
                 .count()
-                == 4
+                == count
         });
     }
 }
