@@ -7,7 +7,7 @@ use {
         path::{Path, PathBuf},
         process::Command,
     },
-    testkit::{Process, TempDir, piped, without_proxies},
+    testkit::{Process, TempDir, piped, seconds, without_proxies},
 };
 
 /// A temporary directory with a test's files and the runtime directory that its processes share.
@@ -56,6 +56,13 @@ impl Place {
     pub(crate) fn run(&self, args: &[&str]) -> Process {
         Process::start(&mut self.command(args))
     }
+}
+
+/// Returns whether `program` is the tool of this version.
+pub(crate) fn has_version(program: &str, version: &str) -> bool {
+    let mut tool = Process::start(piped(Command::new(program).arg("--version")));
+    tool.succeed(seconds(60));
+    tool.lines()[0].split(' ').nth(1) == Some(version)
 }
 
 /// Starts `tool` through a `launcher` such as `env`, which takes a command as its last arguments.

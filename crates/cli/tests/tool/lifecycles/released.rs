@@ -10,6 +10,7 @@ use {
         runner::run_all,
         world::{DESK, Layout, NETWORK, STORE, TOOL, World, has_said, is_ready, until},
     },
+    crate::tool::has_version,
     mosaik::{
         Network,
         network::Preset,
@@ -365,6 +366,7 @@ fn voters_are_upgraded_to_clients_of_servers_under_writes() {
 fn servers_are_upgraded_one_at_a_time_beside_clients_of_both_versions() {
     let world = &World::new(Layout::OneMachine).expect("no namespace is needed");
     let old = &*testkit::released(TOOL);
+    let old_accepts_losses = !has_version(old, "0.6.0");
     let start = |tool: &str, line: &str| {
         let (line, mut command) = (
             line.replace('*', &format!("-n {NETWORK}")),
@@ -394,11 +396,11 @@ fn servers_are_upgraded_one_at_a_time_beside_clients_of_both_versions() {
         for follower in followers.as_flattened() {
             assert_eq!(follower.wait_lines(published.len()), published);
         }
-        // An old server would ignore this command.
+        // A server of 0.6.0 would ignore this command.
         let mut loss = start(TOOL, "topic accept-loss * log --yes --timeout 20");
         assert_eq!(
             loss.wait(seconds(60)).success(),
-            old == TOOL || at == servers.len()
+            old_accepts_losses || at == servers.len()
         );
         if let Some(server) = servers.get_mut(at) {
             server.terminate();

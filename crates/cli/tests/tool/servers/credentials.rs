@@ -3,12 +3,13 @@
 use {
     crate::{
         map::{Shell, says},
-        tool::{Place, open},
+        tool::{Place, has_version, open},
     },
     std::{fs, process::Command, thread},
     testkit::{Process, seconds},
 };
 
+const TOOL: &str = env!("CARGO_BIN_EXE_mosaik");
 pub(super) const ADMIN: &str = "-n shop --credentials admin";
 pub(super) const SERVICES: [&str; 5] = ["nothing", "read", "write", "work", "manage"];
 pub(super) const READ: &str = "read write manage";
@@ -123,10 +124,19 @@ fn commands(shell: &Shell, parent: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns the rows that end wrongly for this service. A released tool cannot read the file, and gets a ticket.
-fn run_rows(shell: &Shell, service: &str, is_released: bool) -> Vec<String> {
+/// How a client proves which service it is.
+#[derive(Clone, Copy, PartialEq)]
+enum Proof {
+    File,
+    /// For 0.6.0, which cannot read the file. Only that version's commands run.
+    Ticket,
+}
+
+/// Returns the rows that end wrongly when `program` runs them for this service.
+fn run_rows(shell: &Shell, service: &str, program: &str, proof: Proof) -> Vec<String> {
+    let has_ticket = proof == Proof::Ticket;
     let mut options = format!("--credentials {service}");
-    if is_released {
+    if has_ticket {
         let id = shell
             .output(&format!("id --create --identity-file {service}.id"))
             .concat();
@@ -145,12 +155,7 @@ fn run_rows(shell: &Shell, service: &str, is_released: bool) -> Vec<String> {
             )
             .trim(),
         );
-        let program = tool.get_program().to_str().unwrap();
-        let mut line = Command::new(if is_released {
-            testkit::released(program)
-        } else {
-            program.to_owned()
-        });
+        let mut line = Command::new(program);
         line.args(tool.get_args())
             .current_dir(shell.0.file(""))
             .env("MOSAIK_RUNTIME_DIR", shell.0.file("run"));
@@ -176,11 +181,9 @@ fn run_rows(shell: &Shell, service: &str, is_released: bool) -> Vec<String> {
             .any(|it| command.ends_with(it))
     };
     let mut wrong = Vec::new();
-    for (command, arguments, rights) in ROWS
-        .into_iter()
-        .filter(|row| !is_released || !is_new(row.0))
+    for (command, arguments, rights) in ROWS.into_iter().filter(|row| !has_ticket || !is_new(row.0))
     {
-        let lacks_replica = is_released && REPLICATING.contains(&command);
+        let lacks_replica = has_ticket && REPLICATING.contains(&command);
         let (mut tool, is_allowed) = (
             start(command, arguments),
             rights.contains(service) && !lacks_replica,
@@ -202,7 +205,7 @@ fn run_rows(shell: &Shell, service: &str, is_released: bool) -> Vec<String> {
     wrong
 }
 
-fn run_table(shell: &Shell, is_released: bool) {
+fn run_table(shell: &Shell, program: &str, proof: Proof) {
     fs::write(shell.0.file("entries"), "c\t3\n").unwrap();
     for service in SERVICES {
         save(
@@ -237,7 +240,7 @@ fn run_table(shell: &Shell, is_released: bool) {
     shell.output(&format!("export {ADMIN} all.export"));
     let wrong = thread::scope(|scope| {
         SERVICES
-            .map(|it| scope.spawn(move || run_rows(shell, it, is_released)))
+            .map(|service| scope.spawn(move || run_rows(shell, service, program, proof)))
             .map(|it| it.join().unwrap())
     })
     .concat();
@@ -257,7 +260,7 @@ fn every_command_takes_its_right_and_changes_are_logged() {
             "`{command}` has no row"
         );
     }
-    run_table(&shell, false);
+    run_table(&shell, TOOL, Proof::File);
     assert!(says(&server, "granted work --work 'work/*'").contains("admin \"ada\""));
     for deed in [
         "configured [max_age_ms",
@@ -273,8 +276,15 @@ fn every_command_takes_its_right_and_changes_are_logged() {
 // Guarantees: R5
 #[test]
 fn released_clients_with_a_ticket_have_their_services_rights_but_no_replica() {
-    let (shell, _server) = secured();
-    run_table(&shell, true);
+    let old = testkit::released(TOOL);
+    let (shell, server) = secured();
+    run_table(&shell, &old, Proof::Ticket);
+    drop(server);
+    // With the file, releases after 0.6.0 get replicas too. The test above checks that for today's tool.
+    if old != TOOL && !has_version(&old, "0.6.0") {
+        let (shell, _server) = secured();
+        run_table(&shell, &old, Proof::File);
+    }
 }
 
 #[test]
