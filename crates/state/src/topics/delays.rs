@@ -75,7 +75,7 @@ impl State {
     }
 
     pub fn next_due(&self) -> Option<u64> {
-        self.kept.next_due()
+        self.kept.next_due().filter(|_| !self.is_importing())
     }
 
     /// Returns whether groups pass over the item with this offset when they reach it in the log.

@@ -62,9 +62,30 @@ pub enum Import {
     Letters(String, Closed),
 }
 
+/// Returns the answer to an operation on a topic that is being imported.
+pub(super) fn refusal(operation: &Operation) -> Refusal {
+    const UNFINISHED: &str =
+        "the topic is being imported. If that was interrupted, drop the topic and import it again";
+    match operation {
+        Operation::Create { .. } => Refusal::Unavailable(UNFINISHED.to_owned()),
+        _ => Refusal::NotFound,
+    }
+}
+
 impl State {
     pub const fn is_importing(&self) -> bool {
         self.is_open && !self.exists
+    }
+
+    /// Refuses every operation during an import. Servers call this before they propose an operation.
+    ///
+    /// Applying even a refused operation releases due items and enforces retention, and the consumer groups that
+    /// are not imported yet would miss those items. `apply` must keep doing so, for released logs to replay unchanged.
+    pub fn check_proposal(&self, operation: &Operation) -> Result<(), Refusal> {
+        if self.is_importing() {
+            return Err(refusal(operation));
+        }
+        Ok(())
     }
 
     /// Returns a function that makes a file's step from its records.

@@ -226,7 +226,7 @@ impl State {
         let (version, now) = (self.version, self.now);
         match operation {
             Operation::Create { .. } if self.is_importing() => {
-                return Err(Refusal::Unavailable("the topic is being imported. If that was interrupted, drop the topic and import it again".to_owned()));
+                return Err(import::refusal(&operation));
             }
             Operation::Create { checked, .. } if checked != self.settings.rules => {}
             Operation::Create { declared, .. } => {

@@ -3,8 +3,11 @@
 mod groups;
 
 use {
-    super::*, crate::collections::Raw, mosaik_primitives::prng::Prng,
-    mosaik_storage::segments::Record, std::collections::BTreeSet,
+    super::*,
+    crate::{collections::Raw, work::Due},
+    mosaik_primitives::prng::Prng,
+    mosaik_storage::segments::Record,
+    std::collections::BTreeSet,
 };
 
 const GROUP: &str = "group";
@@ -325,4 +328,52 @@ fn retrying_letters_stops_at_a_full_group_and_leaves_the_others_open() {
     );
     assert_eq!(topic.run(all), Outcome::Count(1));
     assert!(topic.state.closed_letters(GROUP).contains(&letter(most)));
+}
+
+#[test]
+fn an_operation_during_an_import_loses_no_item_that_has_become_due() {
+    let mut drafts = Vec::new();
+    Draft {
+        id: None,
+        schema: 0,
+        key: Raw(&[]),
+        note: Raw(&[]),
+        value: Raw(b"value"),
+    }
+    .encode_due(Some(Due::After(10)), &mut drafts);
+    let mut old = Topic::new(Settings::default());
+    old.run(Operation::Join(GROUP.into(), 0));
+    old.run(Operation::Append(drafts.into(), None));
+    assert_eq!(old.state.delayed_count(), 1);
+    let [head, tail] = old.state.export();
+    let files = old
+        .state
+        .files()
+        .map(|file| old.state.export_file(file)(old.files[&file.id()].clone().into()));
+    let steps: Vec<_> = head
+        .into_iter()
+        .chain(files)
+        .chain(tail)
+        .map(Entry::Import)
+        .collect();
+    let operations = [
+        Operation::Tick,
+        Operation::Roll,
+        Operation::Holds(mosaik_primitives::Digest::hash(b"server"), None),
+        Operation::Join("other".into(), 0),
+        Operation::Create {
+            declared: Settings::default(),
+            checked: None,
+        },
+    ];
+    for operation in operations {
+        let mut state = State::default();
+        for step in steps.clone() {
+            assert_eq!(state.apply_entry(step, 20, &mut Vec::new()), Outcome::Done);
+            if state.check_proposal(&operation).is_ok() {
+                state.apply_entry(Entry::Own(operation.clone()), 20, &mut Vec::new());
+            }
+        }
+        assert_eq!(state.line.arrivals.len(), 1, "{operation:?}");
+    }
 }

@@ -156,6 +156,7 @@ impl Replica {
             let mut failure = None;
             while failure.is_none()
                 && self.group.is_leader()
+                && !self.store.state.read().is_importing()
                 && let Some((group, letters)) = self.dead_letters()
                 && let Some(host) = host.upgrade()
             {

@@ -63,7 +63,10 @@ fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicRep
         .voters()
         .map(|voter| (node(&voter.peer), voter.incarnation));
     let others = others.filter(|voter| {
-        voter.0 != local && state.file_from(0).is_some() && !state.holders.contains(voter)
+        voter.0 != local
+            && state.exists
+            && state.file_from(0).is_some()
+            && !state.holders.contains(voter)
     });
     let own = (!store.is_current() || !store.doubts.lock().is_empty()).then_some(local);
     TopicReport {
@@ -186,6 +189,9 @@ impl Replica {
         turn: Option<Turn>,
         operation: Operation,
     ) -> Result<Outcome, Fault> {
+        if let Err(refusal) = self.store.state.read().check_proposal(&operation) {
+            return Ok(Outcome::Refused(refusal));
+        }
         let operation = if operation.is_released() || self.is_upgraded() {
             operation
         } else {

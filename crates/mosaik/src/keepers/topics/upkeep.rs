@@ -318,10 +318,19 @@ impl Replica {
         }
     }
 
+    /// Waits until the topic exists. A command that is proposed earlier could land in the middle of an import.
+    async fn created(&self) {
+        let mut changes = self.store.changed.subscribe();
+        while !self.store.state.read().exists {
+            changes.changed().await.expect("the store has the sender");
+        }
+    }
+
     /// Tells the other keepers whether this one has every item.
     async fn announce(&self) {
         let mut rest = Rest::new(&self.store);
         loop {
+            self.created().await;
             self.caught_up().await;
             let own = (
                 node(&self.group.local_id()),

@@ -205,3 +205,37 @@ fn a_released_secured_server_and_its_backup_keep_their_data_and_their_rules() {
         assert_eq!(objects(shell, &pending), [] as [Value; 0]);
     }
 }
+
+#[test]
+fn a_released_export_imports_whole_after_its_delayed_items_have_become_due() {
+    let shell = &unpack();
+    let _server = serve(shell, "empty");
+    shell.output(&format!("import {ADMIN} export"));
+    check_listing(shell);
+    for prefix in PREFIXES {
+        assert_eq!(
+            shell.output(&format!("map ls {ADMIN} {prefix}/prices")),
+            ["tea\t1"]
+        );
+        finish_topic(shell, ADMIN, prefix);
+        // A job's remaining delay runs again from the import.
+        let queue = format!("{ADMIN} {prefix}/jobs");
+        assert_eq!(
+            select(
+                &objects(shell, &format!("queue pending {queue} --json")),
+                "/key /state /attempts"
+            ),
+            json!([
+                ["dead", "dead", 1],
+                ["delayed", "delayed", 0],
+                ["open", "ready", 0]
+            ])
+        );
+        assert_eq!(
+            shell.output(&format!(
+                "queue work {queue} --until-empty -- sh -c | echo $(cat)"
+            )),
+            ["open"]
+        );
+    }
+}
