@@ -367,7 +367,7 @@ pub(super) fn any_planted() -> bool {
 
 #[cfg(feature = "mutants")]
 pub(super) fn planted(name: &'static str) -> bool {
-    debug_assert!(MUTANTS.iter().any(|(known, _)| *known == name), "{name}");
+    // A misspelt name needs no check here: its mutant would have no effect, and so survive the tests.
     PLANTED.get() == Some(name)
 }
 

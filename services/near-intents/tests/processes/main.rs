@@ -13,6 +13,7 @@ mod answers;
 mod byzantine;
 mod changes;
 mod costs;
+mod demo;
 mod gateway;
 mod guards;
 mod kills;
