@@ -1,9 +1,12 @@
 //! Waits for futures and conditions on tokio.
 
 use {
-    crate::seconds,
-    std::{future::poll_fn, pin::Pin, time::Duration},
-    tokio::{task::unconstrained, time::sleep},
+    crate::{seconds, wait::backoff},
+    std::{future::poll_fn, pin::Pin},
+    tokio::{
+        task::unconstrained,
+        time::{Instant, sleep},
+    },
 };
 
 /// Awaits `future`, and panics with the description `what` after a minute.
@@ -28,8 +31,9 @@ fn expiry() -> Pin<Box<impl Future<Output = ()>>> {
 /// Waits until `condition` holds. Panics after a minute.
 pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     within(what, async {
+        let started = Instant::now();
         while !condition() {
-            sleep(Duration::from_millis(5)).await;
+            sleep(backoff(5, started.elapsed())).await;
         }
     })
     .await;

@@ -117,7 +117,7 @@ plants! {
     the_judge_notices_a_second_application: AppliesTwice, Replay, 10, AppliedTwice;
     the_judge_notices_a_forged_command: SkipsSignatures, ForgeEnvelopes, 9, Unauthored;
     the_judge_notices_a_fast_clock: TrustsOneStamp, FutureStamps, 6, ClockAhead;
-    the_judge_notices_a_command_that_was_passed_over: StampsDespiteBacklog, Honest, 2, PassedOver;
+    the_judge_notices_a_command_that_was_passed_over: StampsDespiteBacklog, Honest, 5, PassedOver;
     the_judge_notices_an_early_opening: OpensEarly, Honest, 0, OpenedEarly;
     the_judge_notices_a_false_receipt: TrustsReceipts, LieToClients, 17, FalseAnswer;
     the_judge_notices_a_halt: TrustsCheckpoints, ForgeCheckpoints, 21, Halted;
@@ -134,5 +134,5 @@ plants! {
     the_judge_notices_a_sender_without_a_share: LetsOneSenderWait, HogSeals, 29, Hogged;
     the_judge_notices_a_share_before_finality: ReleasesSharesEarly, Honest, 0, SharedEarly;
     the_judge_notices_a_slot_whose_order_was_chosen: KeepsSlotOrder, Honest, 0, ChosenOrder;
-    the_judge_notices_a_stall: ForgetsBlocks, Honest, 2, Stalled;
+    the_judge_notices_a_stall: ForgetsBlocks, Honest, 4, Stalled;
 }

@@ -166,8 +166,7 @@ fn restoring_an_old_backup_loses_no_acknowledged_write() {
 /// takes its port, and the remaining members connect to the namesake.
 #[test]
 fn a_member_rejoins_after_its_key_on_another_network_has_taken_its_port() {
-    let mut cluster = Cluster::start(3, true);
-    let mut other = cluster.with_same_keys();
+    let [mut cluster, mut other] = Cluster::two_with_same_keys(3);
     for member in 0..3 {
         cluster.kill(member);
         other.kill(member);

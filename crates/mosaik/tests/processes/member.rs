@@ -60,6 +60,8 @@ pub(crate) struct Identity {
     pub(crate) routed: bool,
     /// Whether the state machine has snapshots, which enables log compaction.
     pub(crate) compacts: bool,
+    /// How long each client pauses between operations, so that the test has fewer of them to check.
+    pub(crate) pause: Duration,
     /// The host to run on if this process is a copy of a member. A copy runs no clients.
     pub(crate) copy_on: Option<usize>,
 }
@@ -342,6 +344,7 @@ fn start_clients<M: RegisterMachine>(
 ) -> Vec<JoinHandle<()>> {
     let next = Arc::new(AtomicU64::new(1));
     let first = (u64::from(identity.number) << 56) | (identity.incarnation << 40);
+    let pause = identity.pause;
     (0..CLIENTS)
         .map(|client| {
             let (group, stop, next) = (group.clone(), Arc::clone(stop), Arc::clone(&next));
@@ -350,6 +353,7 @@ fn start_clients<M: RegisterMachine>(
                 while !stop.load(Ordering::Relaxed) {
                     let id = first + next.fetch_add(1, Ordering::Relaxed);
                     operate(&group, id, &mut random).await;
+                    tokio::time::sleep(pause).await;
                 }
             })
         })
@@ -408,8 +412,6 @@ async fn operate<M: RegisterMachine>(group: &Group<M>, id: Id, random: &mut Prng
         // Back off while the group is offline.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Throttle the client, so that the test has fewer recorded operations to check.
-    tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
 fn value(answer: &Answer) -> u64 {

@@ -25,6 +25,10 @@ use {
 
 /// How many operations must succeed for a test to conclude that the group makes progress.
 pub(crate) const PROGRESS_OPS: usize = 100;
+/// With this pause between a client's operations, any fault interrupts some of them.
+const BUSY: Duration = Duration::from_millis(1);
+/// The pause for tests about connections, in which operations only show that the group works.
+const CALM: Duration = Duration::from_millis(40);
 
 /// Replaces the directory `to` with a copy of the files in `from`.
 fn replace(from: &Path, to: &Path) {
@@ -122,6 +126,7 @@ pub(crate) struct Cluster {
     keys: u128,
     durable: bool,
     compacts: bool,
+    pause: Duration,
     router: Option<Router>,
     incarnations: Vec<u64>,
     /// For each member, whether its data was corrupted since it was last online.
@@ -135,11 +140,11 @@ impl Cluster {
         Self::begin(members, durable, false, None)
     }
 
-    /// Starts a cluster on another network whose members have the same keys as this cluster's.
-    pub(crate) fn with_same_keys(&self) -> Self {
-        let mut twin = Self::new(self.len(), self.durable, self.compacts, None);
-        twin.keys = self.keys;
-        twin.started()
+    /// Starts two calm clusters on disk, on different networks, whose members have the same keys.
+    pub(crate) fn two_with_same_keys(members: usize) -> [Self; 2] {
+        let [first, mut second] = [(); 2].map(|()| Self::new(members, true, false, None).calm());
+        second.keys = first.keys;
+        [first, second].map(Self::started)
     }
 
     /// Starts members connected through a router. Returns `None` if the test must be skipped.
@@ -151,7 +156,11 @@ impl Cluster {
     /// extra host on which no member runs.
     pub(crate) fn with_spare_host(members: usize) -> Option<Self> {
         let router = Self::router(members + 1);
-        router.map(|router| Self::begin(members, true, false, Some(router)))
+        router.map(|router| {
+            Self::new(members, true, false, Some(router))
+                .calm()
+                .started()
+        })
     }
 
     /// Starts on-disk members that compact their logs. Uses network namespaces if available.
@@ -165,6 +174,11 @@ impl Cluster {
 
     fn begin(members: usize, durable: bool, compacts: bool, router: Option<Router>) -> Self {
         Self::new(members, durable, compacts, router).started()
+    }
+
+    fn calm(mut self) -> Self {
+        self.pause = CALM;
+        self
     }
 
     fn started(mut self) -> Self {
@@ -193,6 +207,7 @@ impl Cluster {
             keys: if router.is_some() { 0 } else { keys },
             durable,
             compacts,
+            pause: BUSY,
             router,
             incarnations: vec![0; members],
             damaged: vec![false; members],
@@ -294,6 +309,7 @@ impl Cluster {
             damaged: self.damaged[member],
             routed: self.is_routed(),
             compacts: self.compacts,
+            pause: self.pause,
             copy_on: None,
         };
         self.incarnations[member] += 1;
@@ -339,6 +355,7 @@ impl Cluster {
             damaged: false,
             routed: true,
             compacts: self.compacts,
+            pause: self.pause,
             copy_on: Some(self.len()),
         };
         let mut child = self.run(self.len(), &identity);
