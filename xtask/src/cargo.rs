@@ -1,6 +1,10 @@
 //! Runs Cargo and other programs.
 
-use std::{io, path::Path, process::Command};
+use std::{
+    io,
+    path::Path,
+    process::{Command, Stdio},
+};
 
 /// Runs Cargo in `root` and returns its standard output.
 pub(crate) fn run(root: &Path, args: &[&str]) -> Result<String, String> {
@@ -44,4 +48,14 @@ pub(crate) fn call(command: &mut Command) -> io::Result<()> {
     }
     let program = command.get_program().display();
     Err(io::Error::other(format!("{program} has failed ({status})")))
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+pub(crate) fn stdout(command: &mut Command) -> io::Result<String> {
+    let output = command.stderr(Stdio::inherit()).output()?;
+    if !output.status.success() {
+        let program = command.get_program().display();
+        return Err(io::Error::other(format!("{program}: {}", output.status)));
+    }
+    String::from_utf8(output.stdout).map_err(io::Error::other)
 }

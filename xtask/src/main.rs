@@ -18,7 +18,6 @@ mod guest;
 mod image;
 mod long_runs;
 mod manual;
-mod mixed;
 mod notices;
 mod outside;
 mod python;
@@ -37,7 +36,7 @@ use std::{
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
      | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | upgrade OLD_TOOL \
-     | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK] | compare [OPTION...]>";
+     | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
 const SOAK_RUNS: u32 = 20;
@@ -85,6 +84,8 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
             println!("{}", examples::list(root).map_err(Error::other)?.join("\n"));
             Ok(())
         }
+        ["release", "mixed", commit] => release::mixed::run(root, commit),
+        ["release", "semver", commit] => release::semver(root, commit),
         ["release"] | ["release", _] => release::run(root, first),
         ["soak"] | ["soak", _] => soak::run(root, number(first, SOAK_RUNS)?),
         ["adversary"] | ["adversary", _] => {

@@ -78,6 +78,8 @@ impl Environment {
             .args(arguments)
             .current_dir(&self.root)
             .env("PIP_DISABLE_PIP_VERSION_CHECK", "1")
+            // Each test is a process of its own, which would compile the package and the test's module again.
+            .env_remove("PYTHONDONTWRITEBYTECODE")
             .env_remove("PYTHONPATH");
         command
     }

@@ -18,6 +18,7 @@ mod process;
 pub mod programs;
 pub mod router;
 pub mod small_disk;
+mod usage;
 pub mod vectors;
 mod wait;
 pub mod web;
@@ -30,5 +31,6 @@ pub use {
     environment::{NO_SKIP, load, log_filter, or_skip, released, seconds},
     namespace::Namespace,
     process::Process,
+    usage::children_time,
     wait::{poll, until, until_some},
 };

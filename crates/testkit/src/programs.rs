@@ -6,11 +6,12 @@ use std::{
 };
 
 /// Each program with its Debian package.
-const PACKAGES: [(&str, &str); 10] = [
+const PACKAGES: [(&str, &str); 11] = [
     ("apt-get", "apt"),
     ("bash", "bash"),
     ("chromium", "chromium"),
     ("curl", "curl"),
+    ("git", "git"),
     ("ip", "iproute2"),
     ("mount", "mount"),
     ("nft", "nftables"),

@@ -1,8 +1,10 @@
 //! Builds the test binaries and lists their tests.
 
 use {
+    super::costs,
     crate::{
-        bft, cargo,
+        bft,
+        cargo::{self, stdout},
         python::{self, Environment},
     },
     serde_json::Value,
@@ -10,9 +12,9 @@ use {
         env,
         ffi::OsStr,
         fmt,
-        io::{Error, Result},
+        io::Result,
         path::{Path, PathBuf},
-        process::{Command, Stdio},
+        process::Command,
     },
 };
 
@@ -96,6 +98,11 @@ fn tuned(root: &Path, verb: &str) -> Command {
     let wrapper = root.join("xtask/tune-rustc.sh");
     if is_usable(&wrapper) {
         default("RUSTC_WORKSPACE_WRAPPER", wrapper.as_ref());
+        let log = costs::compile_log(root);
+        if log.exists() {
+            default("RUSTC_WRAPPER", root.join("xtask/time-rustc.sh").as_ref());
+            default(costs::COMPILE_LOG, log.as_ref());
+        }
     }
     if cfg!(target_os = "linux") {
         // rustc's allocator is faster with huge pages.
@@ -117,7 +124,11 @@ fn is_usable(wrapper: &Path) -> bool {
 /// would change the enabled features and force rebuilds.
 pub(crate) fn workspace(root: &Path, verb: &str) -> Command {
     let mut command = tuned(root, verb);
-    command.args(["--workspace", "--features", "mosaik-cli/attest"]);
+    command.args([
+        "--workspace",
+        "--features",
+        "mosaik-cli/attest,mosaik-sim/mutants",
+    ]);
     match bft::support(root) {
         Ok(()) => command.args(["--features", "near-intents/byzantine"]),
         Err(_) => command.args(["--exclude", bft::PACKAGE]),
@@ -201,11 +212,11 @@ pub(super) fn add_python(
     Ok(0)
 }
 
-fn stdout(command: &mut Command) -> Result<String> {
-    let output = command.stderr(Stdio::inherit()).output()?;
-    if !output.status.success() {
-        let program = command.get_program().display();
-        return Err(Error::other(format!("{program}: {}", output.status)));
+#[cfg(target_os = "linux")]
+#[test]
+fn the_tuning_script_passes_its_probe_wherever_bash_exists() {
+    // A failed probe would only make the tests slow.
+    if testkit::programs::has("bash") {
+        assert!(is_usable(Path::new("./tune-rustc.sh")));
     }
-    String::from_utf8(output.stdout).map_err(Error::other)
 }

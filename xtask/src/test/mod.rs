@@ -4,32 +4,30 @@
 //! CPU capacity. Tests named `timed_*` assert time limits, so they run first, and share a
 //! processor only while it is idle. cargo-nextest could do most of this, but needs to be installed.
 
+mod budget;
+mod costs;
+mod execute;
 mod list;
 
 pub(crate) use list::{artifacts, cargo_test, messages, workspace};
 
 use {
     crate::bft,
+    costs::Costs,
+    execute::{Outcome, QUICK_TEST, run_one},
     list::Test,
     std::{
         collections::BTreeSet,
         env,
-        fs::{self, File},
         io::{Error, Result},
         path::Path,
-        process::{Command, Stdio},
         thread,
         time::{Duration, Instant},
     },
-    testkit::{ChildGuard, TempDir, programs},
+    testkit::{TempDir, programs},
 };
 
-/// The timeout of one test, before `TIME_FACTOR` is applied.
-const TIMEOUT_SECONDS: u32 = 600;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// A test that ends within this time is replaced at once. Most tests do, and sampling the load for
-/// each of them would take minutes.
-const QUICK_TEST: Duration = Duration::from_millis(250);
 
 /// When more than one test per processor may run.
 struct Pace {
@@ -51,11 +49,6 @@ const TIMED: Pace = Pace {
     idle_samples: 50,
 };
 
-struct Outcome {
-    failure: Option<String>,
-    output: String,
-}
-
 /// Runs the tests whose binary or name contains one of the arguments, or all tests and the doctests.
 /// Options such as `--lib` and `--test=NAME` go to Cargo, which then builds only those binaries.
 /// `--python` selects the tests of the Python package, and `--library` those of the library alone.
@@ -65,6 +58,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     let is_wanted =
         |name: &str| filters.is_empty() || filters.iter().any(|part| name.contains(part));
     let only_python = options == ["--python"];
+    let mut costs = Costs::start(root)?;
     let mut tests = if only_python {
         Vec::new()
     } else {
@@ -85,21 +79,26 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     if tests.is_empty() && skipped == 0 {
         return Err(Error::other("no test matches"));
     }
+    costs.end_step("building");
     let processors = thread::available_parallelism()?.get();
     let (timed, others): (Vec<_>, Vec<_>) = tests.iter().partition(|test| test.is_timed());
     let mut results = run_all(&timed, processors, &TIMED);
+    costs.end_step("timed tests");
     let mut doctests = cargo_test(root);
     let doctests = arguments.is_empty().then(|| doctests.arg("--doc").spawn());
     let others = interleave(&others, |a, b| a.shares_target(b));
     results.extend(run_all(&others, processors, &ORDINARY));
+    costs.end_step("other tests");
     let doctests_pass = match doctests {
         Some(child) => child?.wait()?.success(),
         None => true,
     };
+    costs.end_step("doctests");
 
     let mut failed = Vec::new();
     if env::var_os(testkit::NO_SKIP).is_some() {
         failed = run_without_programs(&results, processors)?;
+        costs.end_step("repeats without programs");
     }
     let repeats = failed.len();
     let total = results.len() + skipped + repeats;
@@ -111,6 +110,8 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
             skipped += 1;
         }
     }
+    let cost = |(test, outcome): &(&Test, Outcome)| (test.to_string(), outcome.cost.as_secs_f64());
+    costs.report(&results.iter().map(cost).collect::<Vec<_>>())?;
     let passed = total - failed.len() - skipped;
     println!(
         "{passed} passed, {} failed, {skipped} skipped",
@@ -167,18 +168,24 @@ fn run_all<'t>(tests: &[&'t Test], processors: usize, pace: &Pace) -> Vec<(&'t T
     let max = processors * pace.max_per_processor;
     thread::scope(|scope| {
         let mut threads: Vec<thread::ScopedJoinHandle<'_, _>> = Vec::new();
-        // Indices into `threads`. Polling all of those would take seconds of the processors.
-        let mut unfinished: Vec<usize> = Vec::new();
+        let mut results = Vec::new();
+        let join =
+            |thread: thread::ScopedJoinHandle<'_, _>| thread.join().expect("a test can be started");
         for &test in tests {
             let mut idle: usize = 0;
             let since = Instant::now();
             loop {
-                unfinished.retain(|at| !threads[*at].is_finished());
-                let running = unfinished.len();
                 let was_quick = since.elapsed() < QUICK_TEST
                     && threads
                         .last()
                         .is_some_and(thread::ScopedJoinHandle::is_finished);
+                // A thread keeps its stack until it is joined, and thousands of stacks make forking slow.
+                results.extend(
+                    threads
+                        .extract_if(.., |thread| thread.is_finished())
+                        .map(join),
+                );
+                let running = threads.len();
                 if running < processors || was_quick || running < max && idle >= pace.idle_samples {
                     break;
                 }
@@ -190,79 +197,14 @@ fn run_all<'t>(tests: &[&'t Test], processors: usize, pace: &Pace) -> Vec<(&'t T
                     idle + 1
                 };
             }
-            unfinished.push(threads.len());
             threads.push(scope.spawn(move || (test, run_one(test))));
         }
-        let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);
-        joined
-            .map(|result| result.expect("a test can be started"))
-            .collect()
+        results.extend(threads.into_iter().map(join));
+        results
     })
 }
 
-fn run_one(test: &Test) -> Outcome {
-    let started = Instant::now();
-    let mut command = test.command();
-    // CI lints our crates through this variable, and some tests build crates of their own.
-    command.env_remove("RUSTC_WORKSPACE_WRAPPER");
-    let outcome = execute(&mut command, testkit::seconds(TIMEOUT_SECONDS));
-    let outcome = outcome.unwrap_or_else(|error| Outcome {
-        failure: Some(error.to_string()),
-        output: String::new(),
-    });
-    let verdict = match (&outcome.failure, outcome.skip()) {
-        (Some(_), _) => "FAIL",
-        (None, Some(_)) => "skip",
-        (None, None) => "pass",
-    };
-    let details = outcome.failure.as_ref().map(|why| {
-        format!(
-            "\n---- {test}: {why}\n{}\n---- end of the failure",
-            outcome.output
-        )
-    });
-    println!(
-        "{verdict} {:6.1}s {test}{}",
-        started.elapsed().as_secs_f64(),
-        details.unwrap_or_default()
-    );
-    outcome
-}
-
-fn execute(command: &mut Command, timeout: Duration) -> Result<Outcome> {
-    // Send output to a file, because a process leaked by the test would keep a pipe open.
-    let directory = TempDir::new("test");
-    let path = directory.file("output");
-    let file = File::create(&path)?;
-    command
-        .stdin(Stdio::null())
-        .stdout(file.try_clone()?)
-        .stderr(file)
-        // Parallel runs of pytest would share one root, and race to delete its old directories.
-        .env("PYTEST_DEBUG_TEMPROOT", directory.path());
-    let mut child = ChildGuard::spawn(command);
-    // Polling a long test as often as a quick one would take CPU time from the others.
-    let status = child.wait_timeout(QUICK_TEST.min(timeout)).or_else(|| {
-        let rest = timeout.saturating_sub(QUICK_TEST);
-        testkit::poll(rest, 50, || child.wait_timeout(Duration::ZERO))
-    });
-    let failure = match status {
-        Some(status) => (!status.success()).then(|| status.to_string()),
-        None => Some(format!("timed out after {timeout:?}")),
-    };
-    let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
-    Ok(Outcome { failure, output })
-}
-
-impl Outcome {
-    /// The line in which `testkit::or_skip` or the test harness reported a skip.
-    fn skip(&self) -> Option<&str> {
-        let mut lines = self.output.lines();
-        lines.find(|line| line.contains("SKIPPED: ") || line.contains(" ... ignored"))
-    }
-}
-
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
@@ -270,41 +212,5 @@ mod tests {
     fn interleaving_spreads_each_run_and_keeps_every_item() {
         let mixed = interleave(&[10, 11, 12, 13, 20, 30, 31], |a, b| a / 10 == b / 10);
         assert_eq!(mixed, [10, 20, 30, 11, 12, 31, 13]);
-    }
-
-    #[test]
-    fn each_test_has_its_own_root_for_pytest_which_is_removed() {
-        let roots = [(); 2].map(|()| {
-            let script = r#"cd "$PYTEST_DEBUG_TEMPROOT" && printf %s "$PWD""#;
-            let mut shell = Command::new("sh");
-            let outcome = execute(shell.args(["-c", script]), testkit::seconds(30)).unwrap();
-            assert_eq!(outcome.failure, None);
-            outcome.output
-        });
-        assert_ne!(roots[0], roots[1]);
-        assert!(!roots.iter().any(|root| Path::new(root).exists()));
-    }
-
-    #[test]
-    fn failures_timeouts_and_skips_are_told_apart() {
-        let run = |script, seconds: f64| {
-            execute(
-                Command::new("sh").args(["-c", script]),
-                testkit::seconds(seconds),
-            )
-            .unwrap()
-        };
-        let passed = run("true", 60.0);
-        assert!(passed.failure.is_none() && passed.skip().is_none());
-        let failed = run("echo out; echo err >&2; exit 3", 60.0);
-        assert!(failed.failure.is_some());
-        assert_eq!(failed.output, "out\nerr\n");
-        assert_eq!(run("echo SKIPPED: why", 60.0).skip(), Some("SKIPPED: why"));
-        assert!(
-            run("exec sleep 900", 0.1)
-                .failure
-                .unwrap()
-                .starts_with("timed out")
-        );
     }
 }

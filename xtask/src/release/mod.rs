@@ -1,11 +1,15 @@
 //! `cargo xtask release`: checks that are too slow for CI, or whose result can change without a
 //! commit. `CONTRIBUTING.md` lists the tools that they need.
 
+pub(crate) mod mixed;
+mod progress;
+
 use {
     crate::{
         cargo::{self, call},
         image,
     },
+    progress::Progress,
     std::{
         env, fs,
         io::{Error, Result},
@@ -24,17 +28,19 @@ const TARGETS: [&str; 3] = [
 ];
 
 /// The last release. Without it, cargo-semver-checks would download an unrelated crate.
-pub(crate) const BASELINE: &str = "95a27974";
+const BASELINE: &str = "a4585e67";
 /// Named, because `--workspace` leaves out the services, which are not published.
-const LIBRARIES: [&str; 11] = [
+const LIBRARIES: [&str; 13] = [
     "mosaik",
     "mosaik-attest",
+    "mosaik-bft",
     "mosaik-image",
     "mosaik-jwt",
     "mosaik-primitives",
     "mosaik-protocol",
     "mosaik-relay",
     "mosaik-storage",
+    "near-intents",
     "near-intents-core",
     "zipnet",
     "zipnet-core",
@@ -42,22 +48,26 @@ const LIBRARIES: [&str; 11] = [
 
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 10] = [
-    ("semver", semver),
-    ("mixed", crate::mixed::run),
+const CHECKS: [(&str, Check); 11] = [
+    ("semver", |root| semver(root, BASELINE)),
+    ("mixed", |root| mixed::run(root, BASELINE)),
     ("packages", |root| {
         crate::outside::check(root, true).map_err(Error::other)
     }),
     ("docs", docs),
     ("python", crate::python::wheel),
-    ("deny", deny),
+    ("deny", |root| deny(root, &["bans", "licenses", "sources"])),
     ("targets", targets),
     ("image", |root| image::run(root, 1)),
     ("confidential", crate::confidential::run),
     ("newest", newest),
+    ("advisories", advisories),
 ];
 
-/// Runs all checks, or only the named one, and reports every failure.
+/// The checks of what others have published, whose earlier results say nothing about today.
+const ALWAYS: [&str; 2] = ["newest", "advisories"];
+
+/// Runs the named check, or all checks that these sources have not passed yet, and reports every failure.
 pub(crate) fn run(root: &Path, only: Option<&str>) -> Result<()> {
     let names = CHECKS.map(|(name, _)| name);
     if let Some(name) = only
@@ -68,13 +78,23 @@ pub(crate) fn run(root: &Path, only: Option<&str>) -> Result<()> {
             "unknown check {name}; choose one of {names}"
         )));
     }
+    run_checks(root, &CHECKS, only)
+}
+
+fn run_checks(root: &Path, checks: &[(&str, Check)], only: Option<&str>) -> Result<()> {
+    let progress = Progress::of(root)?;
     let mut failed = Vec::new();
-    for (name, check) in CHECKS {
-        if only.is_none_or(|only| only == name) {
-            println!("== {name}");
-            if let Err(error) = check(root) {
-                failed.push(format!("{name} failed: {error}"));
-            }
+    for &(name, check) in checks {
+        if only.is_some_and(|only| only != name) {
+            continue;
+        }
+        if only.is_none() && !ALWAYS.contains(&name) && progress.has_passed(name) {
+            println!("== {name}: has already passed with these sources");
+            continue;
+        }
+        println!("== {name}");
+        if let Err(error) = progress.record(name, || check(root)) {
+            failed.push(format!("{name} failed: {error}"));
         }
     }
     if failed.is_empty() {
@@ -96,12 +116,12 @@ fn plugin(root: &Path, name: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// Checks that the libraries keep the public API of the last release.
-fn semver(root: &Path) -> Result<()> {
+/// Checks that the libraries keep the public API of the release at `commit`.
+pub(crate) fn semver(root: &Path, commit: &str) -> Result<()> {
     let mut command = plugin(root, "semver-checks")?;
     command
         // Judged by their numbers alone, versions before 1.0 could break anything.
-        .args(["--baseline-rev", BASELINE, "--release-type", "minor"])
+        .args(["--baseline-rev", commit, "--release-type", "minor"])
         .args(LIBRARIES.iter().flat_map(|name| ["--package", name]))
         // Otherwise the dependencies are built again for each version of each library.
         .env("CARGO_BUILD_BUILD_DIR", root.join("target/semver-build"));
@@ -119,9 +139,18 @@ fn docs(root: &Path) -> Result<()> {
     )
 }
 
-/// Checks the dependencies for security advisories, and against the rules in `deny.toml`.
-fn deny(root: &Path) -> Result<()> {
-    call(plugin(root, "deny")?.args(["--workspace", "--locked", "check"]))
+/// Checks the dependencies against these sections of `deny.toml`.
+fn deny(root: &Path, sections: &[&str]) -> Result<()> {
+    call(
+        plugin(root, "deny")?
+            .args(["--workspace", "--locked", "check"])
+            .args(sections),
+    )
+}
+
+fn advisories(root: &Path) -> Result<()> {
+    println!("this check needs the internet, to fetch RustSec's database");
+    deny(root, &["advisories"])
 }
 
 /// Type-checks the library and the tool for other systems, with the oldest supported Rust.
@@ -174,4 +203,57 @@ fn newest(root: &Path) -> Result<()> {
     let outcome = run(&["update"]).and_then(|()| run(&["check", "--workspace", "--all-targets"]));
     fs::write(lock_file, locked)?;
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        std::sync::Mutex,
+        testkit::{TempDir, programs},
+    };
+
+    #[test]
+    fn a_run_resumes_until_the_sources_change() {
+        static RAN: Mutex<String> = Mutex::new(String::new());
+        fn check<const NAME: char>(root: &Path) -> Result<()> {
+            RAN.lock().unwrap().push(NAME);
+            if root.join(format!("target/{NAME}-fails")).exists() {
+                return Err(Error::other("as planned"));
+            }
+            Ok(())
+        }
+        if !programs::has("git") {
+            return;
+        }
+        let root = TempDir::new("release");
+        call(Command::new("git").arg("init").arg(root.path())).unwrap();
+        fs::write(root.file(".gitignore"), "target").unwrap();
+        fs::create_dir(root.file("target")).unwrap();
+        let run = |only, ran: &str| {
+            let checks: [(_, Check); 3] = [
+                ("a", check::<'a'>),
+                ("b", check::<'b'>),
+                ("newest", check::<'n'>),
+            ];
+            let result = run_checks(root.path(), &checks, only);
+            assert_eq!(std::mem::take(&mut *RAN.lock().unwrap()), ran);
+            result
+        };
+
+        fs::write(root.file("target/b-fails"), "").unwrap();
+        run(None, "abn").unwrap_err();
+        run(None, "bn").unwrap_err();
+        fs::rename(root.file("target/b-fails"), root.file("target/a-fails")).unwrap();
+        run(None, "bn").unwrap();
+        // A named check always runs, and its failure replaces an earlier pass.
+        run(Some("a"), "a").unwrap_err();
+        fs::remove_file(root.file("target/a-fails")).unwrap();
+        run(None, "an").unwrap();
+        for text in ["new", "changed"] {
+            fs::write(root.file("source.rs"), text).unwrap();
+            run(None, "abn").unwrap();
+            run(None, "n").unwrap();
+        }
+    }
 }

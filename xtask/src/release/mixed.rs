@@ -1,9 +1,8 @@
-//! `cargo xtask release mixed`: upgrades running networks from the last release.
+//! `cargo xtask release mixed [COMMIT]`: upgrades running networks from a release.
 
 use {
     crate::{
         cargo::{self, call},
-        release::BASELINE,
         test,
     },
     std::{fs, io::Result, path::Path, process::Command},
@@ -12,14 +11,14 @@ use {
 /// The tests that start with the programs of `testkit::released`.
 const TESTS: [&str; 3] = ["released_clients_", "_are_upgraded_", "killing_any_role"];
 
-pub(crate) fn run(root: &Path) -> Result<()> {
+pub(crate) fn run(root: &Path, commit: &str) -> Result<()> {
     let target = root.canonicalize()?.join("target");
-    let (source, archive) = (target.join(BASELINE), target.join("released.tar"));
+    let (source, archive) = (target.join(commit), target.join("released.tar"));
     fs::create_dir_all(&source)?;
     call(
         Command::new("git")
             .current_dir(root)
-            .args(["archive", BASELINE, "-o"])
+            .args(["archive", commit, "-o"])
             .arg(&archive),
     )?;
     call(
