@@ -15,6 +15,8 @@ concurrency:
 env:
   CARGO_INCREMENTAL: "0"
   MOSAIK_PRESET: local
+  # The jobs keep third-party builds with rust-cache instead.
+  MOSAIK_CI_CACHE: ""
   # A newer clippy has new warnings, which would fail an unrelated change.
   RUSTUP_TOOLCHAIN: "1.95.0"
 
@@ -32,9 +34,8 @@ jobs:
       matrix:
         steps:
           - fmt tidy manual receipts
-          - python outside demo examples sdk
+          - python outside demo examples sdk simulator
           - test
-          - simulator
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6

@@ -1,7 +1,5 @@
 //! CI has no separate run of clippy, so `.ci/rustc` must reject what clippy rejects.
 
-#![cfg(unix)]
-
 use {
     std::{fs, path::Path, process::Command},
     testkit::TempDir,
