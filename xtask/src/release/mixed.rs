@@ -30,7 +30,7 @@ pub(crate) fn run(root: &Path, commit: &str) -> Result<()> {
     call(
         cargo::fresh()
             .current_dir(&source)
-            // Share the dependencies that are equal, but keep the programs apart from today's. Selecting a
+            // Share the dependencies whose builds are equal, but keep the programs apart from today's. Selecting a
             // test gives the dependencies the features that they have in the tests.
             .env("CARGO_BUILD_BUILD_DIR", &target)
             .env("CARGO_PROFILE_DEV_DEBUG", "false")

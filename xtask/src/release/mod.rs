@@ -133,7 +133,7 @@ fn docs(root: &Path) -> Result<()> {
     // The binaries `mosaik`, `mosaik-sim`, `near-intents` and `zipnet` would overwrite the docs of their libraries.
     call(
         crate::test::workspace(root, "doc")
-            .args(["--no-deps", "--lib", "--examples"])
+            .args(["--keep-going", "--no-deps", "--lib", "--examples"])
             .args(["--bin", "[!mnz]*", "--bin", "mosaik-bench"])
             .env("RUSTDOCFLAGS", "-D warnings"),
     )

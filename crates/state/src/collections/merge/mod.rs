@@ -1,6 +1,6 @@
 //! Merges two diverged copies of a collection by replaying the losing side's writes (ADR 13).
 //!
-//! The losing side [rewrites](rewrite) each command to expect the values that it replaced, which
+//! The losing side rewrites each command to expect the values that it replaced, which
 //! the [`Journal`] records. The winning side applies this *carried* command like any other, and
 //! adds a [`Report`] if the values differ. Each kind of collection has its own [`Rules`].
 //!
@@ -153,7 +153,7 @@ pub trait Rules<S: State> {
     fn carry<'a>(operation: S::Operation<'a>, past: Past<'a>) -> Option<Carried<S::Operation<'a>>>;
 
     /// On the winning side, atomically applies an operation unless it conflicts, and returns
-    /// whether it did. Collections that never use [`Form::Guarded`] need not override this.
+    /// whether it did. Collections that never use `Form::Guarded` need not override this.
     fn apply_guarded(
         _state: &mut S,
         _operation: S::Operation<'_>,
