@@ -47,6 +47,6 @@ mod tests {
         ];
         let tests = tests.map(|(name, seconds)| (name.to_owned(), seconds));
         let named = unexplained(reasons, &tests).map(|(name, _)| name);
-        assert_eq!(Vec::from_iter(named), ["a/b known_too", "a/b bare"]);
+        assert_eq!(named.collect::<Vec<_>>(), ["a/b known_too", "a/b bare"]);
     }
 }

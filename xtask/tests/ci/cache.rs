@@ -62,7 +62,7 @@ fn only_an_intact_build_of_an_unchanged_dependency_is_reused() {
     assert!(is_reused(cache, 2, 1));
     assert!(!is_reused(cache, 2, 2));
 
-    let archives = Vec::from_iter(fs::read_dir(cache).unwrap().flatten());
+    let archives: Vec<_> = fs::read_dir(cache).unwrap().flatten().collect();
     assert_eq!(archives.len(), 1, "an outdated archive is removed");
     let archive = archives[0].path();
     let whole = fs::read(&archive).unwrap();
