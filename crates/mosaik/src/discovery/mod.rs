@@ -55,6 +55,12 @@ pub(crate) use bootstrap::rendezvous::control_directories;
 #[doc(hidden)]
 pub use bootstrap::rendezvous::{RemovedFile, runtime_directories};
 
+/// Only Unix has runtime directories.
+#[cfg(not(unix))]
+pub(crate) const fn runtime_directories(_: &str) -> Vec<std::io::Result<std::path::PathBuf>> {
+    Vec::new()
+}
+
 pub use {
     crate::peer::{
         Error, InvalidLocation, Location, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry,

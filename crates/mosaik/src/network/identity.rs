@@ -95,6 +95,7 @@ pub(super) fn check(directory: &Path) -> io::Result<()> {
 }
 
 /// Syncs the directory and its ancestors, which may also have just been created.
+#[cfg_attr(not(unix), expect(unused_variables))]
 fn sync_ancestors(directory: &Path) -> io::Result<()> {
     #[cfg(unix)]
     for directory in directory.canonicalize()?.ancestors() {

@@ -71,7 +71,7 @@ pub(super) fn start(
     links: &Links,
     inspector: &Arc<Inspector>,
     disk: Option<Opened>,
-    keeper: Option<Arc<Keeper>>,
+    #[cfg_attr(not(unix), expect(unused_variables))] keeper: Option<Arc<Keeper>>,
 ) {
     let (tasks, groups) = (links.tasks(), &inspector.groups);
     if let Some(disk) = &disk {
