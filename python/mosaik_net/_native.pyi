@@ -84,7 +84,8 @@ class Wakeups:
     def take(self) -> list[int]: ...
 
 @final
-class Data: ...
+class Data:
+    def is_same(self, other: Data) -> bool: ...
 
 @final
 class Codec:

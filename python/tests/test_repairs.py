@@ -110,6 +110,13 @@ async def test_python_manages_what_the_tool_manages(world: World) -> None:
     await stock.clear()
     assert await stock.size() == 0
 
+    # A `HashSet` of Rust is stored in any order, like this list.
+    await (await net.map("tags", str, list[int])).insert("a", [2, 1])
+    tags = await net.map("tags", str, set[int])
+    for expected in ({1, 3}, {1, 2}):
+        change = tags.transaction().expect("a", expected).remove("a")
+        assert await change.commit() == (expected == {1, 2})
+
 
 async def test_a_test_gets_a_network_of_its_own(
     mosaik_server: Server, mosaik_network: mosaik.blocking.Network, api: str

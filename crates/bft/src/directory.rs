@@ -3,8 +3,8 @@
 //! The folder is named after the group's name, not its id, so that a changed charter is noticed.
 
 use {
-    crate::{charter::Charter, group::JoinError, status::Halt},
-    mosaik::Digest,
+    crate::{charter::Charter, group::JoinError, machine::Machine, status::Halt},
+    mosaik::{Digest, dynamic::Shape},
     std::{
         fs::{self, DirBuilder, File},
         io::{self, Write},
@@ -14,6 +14,8 @@ use {
 };
 
 const MARKER: &str = "group";
+/// The exact shape of the commands with which the replica last ran.
+const COMMANDS: &str = "commands";
 const FORMAT: &str = "mosaik-bft 3";
 
 pub(crate) fn of(data_dir: &Path, charter: &Charter) -> PathBuf {
@@ -49,6 +51,45 @@ pub(crate) fn prepare(data_dir: &Path, charter: &Charter) -> Result<PathBuf, Joi
     })
 }
 
+/// Like [`prepare`], but also refuses a change of the commands that only their exact shape shows. Checkpoints have the
+/// released shape, so that 0.7.0 opens them.
+pub(crate) fn prepare_for<M: Machine>(
+    data_dir: &Path,
+    charter: &Charter,
+) -> Result<PathBuf, JoinError> {
+    let directory = prepare(data_dir, charter)?;
+    if let Some(shape) = Shape::of::<M::Command>() {
+        check_commands(&directory.join(COMMANDS), &shape)?;
+    }
+    Ok(directory)
+}
+
+fn check_commands(path: &Path, shape: &Shape) -> Result<(), Halt> {
+    let failed =
+        |error: &dyn core::fmt::Display| Halt::Storage(format!("{}: {error}", path.display()));
+    let wire = shape.to_marked_wire();
+    match fs::read(path) {
+        Ok(stored) if stored == wire => return Ok(()),
+        Ok(stored) => {
+            let stored = Shape::from_wire(&stored).map_err(|error| failed(&error))?;
+            // The checkpoint refuses a change that the released shapes show.
+            if shape
+                .released()
+                .positional_conflict(stored.released())
+                .is_some()
+            {
+                return Ok(());
+            }
+            if let Some(why) = shape.positional_conflict(&stored) {
+                return Err(Halt::OtherTypes(format!("`Command`: {why}")));
+            }
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(failed(&error)),
+    }
+    replace(path, &wire).map_err(|error| failed(&error))
+}
+
 fn create(directory: &Path, charter: &Charter) -> io::Result<()> {
     // The folder holds this validator's share of the group's key.
     DirBuilder::new()
@@ -74,4 +115,25 @@ pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 pub(crate) fn sync(directory: &Path) -> io::Result<()> {
     let mut folders = directory.ancestors().take(3);
     folders.try_for_each(|folder| File::open(folder)?.sync_all())
+}
+
+#[test]
+fn a_change_that_the_released_shape_hides_is_refused() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    enum Command<N> {
+        Deposit(u8, u32),
+        Adjust(u8, N),
+    }
+
+    let directory = testkit::TempDir::new("commands");
+    let shapes = [
+        Shape::of::<Command<i64>>(),
+        Shape::of::<Command<u64>>(),
+        Shape::of::<Command<i64>>(),
+    ];
+    let outcomes = shapes.map(|shape| check_commands(&directory.file(COMMANDS), &shape.unwrap()));
+    assert!(matches!(
+        outcomes,
+        [Ok(()), Err(Halt::OtherTypes(_)), Ok(())]
+    ));
 }

@@ -120,7 +120,7 @@ async fn start<M: Machine>(
     let (role, root, listeners) = match network.data_dir() {
         Some(data_dir) => (
             Role::Server,
-            Some(directory::prepare(data_dir, charter)?),
+            Some(directory::prepare_for::<M>(data_dir, charter)?),
             Links::listen(network, charter).or(Err(JoinError::AlreadyJoined))?,
         ),
         None if is_listed => return Err(JoinError::NoDataDir),

@@ -11,6 +11,7 @@ use {
     mosaik::{
         Datum, GroupId, NetworkId, PeerId,
         groups::{ApplyContext, Cursor, ResultSlot, StateMachine, Term},
+        primitives::Audience,
     },
     std::{
         any::Any,
@@ -82,7 +83,7 @@ impl<M: Machine> Work<M> {
     pub(crate) fn run(self, machine: &mut M, ctx: &mut Context<'_>) -> Vec<Outcome<Bytes>> {
         let mut room = RESULT_BYTES;
         let mut outcome = |run: &mut dyn FnMut() -> Option<M::QueryResult>| match contained(|| {
-            run().map(|result| result.encode())
+            run().map(|result| result.encoded_for(Audience::Bytewise))
         }) {
             Ok(None) => Outcome::Applied(None),
             Ok(Some(Ok(bytes))) if bytes.len() <= room => {
@@ -117,7 +118,7 @@ impl<M: Machine> Work<M> {
 /// lengths are compared, because a hash map encodes in any order.
 pub(crate) fn decode_whole<T: Datum>(item: &Bytes) -> Option<T> {
     let value = T::decode(item).ok()?;
-    (value.encode().ok()?.len() == item.len()).then_some(value)
+    (value.encoded_for(Audience::Bytewise).ok()?.len() == item.len()).then_some(value)
 }
 
 /// Runs the program's code, and returns the message if it panics.
@@ -249,6 +250,26 @@ impl ApplyContext for Context<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn validity_depends_neither_on_earlier_commands_nor_on_the_release() {
+        #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+        enum Command {
+            Add(u64, u8),
+            Adjust(u64, i64),
+            Describe(u64, serde_json::Value),
+        }
+
+        let rare = Command::Describe(1, serde_json::json!({ "a": 1 }));
+        let bytes = rare.encoded_for(Audience::Bytewise).unwrap();
+        for _ in 0..100 {
+            assert_eq!(
+                decode_whole(&Bytes::from_static(&[1, 1, 9])),
+                Some(Command::Adjust(1, -5))
+            );
+        }
+        assert_eq!(decode_whole(&bytes), Some(rare));
+    }
 
     #[test]
     fn the_start_of_another_type_is_not_a_value() {

@@ -199,7 +199,7 @@ async fn answer(
         (None, Some(_)) if !route.may_lack_body() => {
             return Err(Kind::Malformed.because("the body is empty; expected JSON"));
         }
-        (None, _) => Value::Unit,
+        (None, _) => Value::Unit.into(),
     };
     let request = Request {
         context,

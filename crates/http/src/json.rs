@@ -4,7 +4,10 @@
 use {
     crate::problem::{Kind, Problem},
     core::fmt::Display,
-    mosaik::dynamic::{Id, Node, Number, Shape, Value},
+    mosaik::{
+        dynamic::{Id, Node, Number, Shape, Value},
+        primitives::numbers,
+    },
     std::sync::Arc,
 };
 
@@ -194,16 +197,45 @@ fn convert(value: &Value, shape: &Shape) -> Result<Value, Problem> {
     }
 }
 
+/// JSON from a request. Only its text shows whether parsing has rounded a number.
+pub(crate) struct Parsed {
+    pub(crate) value: Value,
+    text: String,
+}
+
+impl Parsed {
+    pub(crate) fn new(text: String) -> Result<Self, mosaik::dynamic::ValueError> {
+        Value::from_json(&text).map(|value| Self { value, text })
+    }
+}
+
+impl From<Value> for Parsed {
+    fn from(value: Value) -> Self {
+        Self {
+            value,
+            text: String::new(),
+        }
+    }
+}
+
 /// Converts a request's JSON for the first of `shapes` that it fits. Without any, the value stays as it is.
-pub(crate) fn fitted(value: &Value, shapes: &[Arc<Shape>]) -> Result<Value, Problem> {
+pub(crate) fn fitted(
+    Parsed { value, text }: &Parsed,
+    shapes: &[Arc<Shape>],
+) -> Result<Value, Problem> {
+    let rounded = |why| misfit("", why);
     let mut first = None;
     for shape in shapes {
         match convert(value, shape) {
-            Ok(value) => return Ok(value),
+            Ok(value) => {
+                numbers::check(text, |probe| convert(probe, shape).is_ok()).map_err(rounded)?;
+                return Ok(value);
+            }
             Err(problem) => first = first.or(Some(problem)),
         }
     }
-    first.map_or_else(|| Ok(unwrapped(value)), Err)
+    first.map_or_else(|| numbers::check_untyped(text).map_err(rounded), Err)?;
+    Ok(unwrapped(value))
 }
 
 /// Converts a key from a URL. Text has no quotes there, and other keys are JSON.
@@ -211,10 +243,10 @@ pub(crate) fn key(given: &str, shapes: &[Arc<Shape>]) -> Result<Value, Problem> 
     let is_text = |it: &Arc<Shape>| {
         matches!(it.nodes()[0], Node::Text | Node::Char) || it.has_uuids() && it.nodes().len() == 1
     };
-    let parsed = Value::from_json(given)
+    let parsed = Parsed::new(given.to_owned())
         .ok()
         .filter(|_| !shapes.iter().any(is_text));
-    fitted(&parsed.unwrap_or_else(|| text(given)), shapes).map_err(|mut problem| {
+    fitted(&parsed.unwrap_or_else(|| text(given).into()), shapes).map_err(|mut problem| {
         problem.detail.insert_str(0, "the key does not fit: ");
         problem
     })

@@ -4,6 +4,7 @@ use {
     crate::{
         caller::Context,
         events::Position,
+        json::Parsed,
         limits::{
             CLIENT_TIMEOUT, ELEMENT_BYTES, MAX_BODY_BYTES, MAX_ELEMENTS, Permit, Resource, Share,
         },
@@ -18,7 +19,7 @@ use {
         header::CONTENT_ENCODING,
         http::request::Parts,
     },
-    mosaik::{dynamic::Value, primitives::text},
+    mosaik::primitives::text,
     percent_encoding::percent_decode_str,
 };
 
@@ -31,7 +32,7 @@ pub(crate) struct Request {
     pub(crate) names: Vec<String>,
     pub(crate) params: Params,
     pub(crate) headers: HeaderMap,
-    pub(crate) body: Value,
+    pub(crate) body: Parsed,
 }
 
 fn decode(encoded: &str) -> Result<String, Problem> {
@@ -183,7 +184,7 @@ pub(crate) async fn body(
     head: &Parts,
     mut body: Incoming,
     share: &Share,
-) -> Result<(Option<Value>, Permit), Problem> {
+) -> Result<(Option<Parsed>, Permit), Problem> {
     if head
         .headers
         .get(CONTENT_ENCODING)
@@ -229,7 +230,7 @@ pub(crate) async fn body(
         return Err(Kind::TooLarge.because(format_args!("a body can have {MAX_ELEMENTS} elements")));
     }
     memory.merge(share.take(Resource::Memory, count * ELEMENT_BYTES)?);
-    let parsed = (!json.trim().is_empty()).then(|| Value::from_json(&json));
+    let parsed = (!json.trim().is_empty()).then(|| Parsed::new(json));
     Ok((
         parsed
             .transpose()

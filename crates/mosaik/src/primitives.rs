@@ -12,7 +12,7 @@ pub use {
 };
 
 #[doc(hidden)]
-pub use mosaik_primitives::{Unreadable, shape, text};
+pub use mosaik_primitives::{Unreadable, datum::Audience, dynamic::numbers, shape, text};
 
 /// Serialization, with size limits on decoding.
 pub mod encoding {

@@ -63,13 +63,6 @@ pub fn deserialize<T: DeserializeOwned>(bytes: impl AsRef<[u8]>) -> Result<T, De
     postcard::from_bytes(bytes.as_ref())
 }
 
-/// Decodes a value from the start of `bytes` and returns it with the remaining bytes.
-pub(crate) fn take_from_bytes<T: DeserializeOwned>(
-    bytes: &[u8],
-) -> Result<(T, &[u8]), DecodeError> {
-    postcard::take_from_bytes(bytes)
-}
-
 /// Why bytes from a peer or a file were rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

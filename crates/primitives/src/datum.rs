@@ -1,5 +1,7 @@
 //! [`Datum`]: any value that can be sent through a stream, in a call or in a group's log.
 
+#[doc(hidden)]
+pub use crate::encoding::{Audience, has_one_encoding, may_be_same};
 use {
     crate::{
         codec::{DecodeError, EncodeError},
@@ -23,7 +25,8 @@ use {
 /// Values are encoded with postcard, without names, if that is enough. Otherwise the encoding
 /// contains the names of fields and variants. This applies to types that need self-describing data
 /// (`serde_json::Value`, untagged and internally tagged enums, flattened fields), and to values
-/// that leave out fields (`skip_serializing_if`). If a type cannot decode its own encoding, such as
+/// that leave out fields (`skip_serializing_if`), or that a reader could otherwise mistake for others.
+/// If a type cannot decode its own encoding, such as
 /// an untagged enum with a `u128`, encoding the value fails.
 ///
 /// A type without serde support can implement [`encode`](Self::encode) and [`decode`](Self::decode)
@@ -62,6 +65,26 @@ pub trait Datum: Sized + Send + 'static {
         })?;
         buffer.extend_from_slice(&bytes);
         Ok(())
+    }
+
+    /// Like `encode_into`, for readers that may not go by the type's shape.
+    #[doc(hidden)]
+    fn encode_for(&self, audience: Audience, buffer: &mut BytesMut) -> Result<(), EncodeError> {
+        let _ = audience;
+        self.encode_into(buffer)
+    }
+
+    /// Like `encode`, for readers that may not go by the type's shape.
+    #[doc(hidden)]
+    fn encoded_for(&self, audience: Audience) -> Result<Bytes, Self::EncodeError> {
+        let _ = audience;
+        self.encode()
+    }
+
+    /// Returns whether two values are equal, in whatever order their maps and hash sets iterate.
+    #[doc(hidden)]
+    fn is_same_datum(&self, other: &Self) -> bool {
+        matches!((self.encode(), other.encode()), (Ok(one), Ok(other)) if one == other)
     }
 
     /// Returns the type's shape, or `None` if it is unknown. See [`Shape::of`].
@@ -127,8 +150,12 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     type EncodeError = EncodeError;
 
     fn encode(&self) -> Result<Bytes, EncodeError> {
+        self.encoded_for(Audience::Anyone)
+    }
+
+    fn encoded_for(&self, audience: Audience) -> Result<Bytes, EncodeError> {
         let mut buffer = BytesMut::new();
-        encoding::encode_into(self, &mut buffer)?;
+        encoding::encode_into(self, audience, &mut buffer)?;
         Ok(buffer.freeze())
     }
 
@@ -137,7 +164,15 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     fn encode_into(&self, buffer: &mut BytesMut) -> Result<(), EncodeError> {
-        encoding::encode_into(self, buffer)
+        encoding::encode_into(self, Audience::Anyone, buffer)
+    }
+
+    fn encode_for(&self, audience: Audience, buffer: &mut BytesMut) -> Result<(), EncodeError> {
+        encoding::encode_into(self, audience, buffer)
+    }
+
+    fn is_same_datum(&self, other: &Self) -> bool {
+        encoding::is_same(self, other)
     }
 
     fn shape() -> Option<Arc<Shape>> {
@@ -192,7 +227,12 @@ impl<T> DerefMut for Encoded<T> {
 
 impl<T: Datum> Serialize for Encoded<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let bytes = self.0.encode().map_err(ser::Error::custom)?;
+        // The container may be a key. A command with text forms has no such encoding, but state sync must send it.
+        let bytes = self
+            .0
+            .encoded_for(Audience::Bytewise)
+            .or_else(|_| self.0.encoded_for(Audience::SameType))
+            .map_err(ser::Error::custom)?;
         bytes.serialize(serializer)
     }
 }

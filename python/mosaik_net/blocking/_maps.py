@@ -144,11 +144,17 @@ class Transaction(Generic[K, T]):
         """Makes all changes and returns `True`, or none if a condition does not hold."""
         expected = []
         for key, value in self._expected:
-            # `get` also returns `None` for an entry that has that value.
-            stored = run(self._handle.get(key)) if value is None else None
-            is_none = stored is not None and self._values.decode(stored) is None
-            expected.append((key, stored if is_none else value))
+            stored = run(self._handle.get(key))
+            is_same = stored is not None and self._is_read_as(stored, value)
+            expected.append((key, stored if is_same else value))
         return run(self._handle.transact(expected, self._changes))
+
+    def _is_read_as(self, stored: _native.Data, value: _native.Data | None) -> bool:
+        """Compares as `get` shows a value: with sorted sets and defaults, and possibly `None`."""
+        read = self._values.decode(stored)
+        if value is None:
+            return read is None
+        return value.is_same(stored) or value.is_same(self._values.encode(read))
 
 
 class Watch(Source[Changes[K, T]]):

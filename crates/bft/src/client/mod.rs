@@ -21,7 +21,7 @@ use {
     bytes::Bytes,
     core::{fmt, time::Duration},
     futures::FutureExt,
-    mosaik::{Datum, Digest, Network},
+    mosaik::{Datum, Digest, Network, primitives::Audience},
     parking_lot::Mutex,
     rand_chacha::rand_core::SeedableRng,
     session::{Author, Session},
@@ -213,7 +213,10 @@ impl<M: Machine> Client<M> {
 }
 
 fn body(is_query: bool, items: impl IntoIterator<Item: Datum>) -> Result<Body, ExecuteError> {
-    let items: Result<_, _> = items.into_iter().map(|item| item.encode()).collect();
+    let items: Result<_, _> = items
+        .into_iter()
+        .map(|item| item.encoded_for(Audience::Bytewise))
+        .collect();
     let items = items.map_err(|error| ExecuteError::Encode(error.to_string()))?;
     Ok(Body { is_query, items })
 }

@@ -13,7 +13,7 @@ use {
 
 const NAMES: [&str; 3] = ["Command", "Query", "QueryResult"];
 
-/// The shapes of the types in [`NAMES`]. A type with its own encoding has none.
+/// The released shapes of the types in [`NAMES`]. A type with its own encoding has none.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Types([Option<Shape>; 3]);
 
@@ -24,7 +24,7 @@ impl Types {
             Shape::of::<M::Query>(),
             Shape::of::<M::QueryResult>(),
         ];
-        Self(shapes.map(|shape| shape.map(Arc::unwrap_or_clone)))
+        Self(shapes.map(|shape| shape.map(|shape| shape.released().clone())))
     }
 
     /// Returns the variants of commands and of queries that `other` lacks.

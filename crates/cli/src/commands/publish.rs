@@ -179,7 +179,7 @@ fn value_of<I: Datum>(
     let value = Value::from_json(line).map_err(|why| why.to_string())?;
     // The stream has no type, but a program that subscribed later must still be able to read it.
     let Some(shape) = producer.consumer_shape().borrow().clone() else {
-        return numbers::check(line, |_| true).map(|()| Some(value));
+        return numbers::check_untyped(line).map(|()| Some(value));
     };
     numbers::check(line, |probe| shape.fit(probe).is_ok())?;
     let bytes = shape.encode_value(&value).map_err(|why| why.to_string())?;

@@ -4,7 +4,6 @@ pub(crate) mod confirm;
 pub(crate) mod input;
 pub(crate) mod item;
 pub(crate) mod json;
-pub(crate) mod numbers;
 pub(crate) mod opaque;
 pub(crate) mod output;
 pub(crate) mod shown;
@@ -12,3 +11,5 @@ pub(crate) mod stderr;
 pub(crate) mod text;
 pub(crate) mod units;
 pub(crate) mod uuids;
+
+pub(crate) use mosaik::primitives::numbers;

@@ -102,7 +102,7 @@ pub(crate) async fn delete(request: &Request) -> Result<Reply, Problem> {
     write(request, None).await
 }
 
-async fn write(request: &Request, new: Option<&Value>) -> Result<Reply, Problem> {
+async fn write(request: &Request, new: Option<&json::Parsed>) -> Result<Reply, Problem> {
     let params = &request.params;
     let fence = params
         .get(&FENCE)

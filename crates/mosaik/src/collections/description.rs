@@ -88,7 +88,7 @@ impl Opening {
             store: self.store,
             name: self.name.as_deref().unwrap_or_default().to_owned(),
             of: of.to_owned(),
-            types: self.types.clone(),
+            types: self.seeded.as_ref().unwrap_or(&self.types).clone(),
             order: self.order,
             consensus: config.consensus.clone(),
             secret: match config.secret {

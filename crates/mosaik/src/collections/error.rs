@@ -86,7 +86,8 @@ pub enum Error<T> {
     #[error("{1}")]
     Invalid(T, String),
     /// This node is a [client](crate::keepers::Role::Client), and the keepers refuse to create the
-    /// collection. The text has the reason and the remedy.
+    /// collection. Also returned without keepers, if a compatible value type has the content under another id. The text
+    /// has the reason and the remedy.
     #[error("The keepers do not keep the collection: {1}")]
     NotKept(T, String),
     /// The collection is sealed, because its content [moves](super::CollectionConfig::migrating_from)

@@ -102,6 +102,7 @@ mod displaced;
 pub mod dynamic;
 mod error;
 mod handle;
+mod keys;
 mod lifecycle;
 mod locks;
 pub(crate) mod machine;
@@ -122,6 +123,7 @@ mod version;
 mod when;
 
 pub(crate) use mosaik_state::collections as state;
+pub(crate) use reading::reading_of;
 pub use {
     crate::util::progress::{JobState, MAX_DELAY, Progress},
     claims::{Claim, RetryPolicy},

@@ -68,7 +68,7 @@ impl<S: State> Access<S> {
         let is_direct = stored == Some((self.schema(), &expected[..]));
         if let Some((written_as, bytes)) = stored.filter(|_| !is_direct) {
             let read = self.decode::<V>(written_as, bytes);
-            if read.is_ok_and(|read| encode(&read).is_ok_and(|read| read == expected)) {
+            if read.is_ok_and(|read| value.is_some_and(|value| read.is_same_datum(value))) {
                 return Ok(Some(bytes.to_vec()));
             }
             if bytes == expected {
@@ -149,9 +149,14 @@ impl<S: State> Access<S> {
         item: &Item,
         read: &V,
     ) -> Result<Option<Original>, Refusal> {
-        let declared = self.store.read().schemas.get(item.schema()).cloned();
-        let writer = declared.as_deref().unwrap_or(&self.reader.schema).shape();
-        let Some(writer) = writer.filter(|_| !self.is_lossy) else {
+        let writer = {
+            let schemas = &self.store.read().schemas;
+            let declared = schemas
+                .get(item.schema())
+                .map(|declared| schemas.exact(declared));
+            declared.unwrap_or(&self.reader.schema).shape().cloned()
+        };
+        let Some(writer) = writer.as_ref().filter(|_| !self.is_lossy) else {
             return Ok(None);
         };
         let bytes = item.value();

@@ -5,6 +5,7 @@ use {
         Error, Key, Value, Version,
         client::Remote,
         error::Refusal,
+        keys::Keys,
         reading::{Access, unreadable::Place},
         replacing::{Original, encode},
         replicated::Replicated,
@@ -139,17 +140,25 @@ impl<K: Key, V: Value> Transaction<K, V> {
         remote.write(operation(&encoded)).await
     }
 
+    fn keys(&self) -> Keys<'_, Keyed<MapKind>, K> {
+        match &self.map {
+            Either::Left(replica) => replica.keys(),
+            Either::Right(_) => Keys::bytewise(),
+        }
+    }
+
     fn encode(
         &self,
         map: &Access<Keyed<MapKind>>,
         stored: impl Iterator<Item = Option<Item>>,
     ) -> Result<Encodings, Refusal> {
         let place = Place::key::<K>();
+        let mut keys = self.keys();
         let mut expected = Vec::with_capacity(self.expected.len());
         // The expected values that may have unknown fields, by encoded key.
         let mut originals = BTreeMap::new();
         for ((key, value), stored) in self.expected.iter().zip(stored) {
-            let encoded = Encoded::default().key(key)?;
+            let encoded = keys.append(Encoded::default(), key)?;
             let (bytes, original) = map.condition(place, stored.as_ref(), value.as_ref())?;
             if let Some(original) = original {
                 originals.insert(encoded.nth(0).to_vec(), original);
@@ -160,7 +169,12 @@ impl<K: Key, V: Value> Transaction<K, V> {
         let mut changes = Vec::with_capacity(self.changes.len());
         let mut removed = BTreeSet::new();
         for (key, value, ttl) in &self.changes {
-            let encoded = Encoded::default().key(key)?;
+            let encoded = keys.append(Encoded::default(), key)?;
+            if value.is_none() {
+                let removal =
+                    |item: Item| ((Encoded::default().stored_key(item.key()), None), None);
+                changes.extend(keys.shadowed(key).map(removal));
+            }
             let key = encoded.nth(0);
             let value = match value {
                 None => {
@@ -188,9 +202,9 @@ impl<K: Key, V: Value> Transaction<K, V> {
         &self,
         originals: &'o BTreeMap<Vec<u8>, Original>,
     ) -> Result<Moved<'o>, Refusal> {
-        let mut removed = Moved::new();
+        let (mut removed, mut keys) = (Moved::new(), self.keys());
         for (key, ..) in self.changes.iter().filter(|(_, value, _)| value.is_none()) {
-            if let Some(original) = originals.get(Encoded::default().key(key)?.nth(0)) {
+            if let Some(original) = originals.get(keys.append(Encoded::default(), key)?.nth(0)) {
                 removed
                     .entry(original.as_read())
                     .or_default()

@@ -1,8 +1,11 @@
 //! The [`Value`], [`Key`] and [`OrderedKey`] traits, and their encoding.
 
 use {
-    super::error::Refusal, crate::primitives::Datum, bytes::BytesMut, core::hash::Hash,
-    mosaik_primitives::EncodeError,
+    super::error::Refusal,
+    crate::primitives::Datum,
+    bytes::BytesMut,
+    core::hash::Hash,
+    mosaik_primitives::{EncodeError, datum::Audience},
 };
 
 /// Maximum encoded size of a key.
@@ -12,16 +15,16 @@ pub const MAX_VALUE_BYTES: usize = 8 << 20;
 
 /// A type that can be stored in a collection.
 ///
-/// Values are compared by their encoding. If equal values can encode differently, as with a
-/// `HashMap`, compare-exchange may fail to match. Use a `BTreeMap`, or
-/// [`Map::update`](super::Map::update), which compares the stored bytes.
+/// Conditional writes compare values by what they serialize, in whatever order a map or a `HashSet`
+/// iterates.
 pub trait Value: Clone + Datum + Sync {}
 
 impl<T: Clone + Datum + Sync> Value for T {}
 
 /// A type that can be used as a collection key.
 ///
-/// Keys are compared by their encoding, which for most types agrees with `Eq`.
+/// A handle with a replica compares keys by `Eq`, in reads and in writes. Clients, servers and the tool
+/// compare their encodings, so normalise keys such as the decimals 1.5 and 1.50 if those write too.
 ///
 /// `Hash`, `Eq` and decoding must not access the collection, because they run while it is locked.
 pub trait Key: Value + Hash + Eq {}
@@ -74,12 +77,14 @@ impl Default for Encoded {
 }
 
 impl Encoded {
-    fn push<D: Datum>(&mut self, datum: &D, max: usize) -> Result<(), Refusal> {
+    fn push<D: Datum>(&mut self, datum: &D, audience: Audience, max: usize) -> Result<(), Refusal> {
         let start = self.bytes.len();
-        datum.encode_into(&mut self.bytes).map_err(|error| {
-            tracing::warn!(why = %datum.why_refused(), "a value cannot be encoded");
-            Refusal::Encoding(error)
-        })?;
+        datum
+            .encode_for(audience, &mut self.bytes)
+            .map_err(|error| {
+                tracing::warn!(why = %datum.why_refused(), "a value cannot be encoded");
+                Refusal::Encoding(error)
+            })?;
         let written = &self.bytes[start..];
         if written.len() > max {
             let bytes = written.len();
@@ -95,11 +100,20 @@ impl Encoded {
     }
 
     pub(super) fn key<K: Key>(mut self, key: &K) -> Result<Self, Refusal> {
-        self.push(key, MAX_KEY_BYTES).map(|()| self)
+        self.push(key, Audience::Bytewise, MAX_KEY_BYTES)
+            .map(|()| self)
+    }
+
+    /// Appends a key that is already encoded.
+    pub(super) fn stored_key(mut self, key: &[u8]) -> Self {
+        self.bytes.extend_from_slice(key);
+        self.ends.push(self.bytes.len());
+        self
     }
 
     pub(super) fn value<V: Value>(mut self, value: &V) -> Result<Self, Refusal> {
-        self.push(value, MAX_VALUE_BYTES).map(|()| self)
+        self.push(value, Audience::Anyone, MAX_VALUE_BYTES)
+            .map(|()| self)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
@@ -107,6 +121,11 @@ impl Encoded {
         starts
             .zip(&self.ends)
             .map(|(start, end)| &self.bytes[start..*end])
+    }
+
+    /// Returns the content, if that is a single key or value.
+    pub(super) fn only(&self) -> Option<&[u8]> {
+        (self.ends.len() == 1).then(|| self.last())
     }
 
     /// Returns the key or value that was appended last.

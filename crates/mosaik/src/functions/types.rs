@@ -6,7 +6,7 @@
 
 use {
     crate::{
-        dynamic::{Value, ValueError},
+        dynamic::{Node, Value, ValueError},
         primitives::Datum,
     },
     bytes::Bytes,
@@ -62,7 +62,8 @@ impl Shapes {
         let shape = |wire: &[u8]| Shape::from_wire(wire).ok().map(Arc::new);
         Self {
             request: shape(&described.request),
-            response: shape(&described.answer),
+            response: shape(&described.answer)
+                .inspect(|shape| crate::util::warn_if_doubtful(shape)),
             error: shape(&described.error),
             is_streaming: false,
         }
@@ -125,17 +126,23 @@ pub(super) fn nest(message: Bytes, form: Option<&Arc<Shape>>) -> Result<Bytes, V
     }
 }
 
-/// Encodes a function's types, or returns no bytes if they are too large.
+/// Encodes a function's types. If they are too large, leaves out their notes, or else returns no bytes.
 fn describe(shapes: [&Option<Arc<Shape>>; 3], to_wire: fn(&Shape) -> Bytes) -> Bytes {
-    let [request, answer, error] = shapes.map(|it| it.as_deref().map(to_wire).unwrap_or_default());
-    let wire = Described {
-        request,
-        answer,
-        error,
-    }
-    .to_versioned()
-    .ok();
-    wire.filter(|it| it.len() <= MAX_BYTES).unwrap_or_default()
+    let encode = |to_wire: fn(&Shape) -> Bytes| {
+        let [request, answer, error] =
+            shapes.map(|shape| shape.as_deref().map(to_wire).unwrap_or_default());
+        let wire = Described {
+            request,
+            answer,
+            error,
+        }
+        .to_versioned()
+        .ok();
+        wire.filter(|wire| wire.len() <= MAX_BYTES)
+    };
+    encode(to_wire)
+        .or_else(|| encode(Shape::to_wire))
+        .unwrap_or_default()
 }
 
 impl Types {
@@ -149,7 +156,7 @@ impl Types {
     }
 
     fn new(shapes: [Option<Arc<Shape>>; 3], chosen: Shapes) -> Self {
-        let wire = describe(shapes.each_ref(), Shape::to_wire);
+        let wire = describe(shapes.each_ref(), Shape::to_exact_wire);
         let digest = Digest::hash(&wire);
         let (first, _) = digest.as_bytes().split_first_chunk().expect("32 bytes");
         let [request, answer, error] = shapes;
@@ -249,7 +256,12 @@ impl Types {
         };
         Ok(self.chosen_readings(
             reading(self.answer.as_ref(), &handler.answer)?,
-            reading(self.error.as_ref(), &handler.error).unwrap_or_default(),
+            match (&self.error, Shape::from_wire(&handler.error)) {
+                // A caller with the error type `()` only wants to know that the call has failed.
+                (Some(reader), _) if reader.nodes() == [Node::Unit] => Reading::default(),
+                (Some(reader), Ok(writer)) => reader.lenient_reading(&Arc::new(writer)),
+                _ => reading(None, &handler.error)?,
+            },
         ))
     }
 }
@@ -257,7 +269,8 @@ impl Types {
 fn reading(reader: Option<&Arc<Shape>>, writer: &[u8]) -> Result<Reading, Mismatch> {
     match (reader, Shape::from_wire(writer)) {
         (Some(reader), Ok(writer)) => reader.reads(&Arc::new(writer)),
-        _ => Ok(Reading::default()),
+        (None, Ok(writer)) => Ok(Reading::by_name(Arc::new(writer))),
+        (_, Err(_)) => Ok(Reading::default()),
     }
 }
 
@@ -277,6 +290,15 @@ mod tests {
         #[serde(default)]
         urgent: bool,
         from: String,
+    }
+
+    #[test]
+    fn an_error_of_another_type_is_never_taken_for_another_value() {
+        let handler = Types::of::<(), (), i64>(Shapes::default()).to_wire();
+        let caller = Types::of::<(), (), u64>(Shapes::default());
+        let reading = caller.readings(&handler).unwrap().error;
+        let read = |error: i64| reading.decode::<u64>(&error.encode().unwrap()).ok();
+        assert_eq!([read(100), read(-5)], [Some(100), None]);
     }
 
     #[test]

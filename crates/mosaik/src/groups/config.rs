@@ -16,9 +16,12 @@ use {
         util::{GroupId, impl_debug, inspection::report::Subject},
     },
     core::time::Duration,
-    mosaik_primitives::{Digest, UniqueId},
+    mosaik_primitives::{Digest, UniqueId, shape::Shape},
     std::sync::Arc,
 };
+
+/// The kind of the groups that are no collection or topic.
+const PROGRAMS: &str = "group";
 
 /// Settings that apply to all groups of a node.
 #[derive(Clone, Debug)]
@@ -110,6 +113,8 @@ pub struct GroupConfig {
     kind: Arc<str>,
     /// The key and value types of a collection, for reports.
     types: [String; 2],
+    /// The shape of the commands, unless they have an encoding of their own.
+    pub(super) commands: fn() -> Option<Arc<Shape>>,
     pub(crate) custody: Custody,
     pub(crate) naming: Naming,
 }
@@ -140,8 +145,9 @@ impl GroupConfig {
             signatures,
             durability: Durability::Memory,
             name: core::any::type_name::<M>().into(),
-            kind: "group".into(),
+            kind: PROGRAMS.into(),
             types: Default::default(),
+            commands: Shape::of::<M::Command>,
             custody: Custody::default(),
             naming: Naming::default(),
         };
@@ -173,6 +179,11 @@ impl GroupConfig {
 
     pub(crate) fn kind(&self) -> &str {
         &self.kind
+    }
+
+    /// Returns whether the group runs a program's own state machine.
+    pub(crate) fn is_programs(&self) -> bool {
+        *self.kind == *PROGRAMS && !matches!(self.custody, Custody::Registry(_))
     }
 
     /// Returns the id that this collection would have with another description.

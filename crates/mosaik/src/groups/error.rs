@@ -81,6 +81,12 @@ pub enum Halted {
     /// commands and answers no queries until its state agrees again or has been replaced.
     #[error("this replica's state differs from the majority's; `mosaik inspect` has the remedy")]
     Diverged,
+    /// The state machine's command type has changed so that stored commands would run as others. The data is untouched.
+    #[error(
+        "the stored commands would be misread, because the command type has changed: {0}. Undo that change, and append a \
+         new variant instead"
+    )]
+    OtherCommands(Arc<str>),
 }
 
 /// An error from executing commands.

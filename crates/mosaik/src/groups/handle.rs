@@ -9,7 +9,6 @@ use {
         cursor::Cursor,
         driver::{
             Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot,
-            blocked::Blocked,
             proposing::results::{Filled, ResultSlot},
             setup::Shared,
         },
@@ -28,10 +27,10 @@ use {
     },
     bytes::{Bytes, BytesMut},
     core::{fmt, future::Future, panic::AssertUnwindSafe},
-    mosaik_primitives::ShortFmtExt,
+    mosaik_primitives::{ShortFmtExt, datum::Audience},
     mosaik_protocol::consensus::{NotDone, Outcome, limits},
     std::{panic::catch_unwind, sync::Arc},
-    tokio::sync::{broadcast, oneshot, watch},
+    tokio::sync::{broadcast, oneshot},
 };
 
 /// Maximum total size of the commands in one proposal.
@@ -118,10 +117,16 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.is_keeper()
     }
 
-    /// Watches why the group cannot be used, if it is under keepers.
-    pub(crate) fn blocked_under_keepers(&self) -> Option<watch::Receiver<Blocked>> {
-        let shared = &self.0.shared;
-        shared.kept.as_ref().map(|_| shared.blocked.subscribe())
+    /// Returns a function that tells why the keepers or this node refuse to create the group, if they do by then.
+    pub(crate) fn refusal(&self) -> impl FnOnce() -> Option<String> + use<M> {
+        let shared = Arc::clone(&self.0.shared);
+        move || {
+            let blocked = shared.blocked.borrow();
+            blocked
+                .not_kept
+                .clone()
+                .or_else(|| blocked.namesake.clone())
+        }
     }
 
     /// Returns this node's bonds: its authenticated sessions with other members of the group.
@@ -505,10 +510,12 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
     let mut ends = Vec::with_capacity(commands.len());
     for command in commands {
         let start = buffer.len();
-        command.encode_into(&mut buffer).map_err(|error| {
-            tracing::warn!(why = %command.why_refused(), "a command cannot be encoded");
-            NotSent::Encoding(error)
-        })?;
+        command
+            .encode_for(Audience::SameType, &mut buffer)
+            .map_err(|error| {
+                tracing::warn!(why = %command.why_refused(), "a command cannot be encoded");
+                NotSent::Encoding(error)
+            })?;
         // `AssertUnwindSafe` is fine here, because nothing is reused if user code panics.
         let read = || M::Command::reads_back(&buffer[start..]);
         match catch_unwind(AssertUnwindSafe(read)) {

@@ -39,6 +39,7 @@ pub(crate) mod naming;
 pub(crate) mod origins;
 pub(crate) mod patrol;
 mod query;
+pub(crate) mod records;
 mod registry;
 mod replica;
 pub(crate) mod secrets;

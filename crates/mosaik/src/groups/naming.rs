@@ -28,6 +28,8 @@ pub(crate) struct Naming {
     pub(crate) name: Option<Digest>,
     /// Guesses earlier descriptions from the current one, for data that was stored without its name.
     pub(crate) earlier_kinds: Option<fn(&str) -> Vec<String>>,
+    /// The descriptions that the collection has for compatible versions of its value type.
+    pub(crate) alternatives: Vec<String>,
     /// Whether a server or a migration has opened the group. These expect others of the same name.
     pub(crate) is_internal: bool,
     /// Whether the group stays out of the node's discovery entry, because its members are those of the keepers' registry.

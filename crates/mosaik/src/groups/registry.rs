@@ -576,6 +576,7 @@ impl Groups {
             durable,
             machine: Arc::clone(&applier) as _,
             shared: SharedGuard::new(Arc::clone(&shared)),
+            objection: None,
         };
         if let Some(why) = refusal {
             join.refuse(Some(why));

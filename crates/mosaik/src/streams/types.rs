@@ -1,14 +1,14 @@
 //! Checks that the item types of a producer and a consumer are compatible.
 //!
 //! In the handshake, each side sends the schema ("shape") of its item type, and both run
-//! the same check. If either schema is missing, the types are assumed to match. The
+//! the same check. If either schema is missing, the check passes. The
 //! subscription then ends if an item cannot be decoded.
 
 use {
     crate::{
         dynamic::{Node, Value},
         primitives::{Datum, encoding::EncodeError},
-        util::{LogOnce, PeerId},
+        util::{LogOnce, PeerId, warn_if_doubtful},
     },
     bytes::{Bytes, BytesMut},
     core::{
@@ -135,7 +135,7 @@ impl Offered {
     /// Returns the encoded schema of the item type, or empty bytes if the type has no schema.
     pub(super) fn to_wire(&self) -> Bytes {
         self.shape()
-            .map(|shape| shape.to_wire())
+            .map(|shape| shape.to_exact_wire())
             .unwrap_or_default()
     }
 
@@ -197,10 +197,11 @@ impl Wanted {
 
     /// Returns the encoded schema, or its `nested` form. Returns no bytes if there is none or it exceeds `max` bytes.
     pub(super) fn to_wire(&self, nested: Option<Arc<Shape>>, max: usize) -> Bytes {
-        let shape = nested
-            .or_else(|| self.shape())
-            .map(|shape| shape.to_marked_wire());
-        shape.filter(|wire| wire.len() <= max).unwrap_or_default()
+        let shape = nested.or_else(|| self.shape());
+        let mut wires = shape
+            .iter()
+            .flat_map(|shape| [shape.to_marked_wire(), shape.to_wire()]);
+        wires.find(|wire| wire.len() <= max).unwrap_or_default()
     }
 
     /// Returns how to decode a producer's items. `offered` is the producer's encoded schema.
@@ -210,9 +211,16 @@ impl Wanted {
             self.offered.lock().clone_from(&writer);
         }
         let chosen = self.nested_for(offered).or_else(|| self.chosen.clone());
+        if let Some(writer) = writer
+            .as_ref()
+            .filter(|_| self.is_dynamic && chosen.is_none())
+        {
+            warn_if_doubtful(writer);
+        }
         let reading = match (chosen.clone().or_else(self.of_type), writer) {
             (Some(reader), Some(writer)) => reader.reads(&writer)?,
-            _ => Reading::default(),
+            (None, Some(writer)) => Reading::by_name(writer),
+            (_, None) => Reading::default(),
         };
         Ok(reading.into_shape(chosen))
     }

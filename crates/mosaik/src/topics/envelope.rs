@@ -5,7 +5,7 @@
 
 use {
     bytes::{Bytes, BytesMut},
-    mosaik_primitives::Datum,
+    mosaik_primitives::{Datum, datum::Audience},
     mosaik_state::cluster::Stamp,
     serde::{Serialize, de::DeserializeOwned},
 };
@@ -41,11 +41,11 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for Envelope<T> {
 
     fn encode(&self) -> postcard::Result<Bytes> {
         match self {
-            Self::Bare(message) => message.encode(),
+            Self::Bare(message) => message.encoded_for(Audience::SameType),
             Self::Stamped(stamp, message) => {
                 let mut bytes =
                     postcard::to_extend(&(MARKER, stamp), BytesMut::with_capacity(128))?;
-                message.encode_into(&mut bytes)?;
+                message.encode_for(Audience::SameType, &mut bytes)?;
                 Ok(bytes.freeze())
             }
         }

@@ -3,6 +3,7 @@
 pub mod backoff;
 mod builder_error;
 mod debug;
+mod doubt;
 mod example;
 mod file;
 mod ids;
@@ -24,6 +25,7 @@ pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use {
     builder_error::builder_error,
     debug::impl_debug,
+    doubt::warn_if_doubtful,
     example::example,
     file::replace_file,
     late::{ByReason, metrics},

@@ -8,11 +8,26 @@ macro_rules! shapes {
         #[test]
         fn formats_are_pinned() {
             let shapes = [$(mosaik_primitives::shape::Shape::of::<$datum>()),+];
-            $crate::util::pinned::bytes($name, shapes.map(|it| it.expect("a shape").to_wire()));
+            $crate::util::pinned::both_shapes($name, &shapes.map(|shape| shape.expect("a shape")));
         }
     };
 }
 pub(crate) use shapes;
+
+/// Pins the released shapes, and the exact ones if those show more.
+#[cfg(test)]
+pub(crate) fn both_shapes(name: &str, shapes: &[std::sync::Arc<mosaik_primitives::shape::Shape>]) {
+    bytes(name, shapes.iter().map(|shape| shape.to_wire()));
+    if shapes
+        .iter()
+        .any(|shape| shape.to_exact_wire() != shape.to_wire())
+    {
+        bytes(
+            &format!("{name}, exactly"),
+            shapes.iter().map(|shape| shape.to_text()),
+        );
+    }
+}
 
 /// Pins the output of a hand-written encoder.
 #[cfg(test)]

@@ -1,9 +1,11 @@
 //! Collections, tested through the public API on loopback.
 
+mod alternatives;
 mod apart;
 mod content;
 mod dead_letters;
 mod durable;
+mod equality;
 mod expiry;
 #[cfg(target_os = "linux")]
 mod full_disk;

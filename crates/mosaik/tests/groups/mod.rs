@@ -2,6 +2,7 @@
 
 mod apart;
 mod bonds;
+pub mod commands;
 mod endings;
 mod hostile;
 mod machines;

@@ -16,6 +16,7 @@ mod refusals;
 mod repairs;
 mod servers;
 mod shares;
+mod signatures;
 mod topics;
 mod workers;
 

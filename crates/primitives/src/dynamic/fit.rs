@@ -3,7 +3,7 @@
 //! The conversions are those of `serde_json`, and those that let one type read another's values.
 
 use {
-    super::{MAX_VALUE_BYTES, Value, ValueError, error::quoted, spelling},
+    super::{MAX_VALUE_BYTES, Value, ValueError, error::quoted, numbers::is_rounded, spelling},
     crate::{
         encoding::MAX_DEPTH,
         shape::{Id, Node, Number, Record, Shape, Shown, Variant},
@@ -67,6 +67,10 @@ impl Fitter<'_> {
         Ok(match (shape.node(id), value) {
             _ if self.uuid == Some(id) => uuid(value).ok_or_else(|| expected("a UUID", value))?,
             (Node::Any, _) if is_deeper(value, MAX_DEPTH - self.depth) => return Err(too_deep()),
+            (Node::Any, _) if !is_read && value.find(&is_rounded).is_some() => {
+                return Err(ValueError::new("a number has too many digits"));
+            }
+            (Node::Number(Number::F64), _) if is_rounded(value) => Value::F64(f64::NAN),
             (Node::Any, _)
             | (Node::Bool, Value::Bool(_))
             | (Node::Char, Value::Char(_))
@@ -291,7 +295,9 @@ impl Fitter<'_> {
             let value = match (values.next(), values.next()) {
                 (_, Some(_)) => return refuse(&"the field occurs twice"),
                 (Some((_, value)), _) => self.fit(field.of, value).map_err(in_field)?,
-                _ if field.is_required => {
+                _ if field.is_required
+                    && !(field.may_have_default && self.purpose == Purpose::Read) =>
+                {
                     let part = self.shape.part(field.of);
                     return refuse(&format_args!("missing field, expected {part}"));
                 }

@@ -5,14 +5,17 @@
 use {
     super::{
         Value, ValueError,
+        numbers::rounded_number,
         scanner::{self, Scanner, put_string},
         spelling,
     },
-    core::fmt::Debug,
+    core::{cell::Cell, fmt::Debug},
 };
 
 /// The nesting limit, which is also that of `serde_json`.
 const MAX_DEPTH: usize = 128;
+
+type ReadNumber<'r> = &'r dyn Fn(&str) -> Option<Value>;
 
 impl Value {
     /// Parses JSON, with integers exact up to 128 bits.
@@ -20,8 +23,20 @@ impl Value {
     /// An object becomes a [`Value::Map`] that is sorted by name, as in `serde_json::Value`. An
     /// object that repeats a name is refused.
     pub fn from_json(json: &str) -> Result<Self, ValueError> {
-        let mut scanner = Scanner::new(json);
-        let parsed = parse(&mut scanner, 0).and_then(|value| scanner.end().map(|()| value));
+        Self::from_json_marking(json, &|_| false)
+    }
+
+    /// Parses JSON, with [`rounded_number`] in place of the numbers whose ordinal `is_marked`.
+    pub(super) fn from_json_marking(
+        json: &str,
+        is_marked: &dyn Fn(usize) -> bool,
+    ) -> Result<Self, ValueError> {
+        let (mut scanner, count) = (Scanner::new(json), Cell::new(0));
+        let read = |word: &str| {
+            let is_marked = is_marked(count.replace(count.get() + 1));
+            is_marked.then(rounded_number).or_else(|| number(word))
+        };
+        let parsed = parse(&mut scanner, 0, &read).and_then(|value| scanner.end().map(|()| value));
         parsed.map_err(|why| ValueError::new(format_args!("invalid JSON: {why}")))
     }
 
@@ -36,15 +51,19 @@ impl Value {
     }
 }
 
-fn parse(scanner: &mut Scanner<'_>, depth: usize) -> scanner::Result<Value> {
+fn parse(
+    scanner: &mut Scanner<'_>,
+    depth: usize,
+    number: ReadNumber<'_>,
+) -> scanner::Result<Value> {
     if depth == MAX_DEPTH {
         return Err(scanner.error(format_args!("nested more than {MAX_DEPTH} deep")));
     }
     if scanner.eat('[') {
-        return list(scanner, ']', |scanner| parse(scanner, depth + 1)).map(Value::Seq);
+        return list(scanner, ']', |scanner| parse(scanner, depth + 1, number)).map(Value::Seq);
     }
     if scanner.eat('{') {
-        return object(scanner, depth + 1);
+        return object(scanner, depth + 1, number);
     }
     if scanner.peek() == Some('"') {
         return scanner.string().map(Value::Text);
@@ -59,11 +78,15 @@ fn parse(scanner: &mut Scanner<'_>, depth: usize) -> scanner::Result<Value> {
     Ok(value)
 }
 
-fn object(scanner: &mut Scanner<'_>, depth: usize) -> scanner::Result<Value> {
+fn object(
+    scanner: &mut Scanner<'_>,
+    depth: usize,
+    number: ReadNumber<'_>,
+) -> scanner::Result<Value> {
     let mut members = list(scanner, '}', |scanner| {
         let name = Value::Text(scanner.string()?);
         scanner.expect(':')?;
-        Ok((name, parse(scanner, depth)?))
+        Ok((name, parse(scanner, depth, number)?))
     })?;
     members.sort_by(|a, b| a.0.as_name().cmp(&b.0.as_name()));
     if let Some(pair) = members.windows(2).find(|pair| pair[0].0 == pair[1].0) {

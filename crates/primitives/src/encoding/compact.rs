@@ -1,16 +1,17 @@
 //! [`Compact`]: a postcard-compatible serializer that detects values postcard cannot represent.
 //!
 //! Values with skipped fields or sequences of unknown length cannot be decoded by position. They
-//! use the named encoding instead.
+//! use the named encoding instead. The serializer also follows a shape, and notices where the value departs from it.
 
 use {
     super::byte::byte_of,
     crate::{
         codec::{self, EncodeError},
+        shape::{Field, Id, Node, Number},
         varint,
     },
     bytes::{BufMut, BytesMut},
-    core::any::Any,
+    core::{any::Any, slice},
     serde::ser::{
         SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
         SerializeTupleStruct, SerializeTupleVariant, Serializer,
@@ -24,36 +25,61 @@ const BUFFER_BYTES: usize = 64;
 /// Maximum length of a `u64` encoded as a varint.
 const MAX_VARINT_BYTES: usize = 10;
 
-/// A serializer that omits field and variant names.
+/// Stands for a part that the shape does not have.
+const NO_NODE: Id = Id::MAX;
+
+/// The output of a serializer that omits field and variant names.
 struct Compact<'b> {
     out: &'b mut BytesMut,
     /// Buffers output, because appending single bytes to `out` is several times slower.
     buffer: [u8; BUFFER_BYTES],
     len: usize,
+    nodes: &'b [Node],
+    has_departed: bool,
     lacks_names: bool,
 }
 
-/// Appends the compact encoding of `value`. Returns `false` if the value needs the named encoding.
-/// In that case, and on error, the caller must discard the appended bytes.
-pub(super) fn write<T: Serialize + 'static>(value: &T, out: &mut BytesMut) -> Result<bool> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Written {
+    /// The shape describes the bytes.
+    Conforming,
+    /// The value has other names, numbers of variants, or types than the shape.
+    Departing,
+    /// The value needs the named encoding.
+    Incomplete,
+}
+
+/// Appends the compact encoding of `value`, whose shape has these `nodes`. On error, and if the
+/// result is incomplete, the caller must discard the appended bytes.
+pub(super) fn write<T: Serialize + 'static>(
+    value: &T,
+    nodes: &[Node],
+    out: &mut BytesMut,
+) -> Result<Written> {
     // Fast path for `Vec<u8>`, a common payload type.
     if let Some(bytes) = (value as &dyn Any).downcast_ref::<Vec<u8>>() {
         put_bytes(out, bytes);
-        return Ok(true);
+        return Ok(Written::Conforming);
     }
     let mut compact = Compact {
         out,
         buffer: [0; BUFFER_BYTES],
         len: 0,
+        nodes,
+        has_departed: false,
         lacks_names: false,
     };
-    let written = value.serialize(&mut compact);
+    let written = value.serialize(compact.part(0));
     if compact.lacks_names {
-        return Ok(false);
+        return Ok(Written::Incomplete);
     }
     written?;
     compact.append();
-    Ok(true)
+    Ok(if compact.has_departed {
+        Written::Departing
+    } else {
+        Written::Conforming
+    })
 }
 
 pub(super) fn read<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T> {
@@ -65,7 +91,33 @@ pub(super) fn read<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T> {
     value.map_or_else(|| codec::deserialize(bytes), Ok)
 }
 
-impl Compact<'_> {
+impl<'b> Compact<'b> {
+    #[inline]
+    fn node(&self, id: Id) -> &'b Node {
+        self.nodes.get(usize::from(id)).unwrap_or(&Node::Any)
+    }
+
+    #[inline]
+    fn part(&mut self, id: Id) -> Part<'_, 'b> {
+        Part {
+            node: self.node(id),
+            out: self,
+        }
+    }
+
+    #[inline]
+    const fn expect(&mut self, conforms: bool) {
+        if !conforms {
+            self.depart();
+        }
+    }
+
+    #[cold]
+    const fn depart(&mut self) -> Id {
+        self.has_departed = true;
+        NO_NODE
+    }
+
     fn append(&mut self) {
         self.out.extend_from_slice(&self.buffer[..self.len]);
         self.len = 0;
@@ -82,12 +134,20 @@ impl Compact<'_> {
 
     #[inline]
     fn varint(&mut self, value: u64) {
+        match value {
+            0..0x80 => self.push(value as u8),
+            _ => self.long_varint(value),
+        }
+    }
+
+    fn long_varint(&mut self, value: u64) {
         if self.len > BUFFER_BYTES - MAX_VARINT_BYTES {
             self.append();
         }
         self.len += varint::encode(value, &mut self.buffer[self.len..]);
     }
 
+    #[inline]
     fn slice(&mut self, bytes: &[u8]) {
         let end = self.len + bytes.len();
         if let Some(target) = self.buffer.get_mut(self.len..end) {
@@ -97,6 +157,27 @@ impl Compact<'_> {
             self.append();
             self.out.extend_from_slice(bytes);
         }
+    }
+
+    fn wide(&mut self, value: u128) {
+        self.append();
+        varint::put_wide(self.out, value);
+    }
+
+    #[inline]
+    fn sized(&mut self, bytes: &[u8]) {
+        self.varint(bytes.len() as u64);
+        self.slice(bytes);
+    }
+
+    /// Writes the length of a sequence or map.
+    #[inline]
+    fn count(&mut self, len: Option<usize>) -> Result<usize> {
+        let Some(len) = len else {
+            return self.refuse();
+        };
+        self.varint(len as u64);
+        Ok(len)
     }
 
     fn refuse<T>(&mut self) -> Result<T> {
@@ -118,113 +199,134 @@ pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-impl Serializer for &mut Compact<'_> {
+/// The serializer for one part of a value, which should have the type `node`.
+struct Part<'c, 'b> {
+    out: &'c mut Compact<'b>,
+    node: &'b Node,
+}
+
+impl<'c, 'b> Part<'c, 'b> {
+    /// Writes a variant's index, and returns the serializer for its content.
+    #[inline]
+    fn variant(self, index: u32, name: &str, has_content: bool) -> Self {
+        self.out.varint(index.into());
+        let content = if let Node::Enum(variants) = self.node
+            && let Some(variant) = variants.get(index as usize)
+            && *variant.name == *name
+            && variant.of.is_some() == has_content
+        {
+            variant.of.unwrap_or(NO_NODE)
+        } else {
+            self.out.depart()
+        };
+        self.out.part(content)
+    }
+
+    /// Returns the type of a sequence's elements. Byte strings are encoded like sequences.
+    #[inline]
+    fn element(&mut self) -> &'b Node {
+        let id = match self.node {
+            Node::Seq(of) => *of,
+            Node::Bytes | Node::Text => return &Node::Number(Number::U8),
+            _ => self.out.depart(),
+        };
+        self.out.node(id)
+    }
+
+    #[inline]
+    fn elements(self, each: &'b [Id], others: &'b Node, left: usize) -> Elements<'c, 'b> {
+        Elements {
+            out: self.out,
+            each: each.iter(),
+            others,
+            left,
+        }
+    }
+}
+
+macro_rules! leaves {
+    ($out:ident, $value:ident; $($method:ident($type:ty) $node:pat => $write:expr;)*) => {$(
+        #[inline]
+        fn $method(self, $value: $type) -> Result<()> {
+            let $out = self.out;
+            $out.expect(matches!(self.node, $node));
+            $write;
+            Ok(())
+        }
+    )*};
+}
+
+impl<'c, 'b> Serializer for Part<'c, 'b> {
     type Ok = ();
     type Error = EncodeError;
-    type SerializeSeq = Self;
-    type SerializeTuple = Self;
-    type SerializeTupleStruct = Self;
-    type SerializeTupleVariant = Self;
-    type SerializeMap = Self;
-    type SerializeStruct = Self;
-    type SerializeStructVariant = Self;
+    type SerializeSeq = Elements<'c, 'b>;
+    type SerializeTuple = Elements<'c, 'b>;
+    type SerializeTupleStruct = Elements<'c, 'b>;
+    type SerializeTupleVariant = Elements<'c, 'b>;
+    type SerializeMap = Entries<'c, 'b>;
+    type SerializeStruct = Fields<'c, 'b>;
+    type SerializeStructVariant = Fields<'c, 'b>;
 
+    #[inline]
     fn is_human_readable(&self) -> bool {
         false
     }
 
-    fn serialize_bool(self, value: bool) -> Result<()> {
-        self.serialize_u8(value.into())
+    leaves! { out, value;
+        serialize_bool(bool) Node::Bool => out.push(value.into());
+        serialize_i8(i8) Node::Number(Number::I8) => out.push(value as u8);
+        serialize_i16(i16) Node::Number(Number::I16) => out.varint(zigzag(value.into()));
+        serialize_i32(i32) Node::Number(Number::I32) => out.varint(zigzag(value.into()));
+        serialize_i64(i64) Node::Number(Number::I64) => out.varint(zigzag(value));
+        serialize_i128(i128) Node::Number(Number::I128) => out.wide(zigzag_wide(value));
+        serialize_u8(u8) Node::Number(Number::U8) => out.push(value);
+        serialize_u16(u16) Node::Number(Number::U16) => out.varint(value.into());
+        serialize_u32(u32) Node::Number(Number::U32) => out.varint(value.into());
+        serialize_u64(u64) Node::Number(Number::U64) => out.varint(value);
+        serialize_u128(u128) Node::Number(Number::U128) => out.wide(value);
+        serialize_f32(f32) Node::Number(Number::F32) => out.slice(&value.to_le_bytes());
+        serialize_f64(f64) Node::Number(Number::F64) => out.slice(&value.to_le_bytes());
+        serialize_char(char) Node::Char | Node::Text => out.sized(value.encode_utf8(&mut [0; 4]).as_bytes());
+        serialize_str(&str) Node::Text | Node::Bytes => out.sized(value.as_bytes());
     }
 
-    fn serialize_i8(self, value: i8) -> Result<()> {
-        self.push(value as u8);
+    #[inline]
+    fn serialize_bytes(mut self, value: &[u8]) -> Result<()> {
+        let is_octets = matches!(self.element(), Node::Number(Number::U8));
+        self.out.expect(is_octets);
+        self.out.sized(value);
         Ok(())
     }
 
-    fn serialize_i16(self, value: i16) -> Result<()> {
-        self.serialize_i64(value.into())
-    }
-
-    fn serialize_i32(self, value: i32) -> Result<()> {
-        self.serialize_i64(value.into())
-    }
-
-    fn serialize_i64(self, value: i64) -> Result<()> {
-        self.serialize_u64(zigzag(value))
-    }
-
-    fn serialize_i128(self, value: i128) -> Result<()> {
-        self.serialize_u128(zigzag_wide(value))
-    }
-
-    fn serialize_u8(self, value: u8) -> Result<()> {
-        self.push(value);
-        Ok(())
-    }
-
-    fn serialize_u16(self, value: u16) -> Result<()> {
-        self.serialize_u64(value.into())
-    }
-
-    fn serialize_u32(self, value: u32) -> Result<()> {
-        self.serialize_u64(value.into())
-    }
-
-    fn serialize_u64(self, value: u64) -> Result<()> {
-        self.varint(value);
-        Ok(())
-    }
-
-    fn serialize_u128(self, value: u128) -> Result<()> {
-        self.append();
-        varint::put_wide(self.out, value);
-        Ok(())
-    }
-
-    fn serialize_f32(self, value: f32) -> Result<()> {
-        self.slice(&value.to_le_bytes());
-        Ok(())
-    }
-
-    fn serialize_f64(self, value: f64) -> Result<()> {
-        self.slice(&value.to_le_bytes());
-        Ok(())
-    }
-
-    fn serialize_char(self, value: char) -> Result<()> {
-        self.serialize_str(value.encode_utf8(&mut [0; 4]))
-    }
-
-    fn serialize_str(self, value: &str) -> Result<()> {
-        self.serialize_bytes(value.as_bytes())
-    }
-
-    fn serialize_bytes(self, value: &[u8]) -> Result<()> {
-        self.varint(value.len() as u64);
-        self.slice(value);
-        Ok(())
-    }
-
+    #[inline]
     fn serialize_none(self) -> Result<()> {
-        self.serialize_u8(0)
+        self.out.expect(matches!(self.node, Node::Option(_)));
+        self.out.push(0);
+        Ok(())
     }
 
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<()> {
-        self.push(1);
-        value.serialize(self)
+        self.out.push(1);
+        let content = match self.node {
+            Node::Option(of) => *of,
+            _ => self.out.depart(),
+        };
+        value.serialize(self.out.part(content))
     }
 
     fn serialize_unit(self) -> Result<()> {
+        self.out.expect(matches!(self.node, Node::Unit));
         Ok(())
     }
 
     fn serialize_unit_struct(self, _: &'static str) -> Result<()> {
-        Ok(())
+        self.serialize_unit()
     }
 
-    fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Result<()> {
-        self.serialize_u32(index)
+    #[inline]
+    fn serialize_unit_variant(self, _: &'static str, index: u32, name: &'static str) -> Result<()> {
+        self.variant(index, name, false);
+        Ok(())
     }
 
     fn serialize_newtype_struct<T: ?Sized + Serialize>(
@@ -239,100 +341,148 @@ impl Serializer for &mut Compact<'_> {
         self,
         _: &'static str,
         index: u32,
-        _: &'static str,
+        name: &'static str,
         value: &T,
     ) -> Result<()> {
-        self.varint(index.into());
-        value.serialize(self)
+        value.serialize(self.variant(index, name, true))
     }
 
-    fn serialize_seq(self, len: Option<usize>) -> Result<Self> {
-        match len {
-            Some(len) => self.varint(len as u64),
-            None => return self.refuse(),
-        }
-        Ok(self)
+    #[inline]
+    fn serialize_seq(mut self, len: Option<usize>) -> Result<Elements<'c, 'b>> {
+        let (len, element) = (self.out.count(len)?, self.element());
+        Ok(self.elements(&[], element, len))
     }
 
-    fn collect_seq<I>(self, items: I) -> Result<()>
+    fn collect_seq<I>(mut self, items: I) -> Result<()>
     where
         I: IntoIterator<Item: Serialize>,
     {
-        let mut items = items.into_iter();
-        match items.size_hint() {
-            (least, Some(most)) if least == most => self.varint(least as u64),
-            _ => return self.refuse(),
-        }
+        let (mut items, node, out) = (items.into_iter(), self.element(), self.out);
+        let (least, most) = items.size_hint();
+        out.count(if most == Some(least) { most } else { None })?;
         let mut bytes = [0; BUFFER_BYTES];
-        loop {
+        let mut has_bytes = matches!(node, Node::Number(Number::U8) | Node::Any);
+        out.expect(least == 0 || !matches!(node, Node::Any));
+        while has_bytes {
             let mut len = 0;
             for (byte, item) in bytes.iter_mut().zip(&mut items) {
                 let Some(next) = byte_of(&item) else {
-                    self.slice(&bytes[..len]);
-                    item.serialize(&mut *self)?;
-                    return items.try_for_each(|item| item.serialize(&mut *self));
+                    out.slice(&bytes[..core::mem::take(&mut len)]);
+                    item.serialize(Part { out, node })?;
+                    break;
                 };
                 *byte = next;
                 len += 1;
             }
-            self.slice(&bytes[..len]);
-            if len < BUFFER_BYTES {
-                return Ok(());
-            }
+            out.slice(&bytes[..len]);
+            has_bytes = len == BUFFER_BYTES;
         }
+        items.try_for_each(|item| item.serialize(Part { out, node }))
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Self> {
-        Ok(self)
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Result<Elements<'c, 'b>> {
+        let (each, others, len): (&[Id], _, _) = match self.node {
+            Node::Tuple(each) => (each, NO_NODE, each.len()),
+            Node::Array(len, of) => (&[], *of, *len as usize),
+            _ => (&[], self.out.depart(), 0),
+        };
+        let others = self.out.node(others);
+        Ok(self.elements(each, others, len))
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self> {
-        Ok(self)
+    #[inline]
+    fn serialize_tuple_struct(self, _: &'static str, len: usize) -> Result<Elements<'c, 'b>> {
+        self.serialize_tuple(len)
     }
 
+    #[inline]
     fn serialize_tuple_variant(
         self,
         _: &'static str,
         index: u32,
-        _: &'static str,
-        _: usize,
-    ) -> Result<Self> {
-        self.varint(index.into());
-        Ok(self)
+        name: &'static str,
+        len: usize,
+    ) -> Result<Elements<'c, 'b>> {
+        self.variant(index, name, true).serialize_tuple(len)
     }
 
-    fn serialize_map(self, len: Option<usize>) -> Result<Self> {
-        self.serialize_seq(len)
+    fn serialize_map(self, len: Option<usize>) -> Result<Entries<'c, 'b>> {
+        self.out.count(len)?;
+        let (key, value) = match self.node {
+            Node::Map(key, value) => (*key, *value),
+            _ => (self.out.depart(), NO_NODE),
+        };
+        Ok(Entries {
+            out: self.out,
+            key,
+            value,
+        })
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self> {
-        Ok(self)
+    #[inline]
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields<'c, 'b>> {
+        let fields = if let Node::Struct(record) = self.node {
+            record.fields.iter()
+        } else {
+            self.out.depart();
+            [].iter()
+        };
+        Ok(Fields {
+            out: self.out,
+            left: fields,
+        })
     }
 
+    #[inline]
     fn serialize_struct_variant(
         self,
-        _: &'static str,
+        of: &'static str,
         index: u32,
-        _: &'static str,
-        _: usize,
-    ) -> Result<Self> {
-        self.varint(index.into());
-        Ok(self)
+        name: &'static str,
+        len: usize,
+    ) -> Result<Fields<'c, 'b>> {
+        self.variant(index, name, true).serialize_struct(of, len)
+    }
+}
+
+struct Elements<'c, 'b> {
+    out: &'c mut Compact<'b>,
+    /// The types of a tuple's next elements, and that of all other elements.
+    each: slice::Iter<'b, Id>,
+    others: &'b Node,
+    left: usize,
+}
+
+impl<'b> Elements<'_, 'b> {
+    #[inline]
+    fn next(&mut self) -> Part<'_, 'b> {
+        self.left = self.left.wrapping_sub(1);
+        match self.each.next() {
+            Some(id) => self.out.part(*id),
+            None => Part {
+                out: self.out,
+                node: self.others,
+            },
+        }
     }
 }
 
 /// Implements the sequence and tuple traits, which write elements without separators.
 macro_rules! parts {
     ($($of:ident :: $part:ident),*) => {$(
-        impl $of for &mut Compact<'_> {
+        impl $of for Elements<'_, '_> {
             type Ok = ();
             type Error = EncodeError;
 
+            #[inline]
             fn $part<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<()> {
-                value.serialize(&mut **self)
+                value.serialize(self.next())
             }
 
+            #[inline]
             fn end(self) -> Result<()> {
+                self.out.expect(self.left == 0);
                 Ok(())
             }
         }
@@ -346,26 +496,45 @@ parts!(
     SerializeTupleVariant::serialize_field
 );
 
+struct Fields<'c, 'b> {
+    out: &'c mut Compact<'b>,
+    left: slice::Iter<'b, Field>,
+}
+
+impl<'b> Fields<'_, 'b> {
+    #[inline]
+    fn next(&mut self, name: &str) -> Part<'_, 'b> {
+        let id = match self.left.next() {
+            Some(field) if *field.name == *name => field.of,
+            _ => self.out.depart(),
+        };
+        self.out.part(id)
+    }
+}
+
 /// Implements the struct traits, which omit field names and reject skipped fields.
 macro_rules! fields {
     ($($of:ident),*) => {$(
-        impl $of for &mut Compact<'_> {
+        impl $of for Fields<'_, '_> {
             type Ok = ();
             type Error = EncodeError;
 
+            #[inline]
             fn serialize_field<T: ?Sized + Serialize>(
                 &mut self,
-                _: &'static str,
+                name: &'static str,
                 value: &T,
             ) -> Result<()> {
-                value.serialize(&mut **self)
+                value.serialize(self.next(name))
             }
 
             fn skip_field(&mut self, _: &'static str) -> Result<()> {
-                self.refuse()
+                self.out.refuse()
             }
 
+            #[inline]
             fn end(self) -> Result<()> {
+                self.out.expect(self.left.len() == 0);
                 Ok(())
             }
         }
@@ -374,16 +543,22 @@ macro_rules! fields {
 
 fields!(SerializeStruct, SerializeStructVariant);
 
-impl SerializeMap for &mut Compact<'_> {
+struct Entries<'c, 'b> {
+    out: &'c mut Compact<'b>,
+    key: Id,
+    value: Id,
+}
+
+impl SerializeMap for Entries<'_, '_> {
     type Ok = ();
     type Error = EncodeError;
 
     fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<()> {
-        key.serialize(&mut **self)
+        key.serialize(self.out.part(self.key))
     }
 
     fn serialize_value<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<()> {
-        value.serialize(&mut **self)
+        value.serialize(self.out.part(self.value))
     }
 
     fn end(self) -> Result<()> {

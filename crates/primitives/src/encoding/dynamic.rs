@@ -2,7 +2,7 @@
 
 use {
     super::{
-        MARKER,
+        Audience, MARKER,
         compact::{put_bytes, zigzag_wide},
         reader::{self, Form, Head, Input, Unreadable},
         tree::{Kind, Leaf, Tree},
@@ -104,18 +104,24 @@ impl<'a> Parser<'a> {
 
 /// Encodes a value that has been fitted to `shape`. The choice of encoding is that of
 /// [`encode_into`](super::encode_into).
-pub(crate) fn write(shape: &Shape, value: &Value) -> Result<Bytes, EncodeError> {
+pub(crate) fn write(
+    shape: &Shape,
+    value: &Value,
+    audience: Audience,
+) -> Result<Bytes, EncodeError> {
     let mut out = BytesMut::new();
-    let is_whole = !shape.needs_names() && compact(shape, 0, value, &mut out).is_some();
+    let is_whole =
+        !shape.needs_names() && compact(audience.nodes(shape), 0, value, &mut out).is_some();
     if !is_whole || out.starts_with(&MARKER) {
         out = tree(shape, Some(0), value).encode()?;
     }
     Ok(out.freeze())
 }
 
-/// Appends the compact encoding. Returns `None` if the value omits a field.
-fn compact(shape: &Shape, id: Id, value: &Value, out: &mut BytesMut) -> Option<()> {
-    match (shape.node(id), value) {
+/// Appends the compact encoding. Returns `None` if the value omits a field, or has a part of no known type.
+fn compact(nodes: &[Node], id: Id, value: &Value, out: &mut BytesMut) -> Option<()> {
+    match (&nodes[usize::from(id)], value) {
+        (Node::Any, _) => return None,
         (_, Value::Unit) => {}
         (_, Value::None) => out.put_u8(0),
         (_, Value::Bool(value)) => out.put_u8((*value).into()),
@@ -127,37 +133,42 @@ fn compact(shape: &Shape, id: Id, value: &Value, out: &mut BytesMut) -> Option<(
         (_, Value::F64(value)) => out.put_f64_le(*value),
         (_, Value::Char(value)) => put_bytes(out, value.encode_utf8(&mut [0; 4]).as_bytes()),
         (_, Value::Text(text)) => put_bytes(out, text.as_bytes()),
+        (Node::Seq(of) | Node::Array(_, of), Value::Bytes(bytes))
+            if nodes[usize::from(*of)] == Node::Any && !bytes.is_empty() =>
+        {
+            return None;
+        }
         (Node::Array(..), Value::Bytes(bytes)) => out.put_slice(bytes),
         (_, Value::Bytes(bytes)) => put_bytes(out, bytes),
         (Node::Option(of), Value::Some(value)) => {
             out.put_u8(1);
-            compact(shape, *of, value, out)?;
+            compact(nodes, *of, value, out)?;
         }
         (node, Value::Seq(elements)) => {
             if matches!(node, Node::Seq(_)) {
                 varint::put(out, elements.len() as u64);
             }
             for (element, of) in elements.iter().zip(node.elements()) {
-                compact(shape, of, element, out)?;
+                compact(nodes, of, element, out)?;
             }
         }
         (Node::Map(key_id, of), Value::Map(entries)) => {
             varint::put(out, entries.len() as u64);
             for (key, value) in entries {
-                compact(shape, *key_id, key, out)?;
-                compact(shape, *of, value, out)?;
+                compact(nodes, *key_id, key, out)?;
+                compact(nodes, *of, value, out)?;
             }
         }
         (Node::Struct(record), Value::Struct(fields)) if record.fields.len() == fields.len() => {
             for (field, (_, value)) in record.fields.iter().zip(fields) {
-                compact(shape, field.of, value, out)?;
+                compact(nodes, field.of, value, out)?;
             }
         }
         (Node::Enum(variants), Value::Variant(name, content)) => {
             let index = variants.iter().position(|one| *one.name == **name)?;
             varint::put(out, index as u64);
             if let Some(content) = content {
-                compact(shape, variants[index].of?, content, out)?;
+                compact(nodes, variants[index].of?, content, out)?;
             }
         }
         _ => return None,

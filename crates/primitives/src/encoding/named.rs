@@ -6,10 +6,13 @@
 //! preallocates for an untrusted one. A name is written in full once, and by index afterwards.
 
 use {
-    super::compact::{put_bytes, zigzag, zigzag_wide},
-    crate::codec::EncodeError,
-    crate::varint,
+    super::{
+        compact::{put_bytes, zigzag, zigzag_wide},
+        place::Place,
+    },
+    crate::{codec::EncodeError, shape::Node, varint},
     bytes::{BufMut, BytesMut},
+    core::{any::type_name, cell::Cell},
     serde::{
         Serialize,
         ser::{
@@ -92,14 +95,88 @@ pub(super) const NUMBERED_NAMES: usize = 256;
 pub(super) struct Named<'b> {
     out: &'b mut BytesMut,
     names: Vec<&'b str>,
+    place: Place<'b>,
+    /// Whether a type has been told to write its human-readable form.
+    has_text_forms: Cell<bool>,
+    /// In the canonical form, where the entries of the unfinished maps and sets start.
+    starts: Option<Vec<usize>>,
+}
+
+/// Returns bytes that are equal for equal values, in whatever order their maps and hash sets iterate.
+pub(super) fn canonical<T: Serialize>(value: &T) -> Result<BytesMut> {
+    let mut bytes = BytesMut::new();
+    let mut named = Named::new(&mut bytes);
+    named.starts = Some(Vec::new());
+    value.serialize(&mut named).map(|()| bytes)
+}
+
+/// Serde has no notion of a set, so only the name of a collection's type tells.
+fn is_hash_set(name: &str) -> bool {
+    name.split('<')
+        .next()
+        .is_some_and(|path| path.ends_with("HashSet"))
 }
 
 impl<'b> Named<'b> {
     pub(super) const fn new(out: &'b mut BytesMut) -> Self {
+        Self::with_text_forms(out, &[])
+    }
+
+    /// Asks for human-readable forms in the self-describing parts of a shape. Serde buffers tagged and untagged enums and
+    /// flattened fields, and then reads them as if the format were human-readable.
+    pub(super) const fn with_text_forms(out: &'b mut BytesMut, nodes: &'b [Node]) -> Self {
         Self {
             out,
             names: Vec::new(),
+            place: Place::root(nodes),
+            has_text_forms: Cell::new(false),
+            starts: None,
         }
+    }
+
+    pub(super) const fn has_text_forms(&self) -> bool {
+        self.has_text_forms.get()
+    }
+
+    /// Moves to the next part, and returns the place to go back to.
+    fn enter(&mut self, name: &str) -> Place<'b> {
+        let part = self.place.next(name);
+        core::mem::replace(&mut self.place, part)
+    }
+
+    fn part<T: ?Sized + Serialize>(&mut self, name: &str, value: &T) -> Result<()> {
+        let outer = self.enter(name);
+        let written = value.serialize(&mut *self);
+        self.place = outer;
+        written
+    }
+
+    fn variant(&mut self, name: &'b str) {
+        self.tag(Tag::Variant);
+        self.name(name);
+        self.enter(name);
+    }
+
+    fn start_entry(&mut self) {
+        if let Some(starts) = &mut self.starts {
+            starts.push(self.out.len());
+        }
+    }
+
+    /// Ends a collection. In the canonical form, first sorts the last `count` entries.
+    fn end_entries(&mut self, count: usize) {
+        if let Some(starts) = &mut self.starts {
+            let mut bounds = starts.split_off(starts.len().saturating_sub(count));
+            bounds.push(self.out.len());
+            let mut entries: Vec<_> = bounds
+                .windows(2)
+                .map(|pair| &self.out[pair[0]..pair[1]])
+                .collect();
+            entries.sort_unstable();
+            let sorted = entries.concat();
+            self.out[bounds[0]..].copy_from_slice(&sorted);
+        }
+        self.tag(Tag::End);
     }
 
     pub(super) fn tag(&mut self, tag: Tag) {
@@ -117,7 +194,7 @@ impl<'b> Named<'b> {
         }
         varint::put(self.out, NEW_NAME);
         put_bytes(self.out, name.as_bytes());
-        if self.names.len() < NUMBERED_NAMES {
+        if self.names.len() < NUMBERED_NAMES && self.starts.is_none() {
             self.names.push(name);
         }
     }
@@ -135,7 +212,10 @@ impl Serializer for &mut Named<'_> {
     type SerializeStructVariant = Self;
 
     fn is_human_readable(&self) -> bool {
-        false
+        let is_readable = self.place.is_self_describing();
+        self.has_text_forms
+            .set(self.has_text_forms() || is_readable);
+        is_readable
     }
 
     fn serialize_bool(self, value: bool) -> Result<()> {
@@ -235,7 +315,7 @@ impl Serializer for &mut Named<'_> {
 
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<()> {
         self.tag(Tag::Some);
-        value.serialize(self)
+        self.part("", value)
     }
 
     fn serialize_unit(self) -> Result<()> {
@@ -268,14 +348,26 @@ impl Serializer for &mut Named<'_> {
         name: &'static str,
         value: &T,
     ) -> Result<()> {
-        self.tag(Tag::Variant);
-        self.name(name);
+        self.variant(name);
         value.serialize(self)
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Self> {
         self.tag(Tag::Seq);
         Ok(self)
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<()> {
+        let is_sorted = self.starts.is_some() && is_hash_set(type_name::<I>());
+        self.tag(Tag::Seq);
+        for item in items {
+            if is_sorted {
+                self.start_entry();
+            }
+            self.part("", &item)?;
+        }
+        self.end_entries(if is_sorted { self.place.written } else { 0 });
+        Ok(())
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Self> {
@@ -293,8 +385,7 @@ impl Serializer for &mut Named<'_> {
         name: &'static str,
         _: usize,
     ) -> Result<Self> {
-        self.tag(Tag::Variant);
-        self.name(name);
+        self.variant(name);
         self.serialize_seq(None)
     }
 
@@ -315,8 +406,7 @@ impl Serializer for &mut Named<'_> {
         name: &'static str,
         len: usize,
     ) -> Result<Self> {
-        self.tag(Tag::Variant);
-        self.name(name);
+        self.variant(name);
         self.serialize_struct(of, len)
     }
 }
@@ -328,7 +418,7 @@ macro_rules! parts {
             type Error = EncodeError;
 
             fn $part<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<()> {
-                value.serialize(&mut **self)
+                self.part("", value)
             }
 
             fn end(self) -> Result<()> {
@@ -358,7 +448,7 @@ macro_rules! fields {
                 value: &T,
             ) -> Result<()> {
                 self.name(name);
-                value.serialize(&mut **self)
+                self.part(name, value)
             }
 
             fn end(self) -> Result<()> {
@@ -376,15 +466,16 @@ impl SerializeMap for &mut Named<'_> {
     type Error = EncodeError;
 
     fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<()> {
-        key.serialize(&mut **self)
+        self.start_entry();
+        self.part("", key)
     }
 
     fn serialize_value<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<()> {
-        value.serialize(&mut **self)
+        self.part("", value)
     }
 
     fn end(self) -> Result<()> {
-        self.tag(Tag::End);
+        self.end_entries(self.place.written / 2);
         Ok(())
     }
 }

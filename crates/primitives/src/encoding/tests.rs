@@ -1,10 +1,13 @@
 use {
     super::*,
-    crate::{Datum, Encoded, codec::try_serialize},
-    bytes::Bytes,
+    crate::{
+        Datum, Encoded,
+        codec::{EncodeError, try_serialize},
+    },
+    bytes::{Bytes, BytesMut},
     core::fmt::Debug,
     proptest::prelude::*,
-    serde::{Deserialize, Deserializer, Serializer},
+    serde::{Deserialize, Deserializer, Serialize, Serializer},
     std::collections::{BTreeMap, HashMap},
 };
 
@@ -238,7 +241,10 @@ fn byte_sequences_match_postcard() {
     struct Octet(u8);
     fn is_same<T: Serialize + 'static>(value: &T) {
         let mut bytes = BytesMut::new();
-        assert_eq!(compact::write(value, &mut bytes), Ok(true));
+        assert_ne!(
+            compact::write(value, &[], &mut bytes).unwrap(),
+            compact::Written::Incomplete
+        );
         assert_eq!(bytes, try_serialize(value).unwrap());
     }
     for len in [0, 1, 63, 64, 65, 127, 128, 129, 1_000] {
@@ -305,8 +311,8 @@ proptest! {
 
     #[test]
     fn values_with_names_round_trip(value in any::<Everything>()) {
-        let mut bytes = BytesMut::new();
-        prop_assert!(encode_with_names(&value, &mut bytes).is_ok());
+        let mut bytes = BytesMut::from(&MARKER[..]);
+        value.serialize(&mut named::Named::new(&mut bytes)).unwrap();
         prop_assert_eq!(Everything::decode(&bytes).unwrap(), value);
     }
 

@@ -147,10 +147,13 @@ fn hash(value: impl Hash) -> u64 {
 impl<'a> Tree<'a> {
     /// Parses a value in either encoding. `writer` is the shape of the type that encoded it.
     pub(super) fn parse(writer: &'a Shape, bytes: &'a [u8]) -> Result<Self, Unreadable> {
-        let (form, bytes) = match bytes.strip_prefix(&MARKER) {
-            Some(named) => (Form::Named, named),
-            None => (Form::Shaped(writer, 0), bytes),
-        };
+        match bytes.strip_prefix(&MARKER) {
+            Some(named) => Self::parse_as(Form::Named, named),
+            None => Self::parse_as(Form::Shaped(writer, 0), bytes),
+        }
+    }
+
+    pub(super) fn parse_as(form: Form<'a>, bytes: &'a [u8]) -> Result<Self, Unreadable> {
         let input = Input::new(bytes);
         Parser { input, parts: 0 }.tree(form, 0)
     }

@@ -1,7 +1,7 @@
 //! Checks whether one type can decode another type's values, and reports the differences if not.
 
 use {
-    super::{Field, Id, Node, Number, Record, Shape, Shown, Variant},
+    super::{Field, Id, Node, Number, Record, Shape, Shown, Variant, recovery},
     crate::{datum::Datum, encoding::Unreadable},
     core::fmt,
     std::{collections::HashSet, sync::Arc},
@@ -73,41 +73,62 @@ impl Shape {
     pub fn reads(&self, writer: &Arc<Self>) -> Result<Reading, Mismatch> {
         match self.compared_to(writer).differences {
             found if !found.is_empty() => Err(Mismatch(found)),
-            _ if self.is_laid_out_as(writer) => Ok(Reading::default()),
-            _ => Ok(Reading::by_name(Arc::clone(writer))),
+            _ => Ok(self.lenient_reading(writer)),
         }
+    }
+
+    /// Returns the decoder for values of the shape `writer`, even if only some of them fit this type.
+    #[doc(hidden)]
+    pub fn lenient_reading(&self, writer: &Arc<Self>) -> Reading {
+        if self.is_laid_out_as(writer) || self.confirms(writer) {
+            return Reading::default();
+        }
+        Reading::by_name(
+            self.corrected(writer)
+                .map_or_else(|| Arc::clone(writer), Arc::new),
+        )
+    }
+
+    /// Returns what this type knows better about the values of an earlier release than their shape `writer`.
+    pub(crate) fn corrected(&self, writer: &Self) -> Option<Self> {
+        if self.confirms(writer) {
+            return self.notes.released.is_some().then(|| self.clone());
+        }
+        writer.doubtful_variant()?;
+        let mut pairs: Vec<_> = Comparison::run(self, writer, true)
+            .seen
+            .into_iter()
+            .collect();
+        pairs.sort_unstable();
+        Some(recovery::recovered(self, writer, &pairs))
     }
 
     /// Returns `true` if unknown variants are all that keeps this type from decoding the values of
     /// the shape `writer`.
     pub fn lacks_only_variants_of(&self, writer: &Self) -> bool {
-        let comparison = self.compared_to(writer);
-        comparison.reported == comparison.unknown_variants
+        self.compared_to(writer).conflicts() == 0
     }
 
     /// Returns `true` if this type has every field and variant of the shape `writer`.
     pub(crate) fn covers(&self, writer: &Self) -> bool {
-        let comparison = self.compared_to(writer);
-        comparison.reported == 0 && !comparison.may_skip
+        let findings = self.compared_to(writer);
+        findings.reported == 0 && !findings.may_skip
     }
 
-    fn compared_to<'s>(&'s self, writer: &'s Self) -> Comparison<'s> {
-        let mut comparison = Comparison {
-            reader: self,
-            writer,
-            seen: HashSet::new(),
-            path: Vec::new(),
-            depth: 0,
-            differences: Vec::new(),
-            reported: 0,
-            unknown_variants: 0,
-            may_skip: false,
-        };
-        comparison.compare(0, 0);
-        comparison
+    fn compared_to(&self, writer: &Self) -> Findings {
+        let corrected = self.corrected(writer);
+        let exact = Comparison::run(self, corrected.as_ref().unwrap_or(writer), false).findings;
+        // A reader of an earlier release has described itself with the faults of the writer's released shape.
+        if self.notes.is_unconfirmed && exact.reported > 0 {
+            let released = Comparison::run(self, writer.released(), false).findings;
+            if released.conflicts() == 0 {
+                return released;
+            }
+        }
+        exact
     }
 
-    fn is_laid_out_as(&self, other: &Self) -> bool {
+    pub(crate) fn is_laid_out_as(&self, other: &Self) -> bool {
         let same_fields = |a: &Record, b: &Record| {
             let mut pairs = a.fields.iter().zip(&b.fields);
             a.fields.len() == b.fields.len() && pairs.all(|(a, b)| a.name == b.name && a.of == b.of)
@@ -128,6 +149,12 @@ struct Comparison<'s> {
     seen: HashSet<(Id, Id)>,
     path: Vec<String>,
     depth: usize,
+    skips_hidden_variants: bool,
+    findings: Findings,
+}
+
+#[derive(Default)]
+struct Findings {
     /// Descriptions of the first few differences.
     differences: Vec<String>,
     /// The number of all differences, and of those that are variants unknown to the reader.
@@ -137,7 +164,27 @@ struct Comparison<'s> {
     may_skip: bool,
 }
 
+impl Findings {
+    const fn conflicts(&self) -> usize {
+        self.reported - self.unknown_variants
+    }
+}
+
 impl<'s> Comparison<'s> {
+    fn run(reader: &'s Shape, writer: &'s Shape, skips_hidden_variants: bool) -> Self {
+        let mut comparison = Self {
+            reader,
+            writer,
+            seen: HashSet::new(),
+            path: Vec::new(),
+            depth: 0,
+            skips_hidden_variants,
+            findings: Findings::default(),
+        };
+        comparison.compare(0, 0);
+        comparison
+    }
+
     fn differ(&mut self, what: fmt::Arguments<'_>) {
         let text = match &*self.path {
             [] => what.to_string(),
@@ -154,10 +201,10 @@ impl<'s> Comparison<'s> {
     }
 
     fn report(&mut self, text: &str) {
-        self.reported += 1;
-        if self.differences.len() < MAX_DIFFERENCES {
+        self.findings.reported += 1;
+        if self.findings.differences.len() < MAX_DIFFERENCES {
             let text = text.chars().take(MAX_DIFFERENCE_CHARS).collect();
-            self.differences.push(text);
+            self.findings.differences.push(text);
         }
     }
 
@@ -169,7 +216,7 @@ impl<'s> Comparison<'s> {
 
     fn compare(&mut self, reader: Id, writer: Id) {
         let is_enough = self.depth >= MAX_DEPTH || self.seen.len() >= MAX_PAIRS;
-        self.may_skip |= is_enough;
+        self.findings.may_skip |= is_enough;
         if is_enough || !self.seen.insert((reader, writer)) {
             return;
         }
@@ -181,7 +228,7 @@ impl<'s> Comparison<'s> {
     fn compare_parts(&mut self, reader: Id, writer: Id) {
         let (r, w) = (self.reader.node(reader), self.writer.node(writer));
         match (r, w) {
-            (Node::Any, _) | (_, Node::Any) => self.may_skip = true,
+            (Node::Any, _) | (_, Node::Any) => self.findings.may_skip = true,
             (Node::Option(_), Node::Unit) | (Node::Text, Node::Char) => {}
             (Node::Option(r), Node::Option(w)) => self.compare(*r, *w),
             (Node::Option(r), _) => self.compare(*r, writer),
@@ -207,7 +254,7 @@ impl<'s> Comparison<'s> {
                 }
             }
             (Node::Struct(r), Node::Map(key, w)) if self.writer.takes_names(*key) => {
-                self.may_skip = true;
+                self.findings.may_skip = true;
                 for field in &r.fields {
                     self.within(&field.name, field.of, *w);
                 }
@@ -241,7 +288,7 @@ impl<'s> Comparison<'s> {
                 .find(|sent| field.is_called(&sent.name))
             {
                 Some(sent) => self.within(&field.name, field.of, sent.of),
-                None if field.is_required => {
+                None if field.is_required && !field.may_have_default => {
                     self.differ_at(&field.name, "is missing: the producer does not send it");
                 }
                 None => {}
@@ -253,7 +300,7 @@ impl<'s> Comparison<'s> {
                 .iter()
                 .any(|field| field.is_called(&sent.name))
             {
-                self.may_skip = true;
+                self.findings.may_skip = true;
                 if reader.is_strict {
                     self.differ_at(&sent.name, "is refused by the consumer");
                 }
@@ -262,10 +309,21 @@ impl<'s> Comparison<'s> {
     }
 
     fn compare_variants(&mut self, reader: &'s [Variant], writer: &'s [Variant]) {
-        for sent in writer {
+        let skipped = self.writer.hidden_among(if self.skips_hidden_variants {
+            writer
+        } else {
+            &[]
+        });
+        for (at, sent) in writer.iter().enumerate() {
+            if skipped
+                .binary_search_by_key(&at, |(hidden, _)| *hidden)
+                .is_ok()
+            {
+                continue;
+            }
             let name = Shown(&sent.name);
             let Some(known) = reader.iter().find(|known| known.name == sent.name) else {
-                self.unknown_variants += 1;
+                self.findings.unknown_variants += 1;
                 self.differ(format_args!(
                     "the producer sends the variant \"{name}\", the consumer does not know it"
                 ));
@@ -306,7 +364,7 @@ impl Shape {
         matches!(self.node(id), Node::Number(Number::U8))
     }
 
-    fn is_octets(&self, node: &Node) -> bool {
+    pub(super) fn is_octets(&self, node: &Node) -> bool {
         match node {
             Node::Text | Node::Bytes => true,
             Node::Seq(of) | Node::Array(_, of) => self.is_octet(*of),

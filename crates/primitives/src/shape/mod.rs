@@ -8,10 +8,12 @@
 //! encoded with field and variant names.
 
 mod compare;
-mod dummy;
 mod nested;
 mod node;
+mod positions;
 mod probe;
+mod recovery;
+mod released;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -33,8 +35,11 @@ use {
         fmt,
         hash::{Hash, Hasher},
     },
-    serde::{Deserialize, Serialize},
-    std::{collections::HashSet, sync::Arc},
+    serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct},
+    std::{
+        collections::HashSet,
+        sync::{Arc, OnceLock},
+    },
 };
 
 /// Maximum size of an encoded shape in bytes. [`Shape::of`] returns `None` for larger shapes.
@@ -49,18 +54,27 @@ pub struct ShapeError(String);
 /// The structure of a type's values.
 ///
 /// Get one from a Rust type with [`Shape::of`], from text with `str::parse` (see
-/// [`Shape::to_text`]), or from its parts with [`Shape::from_nodes`]. `==` compares the nodes one by
-/// one. [`Shape::reads`] tells whether two types are compatible.
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+/// [`Shape::to_text`]), or from its parts with [`Shape::from_nodes`]. [`Shape::reads`] tells whether two types are
+/// compatible.
+///
+/// Releases up to 0.7 described some types wrongly, and ids contain those descriptions. `==`, serde,
+/// [`Shape::to_wire`] and [`Shape::outline`] therefore keep using them.
+#[derive(Clone, Deserialize)]
 pub struct Shape {
     nodes: Vec<Node>,
     #[serde(skip)]
     notes: Notes,
 }
 
-/// Facts about a type that are no part of its identity. Comparisons, ids and [`Shape::to_wire`] ignore them.
+/// What is known about a type besides its nodes.
 #[derive(Clone, Default)]
 struct Notes {
+    /// The shape that releases up to 0.7 give the type, if it has other nodes.
+    released: Option<Arc<Shape>>,
+    /// Whether the nodes may be those of such a release.
+    is_unconfirmed: bool,
+    /// See [`Shape::agreed_nodes`].
+    agreed: OnceLock<Arc<[Node]>>,
     uuids: Option<Arc<uuids::Marks>>,
     /// Whether the collection that holds values of this type has UUIDs as keys.
     has_uuid_keys: bool,
@@ -70,19 +84,29 @@ struct Notes {
     flat: Option<Arc<Shape>>,
 }
 
-impl PartialEq for Notes {
-    fn eq(&self, _: &Self) -> bool {
-        true
+impl PartialEq for Shape {
+    fn eq(&self, other: &Self) -> bool {
+        self.released().nodes == other.released().nodes
     }
 }
 
-impl Eq for Notes {}
+impl Eq for Shape {}
 
-impl Hash for Notes {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
+impl Hash for Shape {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.released().nodes.hash(state);
+    }
 }
 
-#[expect(clippy::missing_fields_in_debug, reason = "equal shapes print alike")]
+impl Serialize for Shape {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut shape = serializer.serialize_struct("Shape", 1)?;
+        shape.serialize_field("nodes", &self.released().nodes)?;
+        shape.end()
+    }
+}
+
+#[expect(clippy::missing_fields_in_debug, reason = "the notes are private")]
 impl fmt::Debug for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shape").field("nodes", &self.nodes).finish()
@@ -159,7 +183,7 @@ impl Shape {
     pub fn from_wire(bytes: &[u8]) -> Result<Self, BoundedDecodeError> {
         let shape = Self::from_versioned(bytes, MAX_WIRE_BYTES)?;
         if shape.is_whole() {
-            Ok(shape.read_marks())
+            Ok(shape.read_marks().read_exact())
         } else {
             Err(DecodeError::DeserializeBadEncoding.into())
         }
@@ -167,13 +191,13 @@ impl Shape {
 
     /// Returns `true` if any part of the type needs the self-describing encoding.
     pub fn needs_names(&self) -> bool {
-        self.nodes.contains(&Node::Any)
+        self.released().nodes.contains(&Node::Any)
     }
 
     /// Returns a short description of the type, such as `optional [struct]`. Fields and variants
     /// are omitted.
     pub fn outline(&self) -> String {
-        self.outline_of(0, 0)
+        self.released().outline_of(0, 0)
     }
 
     fn outline_of(&self, id: Id, depth: usize) -> String {
@@ -199,9 +223,10 @@ impl Shape {
     /// Returns `true` if [`Shape::outline`] describes the type completely.
     pub fn is_outlined(&self) -> bool {
         let is_plain = |node: &Node| !matches!(node, Node::Struct(_) | Node::Enum(_) | Node::Any);
-        self.nodes.iter().all(is_plain) && !self.outline().contains("...")
+        self.released().nodes.iter().all(is_plain) && !self.outline().contains("...")
     }
 
+    #[inline]
     pub(crate) fn node(&self, id: Id) -> &Node {
         &self.nodes[usize::from(id)]
     }

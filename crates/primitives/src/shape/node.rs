@@ -83,6 +83,9 @@ pub struct Field {
     pub of: Id,
     /// Whether decoding fails if the field is missing.
     pub is_required: bool,
+    /// Whether the field is only assumed to be required, because an earlier field rejects all placeholders.
+    #[serde(skip)]
+    pub(crate) may_have_default: bool,
 }
 
 /// A variant of an enum.
@@ -129,12 +132,80 @@ impl Node {
         }
     }
 
+    /// Returns whether two nodes are equal apart from their parts' types, and from aliases and flags.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Struct(ours), Self::Struct(theirs)) => {
+                let names = ours.fields.iter().map(|field| &field.name);
+                names.eq(theirs.fields.iter().map(|field| &field.name))
+            }
+            (Self::Enum(ours), Self::Enum(theirs)) => {
+                let heads = ours
+                    .iter()
+                    .map(|variant| (&variant.name, variant.of.is_some()));
+                heads.eq(theirs
+                    .iter()
+                    .map(|variant| (&variant.name, variant.of.is_some())))
+            }
+            (Self::Tuple(ours), Self::Tuple(theirs)) => ours.len() == theirs.len(),
+            (Self::Array(ours, _), Self::Array(theirs, _)) => ours == theirs,
+            (Self::Option(_), Self::Option(_))
+            | (Self::Seq(_), Self::Seq(_))
+            | (Self::Map(..), Self::Map(..)) => true,
+            _ => self == other,
+        }
+    }
+
+    /// Returns the number of parts of a struct, tuple or array.
+    pub(crate) const fn arity(&self) -> Option<usize> {
+        match self {
+            Self::Struct(record) => Some(record.fields.len()),
+            Self::Tuple(of) => Some(of.len()),
+            Self::Array(len, _) => Some(*len as usize),
+            _ => None,
+        }
+    }
+
+    /// Returns a measure of the work to copy or compare the node.
+    pub(super) fn weight(&self) -> usize {
+        let weigh = |name: &str| 1 + name.len() / 16;
+        1 + match self {
+            Self::Enum(variants) => variants.iter().map(|variant| weigh(&variant.name)).sum(),
+            Self::Struct(record) => (record.fields.iter())
+                .flat_map(|field| field.aliases.iter().chain([&field.name]))
+                .map(|name| weigh(name))
+                .sum(),
+            other => other.parts().count(),
+        }
+    }
+
+    /// Returns a copy with other indices for its parts.
+    pub(super) fn renumbered(&self, mut new: impl FnMut(Id) -> Id) -> Self {
+        let mut node = self.clone();
+        for part in node.parts_mut() {
+            *part = new(*part);
+        }
+        node
+    }
+
     /// Returns the type of each element. The iterator is endless for a sequence or an array.
     pub(crate) fn elements(&self) -> Box<dyn Iterator<Item = Id> + '_> {
         match self {
             Self::Seq(of) | Self::Array(_, of) => Box::new(iter::repeat(*of)),
             _ => self.parts(),
         }
+    }
+}
+
+impl Number {
+    /// Returns whether a number that both types can hold has the same compact encoding in both.
+    pub(super) fn is_encoded_as(self, other: Self) -> bool {
+        let widest = |number| match number {
+            Self::I16 | Self::I32 | Self::I64 => Self::I128,
+            Self::U16 | Self::U32 | Self::U64 => Self::U128,
+            number => number,
+        };
+        widest(self) == widest(other)
     }
 }
 
@@ -161,6 +232,7 @@ impl Field {
             aliases: Vec::new(),
             of,
             is_required: true,
+            may_have_default: false,
         }
     }
 }

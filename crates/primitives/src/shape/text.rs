@@ -173,6 +173,7 @@ impl Parser<'_> {
             aliases,
             of,
             is_required: is_required || !(has_default || is_optional),
+            may_have_default: false,
         })
     }
 

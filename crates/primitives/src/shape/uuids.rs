@@ -24,13 +24,13 @@ pub(super) struct Marks {
 }
 
 impl Shape {
-    fn uses(&self) -> impl Iterator<Item = (usize, Id)> {
+    pub(super) fn uses(&self) -> impl Iterator<Item = (usize, Id)> {
         iter::once(0)
             .chain(self.nodes.iter().flat_map(Node::parts))
             .enumerate()
     }
 
-    fn marking(mut self, is_uuid: impl Fn(usize, Id) -> bool) -> Self {
+    pub(super) fn marking(mut self, is_uuid: impl Fn(usize, Id) -> bool) -> Self {
         let marked = self
             .uses()
             .filter(|(at, id)| *self.node(*id) == Node::Bytes && is_uuid(*at, *id));
@@ -110,21 +110,37 @@ impl Shape {
         )
     }
 
-    /// Like [`Shape::to_wire`], with the marks of UUIDs if they fit. No id may hash the result.
+    /// Returns the marked uses.
+    pub(super) fn uuid_uses(&self) -> impl Iterator<Item = usize> {
+        self.notes
+            .uuids
+            .iter()
+            .flat_map(|marks| &marks.uses)
+            .copied()
+    }
+
+    /// Like [`Shape::to_wire`], with the exact nodes and the marks of UUIDs if they fit. No id may hash the result.
     #[doc(hidden)]
     pub fn to_marked_wire(&self) -> Bytes {
-        let uses = self.notes.uuids.iter().flat_map(|it| &it.uses);
-        let mut words: Vec<_> = uses.map(usize::to_string).collect();
-        words.extend(self.has_uuid_keys().then(|| KEYS.to_owned()));
-        if words.is_empty() {
-            return self.to_wire();
-        }
-        let marks = Node::Enum(vec![Variant::new(
-            PREFIX.to_owned() + &words.join(" "),
-            None,
-        )]);
-        let marked = Self::from_nodes([&self.nodes[..], &[marks]].concat());
-        marked.as_ref().unwrap_or(self).to_wire()
+        let released = self.released();
+        let marked = |shape: &Self| {
+            let mut words: Vec<_> = shape.uuid_uses().map(|at| at.to_string()).collect();
+            words.extend(self.has_uuid_keys().then(|| KEYS.to_owned()));
+            let mut nodes = shape.nodes.clone();
+            if !words.is_empty() {
+                nodes.push(Node::Enum(vec![Variant::new(
+                    PREFIX.to_owned() + &words.join(" "),
+                    None,
+                )]));
+            }
+            Self::from_nodes(nodes).ok()
+        };
+        let whole = self.with_exact_appended().and_then(|both| marked(&both));
+        whole
+            .or_else(|| marked(released))
+            .as_ref()
+            .unwrap_or(released)
+            .to_wire()
     }
 
     /// Turns the node that [`Shape::to_marked_wire`] has added back into marks.

@@ -18,6 +18,13 @@ use {
 #[derive(Clone)]
 pub(crate) struct Data(pub(crate) Value);
 
+#[pymethods]
+impl Data {
+    fn is_same(&self, other: &Self) -> bool {
+        compare::same(&self.0, &other.0).is_ok() && compare::same(&other.0, &self.0).is_ok()
+    }
+}
+
 /// One type within a hint. `_shapes.Part` documents the fields.
 #[derive(FromPyObject)]
 struct Part {

@@ -119,7 +119,7 @@ impl Schema {
             .map_or_else(Vec::new, |shape| shape.to_marked_wire().into());
         // Hash the type's structure, or its name if a custom encoding hides the structure.
         let digest = match &shape {
-            Some(shape) => Digest::hash(&shape.to_wire()),
+            Some(shape) => Digest::hash(&shape.to_exact_wire()),
             None => Digest::hash(name.as_bytes()),
         };
         let fingerprint = digest.as_bytes().first_chunk().copied();
@@ -175,6 +175,12 @@ impl Schema {
             (Some(ours), Some(theirs)) => ours.reads(theirs).map_err(|why| why.to_string()),
             _ => Err("types with custom encodings cannot be converted".to_owned()),
         }
+    }
+
+    /// Returns whether this is the exact declaration of the type that an earlier release has declared as `other`.
+    fn confirms(&self, other: &Self) -> bool {
+        let shapes = self.shape.as_ref().zip(other.shape.as_ref());
+        shapes.is_some_and(|(ours, theirs)| ours.confirms(theirs))
     }
 
     /// Returns whether `other` reads all values of this type, and differs only by added variants.
@@ -245,11 +251,17 @@ impl Schemas {
     /// version of a program can write to a collection that the next version has created.
     pub fn mismatch(&self, ours: &Schema) -> Option<(&Schema, String)> {
         let ours = self.form_of(ours);
-        let before = |one: &&Arc<Schema>| one.fingerprint != ours.fingerprint;
+        // A type keeps the place at which an earlier release has declared it.
+        let before = |one: &&Arc<Schema>| {
+            let exact = self.exact(one);
+            ![one.fingerprint, exact.fingerprint].contains(&ours.fingerprint)
+                && !ours.confirms(exact)
+        };
         let mut earlier = self.0.iter().take_while(before);
         earlier.find_map(|theirs| {
-            let why = ours.reads(theirs).err()?;
-            (!ours.is_extended_by(theirs)).then_some((&**theirs, why))
+            let exact = self.exact(theirs);
+            let why = ours.reads(exact).err()?;
+            (!ours.is_extended_by(exact)).then_some((&**theirs, why))
         })
     }
 
@@ -260,9 +272,68 @@ impl Schemas {
         written_as: Fingerprint,
         ours: &Schema,
     ) -> Option<Result<Reading, String>> {
-        let theirs = self.get(written_as)?;
-        let shape = ours.shape.as_ref().and(theirs.shape.clone());
-        let reading = ours.reads(theirs);
-        Some(reading.or_else(|why| shape.map(Reading::by_name).ok_or(why)))
+        let theirs = self.exact(self.get(written_as)?);
+        Some(match (&ours.shape, &theirs.shape) {
+            (Some(ours), Some(theirs)) => Ok(ours.lenient_reading(theirs)),
+            _ => ours.reads(theirs),
+        })
     }
+
+    /// Returns the declaration that has the exact shape of a type which a release up to 0.7 has declared, or else `declared`.
+    pub fn exact<'s>(&'s self, declared: &'s Schema) -> &'s Schema {
+        self.0
+            .iter()
+            .find(|other| other.confirms(declared))
+            .map_or(declared, |exact| exact)
+    }
+
+    /// Returns the types as which a handle without a type may write, the latest first.
+    pub fn latest_first(&self) -> impl Iterator<Item = &Arc<Schema>> {
+        let all = self.0.iter().rev();
+        all.filter(|schema| self.exact(schema).fingerprint == schema.fingerprint)
+    }
+}
+
+#[test]
+fn a_later_declaration_corrects_that_of_an_earlier_release() {
+    use mosaik_primitives::dynamic::Value;
+
+    #[derive(Serialize, Deserialize)]
+    enum Metric<N> {
+        Counter { value: u64 },
+        Gauge { value: N },
+    }
+
+    let (exact, mut schemas) = (Schema::of::<Metric<i64>>(), Schemas::default());
+    let released = Schema::of_shape(Shape::from_wire(&exact.shape().unwrap().to_wire()).unwrap());
+    let tool = Schema::undeclared(Shape::of::<Value>().unwrap());
+    for schema in [&released, &exact] {
+        assert!(schemas.declare(&schema.declared()));
+        assert!(
+            [&released, &exact]
+                .iter()
+                .all(|program| schemas.mismatch(program).is_none())
+        );
+    }
+    let reading = schemas
+        .reading(released.fingerprint, &tool)
+        .unwrap()
+        .unwrap();
+    assert_eq!(
+        reading.decode::<Value>(&[1, 9]).unwrap().to_json(),
+        r#"{"Gauge":{"value":-5}}"#
+    );
+    assert!(schemas.mismatch(&Schema::of::<Metric<u64>>()).is_some());
+    assert!(
+        schemas
+            .latest_first()
+            .map(|schema| schema.fingerprint)
+            .eq([exact.fingerprint])
+    );
+
+    let mut rolled_back = Schemas::default();
+    for schema in [&released, &Schema::of::<String>()] {
+        rolled_back.declare(&schema.declared());
+    }
+    assert!(rolled_back.mismatch(&exact).is_none());
 }

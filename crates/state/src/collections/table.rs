@@ -226,17 +226,26 @@ impl Table {
         K: Datum + Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let matches = |item: &&Item| K::decode(item.key()).is_ok_and(|found| found.borrow() == key);
-        if !self.hasher.is_typed {
-            return self.iter().find(matches);
+        if self.hasher.is_typed {
+            return self.equal::<K, Q>(key).next();
         }
+        self.iter().find(|item| has_key::<K, Q>(item, key))
+    }
+
+    /// Returns the items whose decoded keys equal `key`, which can be several. Finds none if the hasher is untyped.
+    pub fn equal<'t, K, Q>(&'t self, key: &Q) -> impl Iterator<Item = &'t Item>
+    where
+        K: Datum + Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
         let key_hash = hash(self.hasher.seed, key);
         let bucket = self.bucket(key_hash);
         let first = first(bucket, key_hash);
         let here = bucket[first..]
             .iter()
-            .take_while(|slot| slot.key_hash == key_hash);
-        here.map(|slot| &slot.item).find(matches)
+            .take_while(move |slot| slot.key_hash == key_hash);
+        here.map(|slot| &slot.item)
+            .filter(move |item| has_key::<K, Q>(item, key))
     }
 
     fn key_hash(&self, key: &[u8]) -> u64 {
@@ -294,6 +303,10 @@ impl Table {
         }
         Some(removed)
     }
+}
+
+fn has_key<K: Datum + Borrow<Q>, Q: Eq + ?Sized>(item: &Item, key: &Q) -> bool {
+    K::decode(item.key()).is_ok_and(|found| found.borrow() == key)
 }
 
 /// Returns the index of the first slot whose hash is not less than the given one.

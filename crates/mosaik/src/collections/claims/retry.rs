@@ -91,7 +91,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 
     #[allow(clippy::unused_async, reason = "other handles wait for a server here")]
     async fn stored_key(&self, key: &K) -> Result<Vec<u8>, Error<()>> {
-        Ok(Encoded::default().key(key)?.last().to_vec())
+        Ok(self.shared.encode_key(key)?.last().to_vec())
     }
 
     async fn schedule(
@@ -101,10 +101,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         key: K,
         value: V,
     ) -> Result<Version, Error<()>> {
-        let job = Encoded::default()
-            .key(&priority)?
-            .key(&key)?
-            .value(&value)?;
+        let job = Encoded::default().key(&priority)?;
+        let job = self.shared.keys().append(job, &key)?.value(&value)?;
         self.shared
             .change(QueueOperation::Schedule(pushed(&job, 0), due))
             .await
@@ -117,7 +115,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     pub async fn requeue(&self, key: &K) -> Result<Version, Error<K>> {
         let checked = self.shared.check_upgrade().await;
         checked.map_err(|error| error.map(|()| key.clone()))?;
-        let encoded = Encoded::default().key(key);
+        let encoded = self.shared.encode_key(key);
         let operation = encoded
             .as_ref()
             .map(|it| QueueOperation::Requeue(Raw(it.nth(0))));

@@ -226,15 +226,14 @@ pub(super) trait Edits {
         // JSON objects compare without regard to the order of their members.
         let is_equal =
             |it: &Value| it == current || json(it).is_some_and(|it| json(current) == Some(it));
-        let writer = self
-            .access()
-            .store
-            .read()
-            .schemas
-            .get(item.schema())
-            .cloned();
+        let writer = {
+            let schemas = &self.access().store.read().schemas;
+            schemas
+                .get(item.schema())
+                .and_then(|declared| schemas.exact(declared).shape().cloned())
+        };
         let as_stored = || {
-            let shape = writer.as_ref()?.shape()?;
+            let shape = writer.as_ref()?;
             shape.decode(&shape.encode_value(expected).ok()?).ok()
         };
         is_equal(expected) || as_stored().is_some_and(|expected| is_equal(&expected))

@@ -10,29 +10,47 @@ use {
         claims::Cancelled,
         machine::Store,
         recovery_notice::RecoveryNotice,
-        state::{Fingerprint, Item, Schema, State, Tabled},
+        state::{Fingerprint, Item, Schema, Schemas, State, Tabled},
         types::queue::Skipped,
         value::Encoded,
     },
-    crate::primitives::shape::Reading,
+    crate::{primitives::shape::Reading, util::warn_if_doubtful},
     core::{
         borrow::Borrow,
         hash::Hash,
         sync::atomic::{AtomicU64, Ordering},
     },
+    mosaik_primitives::datum::may_be_same,
     ordered::IndexCache,
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},
     unreadable::{Hidden, Place},
 };
 
+type Conversion = Result<Reading, String>;
+
+/// Like [`Schemas::reading`], but warns a handle without a type if the conversion may be wrong.
+pub(crate) fn reading_of(
+    schemas: &Schemas,
+    written_as: Fingerprint,
+    ours: &Schema,
+) -> Option<Conversion> {
+    if ours.is_undeclared()
+        && let Some(writer) = schemas.exact(schemas.get(written_as)?).shape()
+    {
+        warn_if_doubtful(writer);
+    }
+    schemas.reading(written_as, ours)
+}
+
 /// A handle's state for decoding values.
 pub(super) struct Reader {
     /// The collection's kind and types, as shown in mismatch reports.
     pub(super) description: String,
     pub(super) schema: Schema,
-    /// Cached conversions for values written with other schemas.
-    readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
+    /// Cached conversions for values written with other schemas, each with the stamp of the types at that time. A
+    /// later declaration can correct an earlier one.
+    readings: Mutex<BTreeMap<Fingerprint, (u64, Conversion)>>,
     /// The stamp of the types that were last found compatible.
     checked: AtomicU64,
     pub(super) hidden: Hidden,
@@ -178,13 +196,17 @@ impl<S: State> Access<S> {
 
     fn reading(&self, written_as: Fingerprint) -> Result<Reading, String> {
         let (schema, readings) = (self.value_type(), &self.reader.readings);
-        if let Some(reading) = readings.lock().get(&written_as) {
+        let stamp = self.store.read().schemas.stamp();
+        let cached = readings.lock().get(&written_as).cloned();
+        if let Some((known, reading)) = &cached
+            && *known == stamp
+        {
             return reading.clone();
         }
-        let reading = self.store.read().schemas.reading(written_as, schema);
-        match reading {
+        let reading = reading_of(&self.store.read().schemas, written_as, schema);
+        match reading.or(cached.map(|(_, reading)| reading)) {
             Some(reading) => {
-                readings.lock().insert(written_as, reading.clone());
+                readings.lock().insert(written_as, (stamp, reading.clone()));
                 reading
             }
             None if self.store.read().has_forgotten(written_as) => {
@@ -204,11 +226,13 @@ impl<S: State> Access<S> {
         let wanted = Encoded::default().value(value).ok()?;
         Some(move |item: &Item| {
             if item.schema() == self.schema() {
-                return item.value() == wanted.nth(0);
+                let is_equal = item.value() == wanted.nth(0);
+                if is_equal || !may_be_same(item.value(), wanted.nth(0)) {
+                    return is_equal;
+                }
             }
             let read = self.value::<V>(item.schema(), item.value());
-            let again = read.and_then(|value| Encoded::default().value(&value).ok());
-            again.is_some_and(|again| again.nth(0) == wanted.nth(0))
+            read.is_some_and(|read| read.is_same_datum(value))
         })
     }
 }

@@ -15,6 +15,7 @@ use {
         ops::{Bound, RangeBounds},
     },
     imbl::OrdMap,
+    mosaik_primitives::datum::has_one_encoding,
     parking_lot::Mutex,
     std::any::Any,
 };
@@ -43,14 +44,19 @@ impl<S: State + Tabled> Replicated<S> {
             Some(order) => (order.table, order.items),
             None => (table.emptied(), OrdMap::new()),
         };
-        for gone in before.without(&table) {
-            if let Some(key) = self.key::<K>(gone.key()) {
-                items.remove(&key);
-            }
-        }
-        for new in table.without(&before) {
-            if let Some(key) = self.key(new.key()) {
-                items.insert(key, new.clone());
+        // Of several entries with equal keys, the index has the one that `get` finds.
+        let found = |key: &K| {
+            (!has_one_encoding::<K>())
+                .then(|| table.equal::<K, K>(key).next())
+                .flatten()
+        };
+        let gone = before.without(&table).map(|item| (item, None));
+        for (item, new) in gone.chain(table.without(&before).map(|item| (item, Some(item)))) {
+            if let Some(key) = self.key::<K>(item.key()) {
+                match found(&key).or(new) {
+                    Some(item) => items.insert(key, item.clone()),
+                    None => items.remove(&key),
+                };
             }
         }
         *kept = Some(Box::new(Order {
@@ -132,8 +138,12 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     pub fn changes_of(&self, key: &K) -> Changes<(K, V)> {
         // A key that cannot be encoded matches no entry.
         let wanted = Encoded::default().key(key).ok();
+        let equal = (!has_one_encoding::<K>()).then(|| key.clone());
         Changes::new(self.shared.clone(), None, move |shared, index, item| {
-            let is_match = wanted.as_ref().is_some_and(|key| key.nth(0) == item.key());
+            let is_match = wanted.as_ref().is_some_and(|key| key.nth(0) == item.key())
+                || equal
+                    .as_ref()
+                    .is_some_and(|key| K::decode(item.key()).is_ok_and(|found| found == *key));
             is_match.then(|| Self::try_entry(shared, index, item))
         })
     }

@@ -158,10 +158,10 @@ impl<S: State> Gate<S> {
         self.store.arrived(self.expects_migration).await
     }
 
-    /// Returns a function that replaces `Offline` with the keepers' refusal, if there is one by then.
+    /// Returns a function that replaces `Offline` with the reason why the collection is not created, if there is one by then.
     pub(crate) fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
-        let blocked = self.group.blocked_under_keepers();
-        move |error| match (error, blocked.and_then(|it| it.borrow().not_kept.clone())) {
+        let refusal = self.group.refusal();
+        move |error| match (error, refusal()) {
             (Error::Offline(item), Some(why)) => Error::of_keepers(item, why),
             (Error::NotAllowed(item), Some(why)) if why.starts_with(crate::credentials::DENIED) => {
                 Error::Denied(item, why)

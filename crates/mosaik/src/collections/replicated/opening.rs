@@ -39,6 +39,8 @@ pub(crate) struct Opening {
     pub(crate) store: StoreId,
     pub(crate) name: Option<Arc<str>>,
     pub(crate) types: [String; 2],
+    /// The types that only the servers are told.
+    pub(crate) seeded: Option<[String; 2]>,
     pub(crate) has_uuid_keys: bool,
     /// The order of a queue's priorities, if a server can reproduce it.
     pub(crate) order: Option<Order>,
@@ -61,13 +63,14 @@ impl Opening {
             is_internal: false,
             name: store.name(),
             types: Default::default(),
+            seeded: None,
             has_uuid_keys: false,
         }
     }
 
     /// Lets reports show the key and value types, so that tools can write the first entry.
     pub(crate) fn reporting(mut self, key: Option<&Shape>, value: Option<&Shape>) -> Self {
-        self.types = [key, value].map(|shape| shape.and_then(type_names::full).unwrap_or_default());
+        self.types = type_names::reported(key, value);
         self.has_uuid_keys = key.is_some_and(Shape::has_uuids);
         self
     }
@@ -78,6 +81,26 @@ impl Opening {
             .migration
             .as_ref()
             .map_or_else(Vec::new, |it| it.predecessors(self.store))
+    }
+
+    fn naming<S: Served>(&self, description: &str, schema: &Schema) -> Naming {
+        // Handles without a Rust type search for the name, and a migration says where the content is.
+        let needs_alternatives = !(self.is_internal
+            || schema.is_undeclared()
+            || schema.is_dynamic
+            || self.config.migration.is_some());
+        let value = schema.shape().filter(|_| needs_alternatives);
+        Naming {
+            is_unlisted: false,
+            // Servers compare their collections by content, and a lock has none to leave behind.
+            name: (!self.is_internal && !S::IS_LOCK).then(|| self.store.derive(S::KIND)),
+            is_internal: self.is_internal,
+            earlier_kinds: Some(earlier_descriptions),
+            alternatives: value.map_or_else(Vec::new, |value| {
+                type_names::alternatives(description, &value.outline())
+            }),
+            predecessors: self.predecessors(),
+        }
     }
 
     /// Like [`Opening::reporting`], for Rust types.
@@ -165,14 +188,7 @@ impl<S: Served> Blueprint<S> {
             .as_ref()
             .filter(|_| !opening.config.is_without_keepers)
             .map(|_| site.locator.is_verified.subscribe());
-        let naming = Naming {
-            is_unlisted: false,
-            // Servers compare their collections by content, and a lock has none to leave behind.
-            name: (!opening.is_internal && !S::IS_LOCK).then(|| opening.store.derive(S::KIND)),
-            is_internal: opening.is_internal,
-            earlier_kinds: Some(earlier_descriptions),
-            predecessors: opening.predecessors(),
-        };
+        let naming = opening.naming::<S>(&description, &schema);
         let Opening {
             config,
             secret,

@@ -240,9 +240,8 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         }
     }
 
-    /// Appends an entry that is written whatever its key holds.
-    fn encode_entry(&self, encoded: Encoded, key: &K, value: &V) -> Result<Encoded, Refusal> {
-        let encoded = encoded.key(key)?;
+    /// Appends a value that is written whatever the preceding key holds.
+    fn overwriting(&self, encoded: Encoded, value: &V) -> Result<Encoded, Refusal> {
         let key = encoded.last();
         self.shared
             .check_overwrite::<V>(Place::key::<K>(), key, |map| map.table.get(key))?;
@@ -266,7 +265,10 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         value: V,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
-        let encoded = self.encode_entry(Encoded::default(), &key, &value);
+        let encoded = self
+            .shared
+            .encode_key(&key)
+            .and_then(|key| self.overwriting(key, &value));
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Insert(entry(it, 0)));
@@ -288,7 +290,10 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         ttl: Duration,
     ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
     {
-        let encoded = self.encode_entry(Encoded::default(), &key, &value);
+        let encoded = self
+            .shared
+            .encode_key(&key)
+            .and_then(|key| self.overwriting(key, &value));
         let operation = encoded.as_ref().map(|it| {
             let ttl = Some(millis(ttl));
             KeyedOperation::Insert(Entry {
@@ -305,7 +310,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         key: &K,
         ttl: Option<Duration>,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<K, V> {
-        let encoded = Encoded::default().key(key);
+        let encoded = self.shared.encode_key(key);
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
@@ -367,7 +372,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     ) -> Result<(Option<V>, Vec<u8>, Exchange), Refusal> {
         // Expect the stored bytes of both key and value. Encoding them again could give different
         // bytes, and the exchange would then never match.
-        let encoded = Encoded::default().key(key)?;
+        let encoded = self.shared.encode_key(key)?;
         let stored = self
             .shared
             .store
@@ -398,7 +403,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     + Sync
     + 'static
     + use<K, V> {
-        let encoded = Encoded::default().key(&key).and_then(|encoded| {
+        let encoded = self.shared.encode_key(&key).and_then(|encoded| {
             let (place, stored) = (Place::key::<K>(), self.shared.find::<K, K>(&key));
             let (expected, new) = (expected.as_ref(), new.as_ref());
             let exchange = self
@@ -428,10 +433,11 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         I: IntoIterator<Item = (K, V)>,
     {
         let entries: Vec<(K, V)> = entries.into_iter().collect();
+        let mut keys = self.shared.keys();
         let encoded = entries
             .iter()
-            .try_fold(Encoded::default(), |it, (key, value)| {
-                self.encode_entry(it, key, value)
+            .try_fold(Encoded::default(), |encoded, (key, value)| {
+                self.overwriting(keys.append(encoded, key)?, value)
             });
         let operation = encoded.as_ref().map(|it| {
             let each = (0..entries.len()).map(|nth| entry(it, nth));
@@ -445,10 +451,11 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         &self,
         key: &K,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<K, V> {
-        let encoded = Encoded::default().key(key);
-        let operation = encoded
-            .as_ref()
-            .map(|it| KeyedOperation::Remove(Raw(it.nth(0))));
+        let encoded = self.shared.encode_removed(core::slice::from_ref(key));
+        let operation = encoded.as_ref().map(|keys| match keys.only() {
+            Some(key) => KeyedOperation::Remove(Raw(key)),
+            None => KeyedOperation::RemoveMany(keys.iter().map(Raw).collect()),
+        });
         self.shared.submit(key.clone(), operation)
     }
 
@@ -461,7 +468,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         I: IntoIterator<Item = K>,
     {
         let keys: Vec<K> = keys.into_iter().collect();
-        let encoded = keys.iter().try_fold(Encoded::default(), Encoded::key);
+        let encoded = self.shared.encode_removed(&keys);
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));
@@ -490,7 +497,7 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
         key: K,
         delta: i64,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<K, V> {
-        let encoded = Encoded::default().key(&key);
+        let encoded = self.shared.encode_key(&key);
         let operation = encoded.as_ref().map(|it| KeyedOperation::Add {
             key: Raw(it.nth(0)),
             delta,

@@ -255,7 +255,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     + 'static
     + use<P, K, V, CAP> {
         let encoded = Encoded::default().key(&priority);
-        let encoded = encoded.and_then(|it| self.overwritten(it, &key)?.value(&value));
+        let encoded = encoded.and_then(|it| {
+            self.overwritten(self.shared.keys().append(it, &key)?)?
+                .value(&value)
+        });
         let operation = encoded
             .as_ref()
             .map(|it| QueueOperation::Insert(pushed(it, 0)));
@@ -275,10 +278,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         I: IntoIterator<Item = (P, K, V)>,
     {
         let entries: Vec<(P, K, V)> = items.into_iter().collect();
+        let mut keys = self.shared.keys();
         let encoded = entries
             .iter()
             .try_fold(Encoded::default(), |it, (priority, key, value)| {
-                self.overwritten(it.key(priority)?, key)?.value(value)
+                self.overwritten(keys.append(it.key(priority)?, key)?)?
+                    .value(value)
             });
         let operation = encoded.as_ref().map(|it| {
             let each = (0..entries.len()).map(|nth| pushed(it, nth));
@@ -294,7 +299,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         new_priority: P,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
-        let encoded = Encoded::default().key(key);
+        let encoded = self.shared.encode_key(key);
         let encoded = encoded.and_then(|it| it.key(&new_priority));
         let operation = encoded.as_ref().map(|it| QueueOperation::SetPriority {
             key: Raw(it.nth(0)),
@@ -313,7 +318,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         new_value: V,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
-        let encoded = self.overwritten(Encoded::default(), key);
+        let encoded = self
+            .shared
+            .encode_key(key)
+            .and_then(|key| self.overwritten(key));
         let encoded = encoded.and_then(|it| it.value(&new_value));
         let operation = encoded.as_ref().map(|it| QueueOperation::SetValue {
             key: Raw(it.nth(0)),
@@ -336,7 +344,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     {
         let stored = self.shared.find::<K, K>(key);
         let stored = stored.as_ref().and_then(without_priority);
-        let encoded = Encoded::default().key(key).and_then(|key| {
+        let encoded = self.shared.encode_key(key).and_then(|key| {
             let (place, stored) = (Place::key::<K>(), stored.as_ref());
             Ok((
                 key,
@@ -369,10 +377,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         key: &K,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
-        let encoded = Encoded::default().key(key);
-        let operation = encoded
-            .as_ref()
-            .map(|it| QueueOperation::Remove(Raw(it.nth(0))));
+        let encoded = self.shared.encode_removed(core::slice::from_ref(key));
+        let operation = encoded.as_ref().map(|keys| match keys.only() {
+            Some(key) => QueueOperation::Remove(Raw(key)),
+            None => QueueOperation::RemoveMany(keys.iter().map(Raw).collect()),
+        });
         self.shared.submit(key.clone(), operation)
     }
 
@@ -389,7 +398,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         I: IntoIterator<Item = K>,
     {
         let keys: Vec<K> = keys.into_iter().collect();
-        let encoded = keys.iter().try_fold(Encoded::default(), Encoded::key);
+        let encoded = self.shared.encode_removed(&keys);
         let operation = encoded
             .as_ref()
             .map(|it| QueueOperation::RemoveMany(it.iter().map(Raw).collect()));

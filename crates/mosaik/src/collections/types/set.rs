@@ -157,7 +157,7 @@ impl<T: Key> Set<T, WRITER> {
         &self,
         value: T,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        let encoded = Encoded::default().key(&value);
+        let encoded = self.shared.encode_key(&value);
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Insert(entry(it.nth(0))));
@@ -172,7 +172,7 @@ impl<T: Key> Set<T, WRITER> {
         value: T,
         ttl: Duration,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        let encoded = Encoded::default().key(&value);
+        let encoded = self.shared.encode_key(&value);
         let operation = encoded.as_ref().map(|it| {
             let ttl = Some(millis(ttl));
             KeyedOperation::Insert(Entry {
@@ -189,7 +189,7 @@ impl<T: Key> Set<T, WRITER> {
         value: &T,
         ttl: Option<Duration>,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        let encoded = Encoded::default().key(value);
+        let encoded = self.shared.encode_key(value);
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
@@ -205,7 +205,12 @@ impl<T: Key> Set<T, WRITER> {
         I: IntoIterator<Item = T>,
     {
         let values: Vec<T> = values.into_iter().collect();
-        let encoded = values.iter().try_fold(Encoded::default(), Encoded::key);
+        let mut keys = self.shared.keys();
+        let encoded = values
+            .iter()
+            .try_fold(Encoded::default(), |encoded, value| {
+                keys.append(encoded, value)
+            });
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Extend(it.iter().map(entry).collect()));
@@ -218,10 +223,11 @@ impl<T: Key> Set<T, WRITER> {
         value: &Q,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T, Q> {
         let value = value.borrow();
-        let encoded = Encoded::default().key(value);
-        let operation = encoded
-            .as_ref()
-            .map(|it| KeyedOperation::Remove(Raw(it.nth(0))));
+        let encoded = self.shared.encode_removed(core::slice::from_ref(value));
+        let operation = encoded.as_ref().map(|keys| match keys.only() {
+            Some(key) => KeyedOperation::Remove(Raw(key)),
+            None => KeyedOperation::RemoveMany(keys.iter().map(Raw).collect()),
+        });
         self.shared.submit(value.clone(), operation)
     }
 
@@ -234,7 +240,7 @@ impl<T: Key> Set<T, WRITER> {
         I: IntoIterator<Item = T>,
     {
         let values: Vec<T> = values.into_iter().collect();
-        let encoded = values.iter().try_fold(Encoded::default(), Encoded::key);
+        let encoded = self.shared.encode_removed(&values);
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));

@@ -9,6 +9,8 @@ pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,
     /// Why the keepers refuse to create the group.
     pub(crate) not_kept: Option<String>,
+    /// Why this node does not found the group. It may still join it.
+    pub(crate) namesake: Option<String>,
     pub(crate) refused_by: Option<PeerId>,
     /// The tickets that were refused. Without them, adding a ticket does not suspend the refusal.
     pub(crate) refused_tickets: Option<TicketVersion>,

@@ -54,6 +54,7 @@ pub(super) struct Io {
     /// process is alive. Created on first use.
     presence: Option<(ProcessId, Presence)>,
     pub(super) holders: Holders,
+    pub(super) records: Arc<crate::groups::records::Records>,
     /// If set, all groups are guarded.
     pub(super) warden: Option<Arc<dyn Warden>>,
     /// The incarnation with which the last guarded member started.
@@ -94,6 +95,7 @@ impl Io {
             outputs: Outputs::new(),
             presence: None,
             holders: Holders::default(),
+            records: Arc::default(),
             warden: None,
             incarnation: 0,
             asking: HashSet::new(),

@@ -247,8 +247,8 @@ impl Driver {
                 None => Ok(()),
             },
             Frame::Sync { slot, message } => {
-                if let Some((member, _)) = self.member_at(slot)? {
-                    member.on_sync(peer, message);
+                if let Some((member, io)) = self.member_at(slot)? {
+                    member.on_sync(peer, message, io);
                 }
                 Ok(())
             }

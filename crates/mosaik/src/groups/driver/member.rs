@@ -110,13 +110,14 @@ impl Member {
         }
         let observes = preference == consensus::Preference::Observer || core.must_observe();
         let status = core.status();
+        let alternatives = join.alternatives();
         let mut member = Self {
             slot: join.slot,
             config: join.config,
             core,
             machine: join.machine,
             shared: join.shared,
-            membership: Membership::new(join.admission, observes),
+            membership: Membership::new(join.admission, observes, alternatives),
             requests: Requests::default(),
             log: Log::new(store, &status, commands.unwrap_or_default(), io.now),
             published: Published::new(&status),
@@ -133,6 +134,7 @@ impl Member {
         member.shared.metrics.active.increment(1.0);
         member.restore_state(chunks, io);
         member.execute_outputs(&mut outputs, io);
+        member.review_namesakes(io);
         Ok(member)
     }
 
@@ -221,6 +223,7 @@ impl Member {
             return self.over.is_none();
         }
         self.review_horizon(io);
+        self.review_namesakes(io);
         self.update_clock(io);
         self.review_holders(io);
         self.report_applied(io);

@@ -341,7 +341,7 @@ impl Driver {
     }
 
     /// Loads the group's stored state. Disk reads run on a blocking thread.
-    fn open(&mut self, join: Box<Join>) {
+    fn open(&mut self, mut join: Box<Join>) {
         let Some(disk) = self.io.disk.as_ref().filter(|_| join.durable) else {
             self.start(join, (Store::memory(), Restored::default(), 0));
             return;
@@ -354,6 +354,8 @@ impl Driver {
         }
         let mut reader = disk.reader().map(DiskStore::essential);
         let inbox = Arc::clone(&self.io.inbox);
+        let (records, mut alternatives) = (Arc::clone(&self.io.records), join.alternatives());
+        alternatives.retain(|(id, _)| !self.by_id.contains_key(id));
         self.io.spawn_blocking(move || {
             let (id, fresh) = (*join.config.group_id(), join.core.incarnation);
             let opened = reader.inner().place().and_then(|place| {
@@ -372,6 +374,11 @@ impl Driver {
                 }
                 Ok(Box::new(opened))
             });
+            if opened.is_ok() {
+                join.objection = join
+                    .check_store(&mut reader.inner().clone(), &records, alternatives)
+                    .err();
+            }
             // Drop first, so that this handle cannot keep the store open after the result is sent.
             drop(reader);
             inbox.notify(Command::Opened { join, opened });
@@ -447,8 +454,9 @@ impl Driver {
 
     fn start(&mut self, join: Box<Join>, from: (Store, Restored, u32)) {
         let (slot, id) = (join.slot, *join.config.group_id());
-        let started = match &self.duplicate_identity {
-            Some(first) => Err((join, Halted::SharedKey(first.clone()))),
+        let shared_key = self.duplicate_identity.clone().map(Halted::SharedKey);
+        let started = match shared_key.or_else(|| join.objection.clone()) {
+            Some(why) => Err((join, why)),
             None => {
                 Member::start(join, from, &mut self.io).map_err(|NotStarted { join, error }| {
                     (join, Halted::Other(error.to_string().into()))

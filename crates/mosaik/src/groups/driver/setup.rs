@@ -190,6 +190,8 @@ pub(crate) struct Shared {
     pub(crate) merged_at: Mutex<Option<Instant>>,
     /// The collections whose content has moved into this one, or is to.
     pub(crate) predecessors: Mutex<Vec<GroupId>>,
+    /// The stored groups beside which this one must not be founded, each with a description.
+    pub(crate) namesakes: Mutex<Vec<(GroupId, String)>>,
     pub(crate) changes: Option<crate::groups::patrol::OwnChanges>,
     /// Set if the group is under keepers.
     pub(crate) kept: Option<Kept>,
@@ -216,6 +218,7 @@ impl Shared {
             is_outvoted: false.into(),
             merged_at: Mutex::default(),
             predecessors: Mutex::default(),
+            namesakes: Mutex::default(),
             changes: None,
             kept: None,
             ended: watch::Sender::new(false),
@@ -321,6 +324,8 @@ pub(crate) struct Join {
     pub(crate) durable: bool,
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) shared: SharedGuard,
+    /// Why the stored group must not start.
+    pub(crate) objection: Option<Halted>,
 }
 
 impl Join {

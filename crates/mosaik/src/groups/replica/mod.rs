@@ -390,11 +390,7 @@ fn decode<M: StateMachine>(bytes: &Bytes, is_read_back: bool) -> Read<M::Command
 /// because they restart from one whenever a group is bootstrapped.
 fn is_same<C: Command>(held: Option<(C, Term)>, committed: &Committed<C>) -> bool {
     held.is_some_and(|(command, term)| {
-        term == committed.term
-            && match (command.encode(), committed.command.encode()) {
-                (Ok(held), Ok(applied)) => held == applied,
-                _ => false,
-            }
+        term == committed.term && command.is_same_datum(&committed.command)
     })
 }
 

@@ -16,7 +16,7 @@ use {
         util::{GroupId, NetworkId, PeerId},
     },
     bytes::{BufMut, BytesMut},
-    mosaik_primitives::{Digest, UniqueId},
+    mosaik_primitives::{Digest, UniqueId, datum::Audience},
     std::sync::Arc,
 };
 
@@ -45,7 +45,7 @@ pub(super) struct Parts<M: StateMachine> {
     pub(super) outlet: Outlet,
 }
 
-/// The first byte of a message between replicas.
+/// The first byte of a message between replicas. The driver takes those that start with 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -121,7 +121,11 @@ impl<M: StateMachine> SyncContext<M::StateSync> for Parts<M> {
     }
 
     fn send_to(&mut self, peer: PeerId, message: Message<M::StateSync>) -> Result<(), EncodeError> {
-        self.send(peer, Kind::Program, &message.encode()?);
+        self.send(
+            peer,
+            Kind::Program,
+            &message.encoded_for(Audience::SameType)?,
+        );
         Ok(())
     }
 
@@ -145,7 +149,10 @@ impl<M: StateMachine> SyncProviderContext<M::StateSync> for Parts<M> {
 
     fn feed_command(&mut self, command: M::Command) -> Result<(), M::Command> {
         let mut encoded = BytesMut::new();
-        if command.encode_into(&mut encoded).is_err() {
+        if command
+            .encode_for(Audience::SameType, &mut encoded)
+            .is_err()
+        {
             return Err(command);
         }
         let propose = Propose {

@@ -12,7 +12,8 @@ use {
 };
 
 /// The files that are copied with the store.
-const BESIDE: [&str; 3] = [
+const BESIDE: [&str; 4] = [
+    crate::groups::records::FILE,
     crate::util::IDENTITY_FILE,
     super::names::FILE,
     crate::groups::naming::GENERATIONS_FILE,

@@ -57,7 +57,7 @@ pub(super) async fn write<D: Datum>(
     kind: Kind,
     value: &D,
 ) -> io::Result<()> {
-    let shape = Shape::of::<D>().map(|shape| shape.to_wire());
+    let shape = Shape::of::<D>().map(|shape| shape.to_exact_wire());
     let (shape, value) = (
         shape.unwrap_or_default(),
         value.encode().map_err(io::Error::other)?,

@@ -117,9 +117,10 @@ impl Keeper {
                     self.check_rule().err(),
                 );
             } else {
-                // A group that has a history reports a stall by itself.
-                let wait = (!group.shared.has_history())
-                    .then(|| registry.clone().or_else(|| self.check_group(group).err()));
+                // A group that has a history reports a stall by itself, and one beside a namesake reports that.
+                let wait = (!group.shared.has_history()
+                    && group.shared.blocked.borrow().namesake.is_none())
+                .then(|| registry.clone().or_else(|| self.check_group(group).err()));
                 show(
                     group,
                     problem_kind::WAITING_FOR_KEEPERS,

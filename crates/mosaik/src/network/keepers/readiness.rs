@@ -27,7 +27,8 @@ const START_CHECKS: u32 = 10;
 /// How long a running server has to open and found a new object.
 const FOUNDING_MS: u64 = 10_000;
 /// The errors that a client or a stranger can cause on all servers at once, and that no restart changes.
-const NOT_THE_SERVERS: [&str; 12] = [
+const NOT_THE_SERVERS: [&str; 13] = [
+    problem_kind::INCOMPATIBLE_COMMANDS,
     problem_kind::UNFINISHED_MIGRATION,
     problem_kind::SPLIT_NAME,
     problem_kind::STRAY_PREDECESSOR,
@@ -167,6 +168,30 @@ impl Keeper {
 
     fn causes_in(&self, group: &Overview) -> Vec<(String, String)> {
         let id = group.config.group_id();
+        if group.config.is_programs()
+            && group.shared.is_keeper()
+            && !group.shared.has_history()
+            && !group.shared.is_dropped()
+        {
+            let halted = group
+                .shared
+                .status
+                .lock()
+                .halted
+                .as_ref()
+                .map(ToString::to_string);
+            let why = halted
+                .or_else(|| group.shared.blocked.borrow().namesake.clone())
+                .or_else(|| {
+                    let is_awaited = !self.exists(id) && !*group.shared.ended.borrow();
+                    is_awaited.then(|| {
+                        "the program has opened this group, which has not formed yet".to_owned()
+                    })
+                });
+            if let Some(why) = why {
+                return vec![(format!("group {}: ", id.short()), why)];
+            }
+        }
         // A client's request for a new collection must not make all servers unready.
         if !group.shared.is_keeper()
             || !group.shared.has_history() && !self.exists(id)

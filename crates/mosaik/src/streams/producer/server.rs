@@ -281,7 +281,7 @@ async fn run_subscription(
         age: subscription.before.map(|_| shared.since.elapsed()),
         shape: nested
             .as_ref()
-            .map_or_else(|| offered.to_wire(), |it| it.to_wire()),
+            .map_or_else(|| offered.to_wire(), |form| form.to_exact_wire()),
     };
     let Ok(reply) = reply.to_versioned() else {
         return if_interrupted;

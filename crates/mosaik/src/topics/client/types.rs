@@ -5,6 +5,7 @@ use {
     crate::{
         collections::{
             dynamic::undeclared,
+            reading_of,
             state::{Schema, Schemas},
         },
         dynamic::{Shape, Value},
@@ -45,7 +46,7 @@ impl Types {
 
     /// Returns the shapes that an item may have, the latest first.
     pub(super) fn shapes(&self) -> Vec<Arc<Shape>> {
-        let all = self.schemas.iter().rev();
+        let all = self.schemas.latest_first();
         all.filter_map(|it| it.shape().cloned()).collect()
     }
 
@@ -63,7 +64,7 @@ impl Types {
     pub(super) fn check_reader(&self, ours: &Schema) -> Result<(), Error> {
         let is_readable = self
             .schemas
-            .iter()
+            .latest_first()
             .any(|theirs| ours.reads(theirs).is_ok() || ours.is_extended_by(theirs));
         if is_readable {
             Ok(())
@@ -75,7 +76,7 @@ impl Types {
     /// Encodes a dynamic value as the latest type that it fits, or with its field names if the topic has no type.
     pub(super) fn encode(&self, value: &Value) -> Result<(u32, Bytes), Error> {
         let mut refusal = None;
-        for schema in self.schemas.iter().rev() {
+        for schema in self.schemas.latest_first() {
             refusal = refusal.or(Some(
                 match schema.shape().map(|shape| shape.encode_value(value)) {
                     Some(Ok(bytes)) => return Ok((schema.fingerprint, bytes)),
@@ -125,7 +126,7 @@ impl Decoder {
             let reading = if record.schema == 0 {
                 Some(Ok(Reading::default()))
             } else {
-                self.types.schemas.reading(record.schema, ours)
+                reading_of(&self.types.schemas, record.schema, ours)
             };
             self.readings.push((
                 record.schema,

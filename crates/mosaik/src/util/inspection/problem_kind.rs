@@ -353,6 +353,12 @@ kinds! {
                 collection's types have changed.",
             remedy: "See [changing types and settings](migrations.md).",
         }
+        INCOMPATIBLE_COMMANDS = "incompatible commands" {
+            severity: "error",
+            meaning: "Two members of a group do not connect, because a variant or field of their \
+                commands has moved or has another type.",
+            remedy: "See [a group's commands](migrations.md#a-groups-commands).",
+        }
         MIGRATED_COLLECTION = "migrated collection" {
             severity: "error",
             meaning: "The program uses a collection that a [migration](migrations.md) has sealed.",

@@ -3,6 +3,7 @@
 //! `fixtures/collections-bc0eff1.tgz` was made by `fixtures/write-collections.rs`, built with commit
 //! `bc0eff1`. It holds a data directory and that version's own description of the content.
 
+mod faulty_types;
 mod stored;
 
 use {
@@ -64,4 +65,16 @@ async fn copies_of_released_leases_issue_greater_tokens_that_differ() {
     // Copies have the same identity, so they cannot run at the same time.
     let compare = async |kind| assert_ne!(next_token(kind).await, next_token(kind).await);
     tokio::join!(Box::pin(compare("lock")), Box::pin(compare("queue")));
+}
+
+/// The fixture was made by `fixtures/write-types.rs`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_and_values_of_wrongly_described_types_stay_usable() {
+    let fixture = unpacked("types-a4585e67.tgz");
+    let node = on_disk(Digest::from("types"), fixture.path(), None).await;
+    within(
+        "the exchanges",
+        Box::pin(faulty_types::exchange_all(&node, true)),
+    )
+    .await;
 }

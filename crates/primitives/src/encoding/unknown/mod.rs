@@ -60,7 +60,8 @@ impl Stored<'_> {
     /// Returns `false` if decoding the value as `D` certainly skips nothing. Does not decode it.
     pub fn may_have_unknown<D: Datum>(&self) -> bool {
         D::shape().is_some_and(|ours| {
-            self.bytes.starts_with(&MARKER) || *ours != *self.writer && !ours.covers(self.writer)
+            let is_ours = ours.is_laid_out_as(self.writer) || ours.confirms(self.writer);
+            self.bytes.starts_with(&MARKER) || !is_ours && !ours.covers(self.writer)
         })
     }
 
@@ -77,8 +78,10 @@ impl Stored<'_> {
         let Some(ours) = D::shape().filter(|_| self.bytes != base) else {
             return Ok(None);
         };
+        let corrected = ours.corrected(self.writer);
+        let writer = corrected.as_ref().unwrap_or(self.writer);
         let parse = |shape, bytes| Tree::parse(shape, bytes).map_err(WouldErase::new);
-        let (mut stored, base) = (parse(self.writer, self.bytes)?, parse(&ours, base)?);
+        let (mut stored, base) = (parse(writer, self.bytes)?, parse(&ours, base)?);
         resolve_aliases(&mut stored, &ours, 0);
         if !stored.exceeds(&base) {
             return Ok(None);

@@ -7,6 +7,7 @@ mod events;
 mod limits;
 mod objects;
 mod released;
+mod values;
 
 use {
     super::{program, server_command, succeeds},

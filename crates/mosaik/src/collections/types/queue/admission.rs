@@ -93,10 +93,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         evict: Option<End>,
     ) -> Result<Version, Error<()>> {
         self.shared.check_upgrade().await?;
-        let encoded = Encoded::default().key(priority);
+        let encoded = Encoded::default()
+            .key(priority)
+            .and_then(|encoded| self.shared.keys().append(encoded, key));
         let encoded = encoded.and_then(|it| match evict {
-            Some(_) => self.overwritten(it, key)?.value(value),
-            None => it.key(key)?.value(value),
+            Some(_) => self.overwritten(it)?.value(value),
+            None => it.value(value),
         });
         let operation = encoded.as_ref().map(|it| match evict {
             Some(end) => QueueOperation::InsertEvicting(pushed(it, 0), end),

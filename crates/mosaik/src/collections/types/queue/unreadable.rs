@@ -78,12 +78,19 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         Self::try_entry(&self.shared, 0, item)
     }
 
-    /// Appends a key whose entry is about to be overwritten. Fails if this handle has presented
+    /// Checks the last key, whose entry is about to be overwritten. Fails if this handle has presented
     /// that entry as absent, and it is still unreadable.
-    pub(super) fn overwritten(&self, encoded: Encoded, key: &K) -> Result<Encoded, Refusal> {
-        let encoded = encoded.key(key)?;
+    pub(super) fn overwritten(&self, encoded: Encoded) -> Result<Encoded, Refusal> {
         if !self.shared.is_lossy && self.shared.reader.hidden.contains(encoded.last()) {
-            let stored = self.shared.find::<K, K>(key).map(|item| self.job(&item));
+            let stored = self
+                .shared
+                .store
+                .read()
+                .state
+                .table
+                .get(encoded.last())
+                .cloned();
+            let stored = stored.map(|item| self.job(&item));
             stored.transpose().map_err(Refusal::Unreadable)?;
         }
         Ok(encoded)

@@ -167,6 +167,7 @@ impl Member {
                 &[
                     crate::util::IDENTITY_FILE,
                     crate::groups::naming::GENERATIONS_FILE,
+                    crate::groups::records::FILE,
                 ],
             );
             // Drop this handle before reporting completion, so that it cannot keep the store open.

@@ -3,6 +3,7 @@
 use {
     super::{
         admission::{Rights, not_allowed},
+        commands,
         handshake::Handshake,
         refusals::Evidence,
     },
@@ -454,6 +455,9 @@ impl Member {
         // The grants or the peer's credentials may have changed since its hello.
         let (grants, entry) = (self.shared.grants(), state.entry());
         if grants.is_some_and(|it| it.judge(&entry, bond.side) != Verdict::Bond) {
+            return;
+        }
+        if !commands::announce(&self.config, &lane, slot) || bond.evidence.conflict.is_some() {
             return;
         }
         state.set_may_write(rights.may_write() && grants.is_none_or(|it| it.access.trusts(&entry)));

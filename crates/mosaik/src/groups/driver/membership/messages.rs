@@ -172,8 +172,10 @@ impl Member {
         }
     }
 
-    pub(crate) fn on_sync(&self, peer: PeerId, message: Bytes) {
-        if self.membership.up(&peer_key(&peer)).is_some() {
+    pub(crate) fn on_sync(&mut self, peer: PeerId, message: Bytes, io: &mut Io) {
+        if let Some(shape) = message.strip_prefix(&[super::commands::SHAPE]) {
+            self.on_commands(peer, shape, io);
+        } else if self.membership.up(&peer_key(&peer)).is_some() {
             self.machine.receive(peer, message);
         }
     }

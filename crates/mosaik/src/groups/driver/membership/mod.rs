@@ -3,10 +3,12 @@
 pub(crate) mod admission;
 mod bond;
 pub(super) mod catalog;
+mod commands;
 mod handshake;
 pub(super) mod holders;
 mod horizon;
 mod messages;
+mod namesakes;
 pub(super) mod peers;
 pub(super) mod probe;
 mod refusals;
@@ -23,6 +25,7 @@ use {
     bond::{Bond, Up},
     catalog::Listed,
     mosaik_protocol::consensus::{Core, Horizon, PeerKey},
+    namesakes::{Namesake, Namesakes},
     probe::Probing,
     std::collections::{BTreeMap, BTreeSet},
 };
@@ -30,7 +33,7 @@ use {
 pub(super) struct Membership {
     bonds: BTreeMap<PeerKey, Bond>,
     admission: Admission,
-    /// Whether the consensus core has been told that another member refuses to admit this node.
+    /// Whether another member refuses to admit this node.
     is_refused: bool,
     /// This group's key in the node's `Holdings`, while this member holds the group's state.
     holding: Option<usize>,
@@ -47,10 +50,13 @@ pub(super) struct Membership {
     probing: Probing,
     /// What the consensus core was last told about undiscovered members.
     horizon: Horizon,
+    namesakes: Namesakes,
+    /// Whether a problem says that a peer has other commands.
+    has_conflict: bool,
 }
 
 impl Membership {
-    pub(super) fn new(admission: Admission, observes: bool) -> Self {
+    pub(super) fn new(admission: Admission, observes: bool, alternatives: Vec<Namesake>) -> Self {
         Self {
             bonds: BTreeMap::new(),
             admission,
@@ -63,6 +69,8 @@ impl Membership {
             observes,
             probing: Probing::default(),
             horizon: Horizon::default(),
+            namesakes: Namesakes::new(alternatives),
+            has_conflict: false,
         }
     }
 

@@ -32,11 +32,24 @@ pub(crate) struct Evidence {
     /// The nonce of the peer's last hello that this node refused because of invalid tickets, or
     /// 0 if there is none. If a hello repeats this nonce, this node sends no hello in reply.
     pub(crate) answered: u64,
+    /// Why this node and the peer would misread each other's commands.
+    pub(crate) conflict: Option<String>,
 }
 
 impl Member {
+    /// Tells the core whether a group that this member founded would be a second copy.
+    pub(super) fn review_founding(&mut self, io: &mut Io) {
+        let membership = &self.membership;
+        let is_barred =
+            membership.is_refused || membership.has_conflict || membership.namesakes.exist();
+        self.handle(Input::Refused(is_barred), io);
+    }
+
     /// Checks whether a member refuses to admit this node, and tells consensus and the application.
     pub(crate) fn review_refusals(&mut self, io: &mut Io) {
+        if self.membership.has_conflict {
+            self.review_conflicts(io);
+        }
         let needs_tickets = self.membership.admission.needs_tickets();
         // The rule for keepers is part of no id, so the other keepers may have one that this node lacks.
         if !needs_tickets && !matches!(self.config.custody, Custody::Registry(_)) {
@@ -59,7 +72,7 @@ impl Member {
             .unzip();
         if self.membership.is_refused != refuser.is_some() {
             self.membership.is_refused = refuser.is_some();
-            self.handle(Input::Refused(self.membership.is_refused), io);
+            self.review_founding(io);
             if let Some(peer) = refuser {
                 tracing::warn!(
                     group = ?self.config.group_id(), peer = %peer.fmt_short(),

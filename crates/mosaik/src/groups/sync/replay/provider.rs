@@ -23,7 +23,7 @@ use {
         task::{Context, Poll},
         time::Duration,
     },
-    mosaik_primitives::{Encoded, time::UnixMillis},
+    mosaik_primitives::{Encoded, datum::Audience, time::UnixMillis},
     std::{collections::BTreeMap, sync::Arc},
     tokio::time::{Sleep, sleep_until},
 };
@@ -188,7 +188,10 @@ fn entries<C: Command>(
             break;
         };
         scratch.clear();
-        if command.encode_into(&mut scratch).is_err() {
+        if command
+            .encode_for(Audience::SameType, &mut scratch)
+            .is_err()
+        {
             break;
         }
         bytes += scratch.len();

@@ -2,16 +2,21 @@
 //! deserializing it, which needs a value for each field before it can go on to the next.
 
 use {
-    super::probe::Stop,
-    core::cell::Cell,
+    super::{Mode, Stop},
+    core::{
+        any::TypeId,
+        cell::{Cell, RefCell},
+    },
     serde::de::{
         DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
         VariantAccess, Visitor, value::U32Deserializer,
     },
+    std::collections::HashMap,
 };
 
-/// How many different placeholder values to try when a type's `Deserialize` impl rejects one.
-pub(super) const ATTEMPTS: u8 = 8;
+const ATTEMPTS: u8 = 11;
+/// Maximum number of placeholder values generated in one run over a tuple, struct or map.
+const MAX_DUMMIES: u32 = 100_000;
 const MAX_DEPTH: u8 = 32;
 
 /// Strings that validating types commonly accept, such as numbers, timestamps and addresses.
@@ -24,30 +29,97 @@ const TEXTS: [&str; ATTEMPTS as usize] = [
     "a:/b",
     "1970-01-01",
     "1.0.0",
+    "1970-01-01T00:00:00",
+    "00:00:00",
+    "a@example.com",
 ];
-const LENGTHS: [usize; ATTEMPTS as usize] = [0, 16, 32, 4, 8, 64, 20, 12];
+const LENGTHS: [usize; ATTEMPTS as usize] = [0, 16, 32, 4, 8, 64, 20, 12, 33, 48, 6];
+
+impl Mode {
+    /// Returns how many different placeholder values to try when a type rejects one.
+    pub(super) const fn attempts(self) -> u8 {
+        match self {
+            Self::Released => 8,
+            Self::Exact => ATTEMPTS,
+        }
+    }
+}
+
+/// What the placeholders of one type have in common.
+#[derive(Default)]
+pub(super) struct Placeholders {
+    mode: Mode,
+    /// How many more placeholder values may be produced. Without this limit, a recursive type
+    /// could request exponentially many.
+    left: Cell<u32>,
+    /// The attempts of the parts that have rejected their parent's, so that a UUID and a time can be in one struct.
+    attempts: RefCell<HashMap<TypeId, u8>>,
+    has_learned: Cell<bool>,
+}
+
+impl Placeholders {
+    pub(super) fn new(mode: Mode) -> Self {
+        Self {
+            mode,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn start_run(&self) {
+        self.left.set(MAX_DUMMIES);
+        self.has_learned.set(false);
+    }
+
+    /// Returns whether repeating the last run would give a part another placeholder.
+    pub(super) const fn has_learned(&self) -> bool {
+        self.has_learned.get()
+    }
+
+    pub(super) const fn dummy(&self, attempt: u8) -> Dummy<'_> {
+        Dummy {
+            attempt,
+            depth: 0,
+            all: self,
+        }
+    }
+
+    /// Advances the attempt of the innermost part that has failed and has one left.
+    fn note_rejection(&self, part: TypeId) {
+        if self.mode == Mode::Exact && !self.has_learned() {
+            let mut attempts = self.attempts.borrow_mut();
+            let next = attempts.get(&part).map_or(0, |last| ATTEMPTS.min(last + 1));
+            attempts.insert(part, next);
+            self.has_learned.set(next < ATTEMPTS);
+        }
+    }
+}
 
 #[derive(Clone, Copy)]
 pub(super) struct Dummy<'c> {
     attempt: u8,
     depth: u8,
-    /// How many more placeholder values may be produced. Without this limit, a recursive type
-    /// could request exponentially many.
-    left: &'c Cell<u32>,
+    all: &'c Placeholders,
 }
 
-impl<'c> Dummy<'c> {
-    pub(super) const fn new(attempt: u8, left: &'c Cell<u32>) -> Self {
-        Self {
-            attempt,
-            depth: 0,
-            left,
+impl Dummy<'_> {
+    fn part<'de, T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Stop> {
+        let part = typeid::of::<T>();
+        let made = seed.deserialize(self.inner_for(part)?);
+        if made.is_err() {
+            self.all.note_rejection(part);
         }
+        made
+    }
+
+    fn inner_for(self, part: TypeId) -> Result<Self, Stop> {
+        let own = self.all.attempts.borrow().get(&part).copied();
+        let attempt = own.filter(|own| *own < ATTEMPTS).unwrap_or(self.attempt);
+        Self { attempt, ..self }.inner()
     }
 
     fn inner(self) -> Result<Self, Stop> {
-        let left = self.left.get().checked_sub(1).ok_or(Stop::Done)?;
-        self.left.set(left);
+        let left = self.all.left.get().checked_sub(1).ok_or(Stop::Done)?;
+        self.all.left.set(left);
         if self.depth == MAX_DEPTH {
             return Err(Stop::Done);
         }
@@ -62,7 +134,7 @@ macro_rules! numbers {
     ($($method:ident $visit:ident $type:ty)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
             // Try 1 first, because some types reject 0.
-            let value = [1, 0, 2, 3, 4, 5, 6, 7][usize::from(self.attempt)];
+            let value = [1, 0, 2, 3, 4, 5, 6, 7, 10, 50, 100][usize::from(self.attempt)];
             visitor.$visit(value as $type)
         }
     )*};
@@ -214,7 +286,7 @@ impl<'de> SeqAccess<'de> for Several<'_> {
         if !self.next() {
             return Ok(None);
         }
-        seed.deserialize(self.0.inner()?).map(Some)
+        self.0.part(seed).map(Some)
     }
 }
 
@@ -229,7 +301,7 @@ impl<'de> MapAccess<'de> for Several<'_> {
     }
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
-        seed.deserialize(self.0.inner()?)
+        self.0.part(seed)
     }
 }
 
@@ -253,7 +325,7 @@ impl<'de> VariantAccess<'de> for Variant<'_> {
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Stop> {
-        seed.deserialize(self.0.inner()?)
+        self.0.part(seed)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Stop> {

@@ -3,46 +3,84 @@
 //! A field of the type `f32` or `f64` asks for rounding. A place that takes any value does not, so a
 //! number that would lose digits there is refused.
 
-use {core::ops::Range, mosaik::dynamic::Value};
+use {super::Value, core::ops::Range};
 
-/// Limits how often a value with many long floats is parsed again.
-const MAX_PROBES: usize = 64;
+/// Stands for a number that parsing would change. It is a NaN, which JSON cannot express, and only a float type takes it.
+const ROUNDED: u64 = 0x7ff8_6d6f_7361_696b;
 
-/// Checks valid JSON that becomes a `serde_json::Value`, whose integers have 64 bits.
-pub(crate) fn check_64(json: &str) -> Result<(), String> {
-    let is_kept = |word: &str| word.parse::<u64>().is_ok() || word.parse::<i64>().is_ok();
-    refuse(json, rounded(json, is_kept).next())
+pub(super) const fn rounded_number() -> Value {
+    Value::F64(f64::from_bits(ROUNDED))
 }
 
-/// Checks valid JSON that becomes a [`Value`] of a type. `fits` checks a value against that type.
-pub(crate) fn check(json: &str, fits: impl Fn(&Value) -> bool) -> Result<(), String> {
-    let is_kept = |word: &str| word.parse::<u128>().is_ok() || word.parse::<i128>().is_ok();
-    let takes_anything = |at: &Range<usize>| {
-        let probe = [&json[..at.start], "true", &json[at.end..]].concat();
-        Value::from_json(&probe).is_ok_and(|probe| fits(&probe))
-    };
+pub(super) const fn is_rounded(value: &Value) -> bool {
+    matches!(value, Value::F64(float) if float.to_bits() == ROUNDED)
+}
+
+/// Checks a value that becomes a `serde_json::Value`.
+pub fn check_value_64(value: &Value) -> Result<(), String> {
+    let wide = value.find(&|part| match part {
+        Value::Unsigned(integer) => *integer > u64::MAX.into(),
+        Value::Signed(integer) => !(i64::MIN.into()..=u64::MAX.into()).contains(integer),
+        _ => false,
+    });
+    refuse(wide.map(Value::to_json).as_deref())
+}
+
+/// Checks valid JSON that becomes a `serde_json::Value`, whose integers have 64 bits.
+pub fn check_64(json: &str) -> Result<(), String> {
+    let is_kept = |word: &str| word.parse::<u64>().is_ok() || word.parse::<i64>().is_ok();
     refuse(
-        json,
-        rounded(json, is_kept).take(MAX_PROBES).find(takes_anything),
+        numbers(json)
+            .map(|at| &json[at])
+            .find(|word| loses_digits(word, is_kept)),
     )
 }
 
-fn refuse(json: &str, number: Option<Range<usize>>) -> Result<(), String> {
-    number.map_or(Ok(()), |at| {
+/// Checks valid JSON that becomes a [`Value`] of a type. `fits` checks a value against that type.
+pub fn check(json: &str, fits: impl Fn(&Value) -> bool) -> Result<(), String> {
+    let is_kept = |word: &str| word.parse::<u128>().is_ok() || word.parse::<i128>().is_ok();
+    let words = numbers(json).map(|at| &json[at]).enumerate();
+    let rounded: Vec<_> = words
+        .filter(|(_, word)| loses_digits(word, is_kept))
+        .collect();
+    // Whether the type takes all of those numbers up to the one with this ordinal.
+    let takes = |&(last, _): &(usize, &str)| {
+        let is_marked =
+            |nth| nth <= last && rounded.binary_search_by_key(&nth, |(nth, _)| *nth).is_ok();
+        Value::from_json_marking(json, &is_marked).is_ok_and(|probe| fits(&probe))
+    };
+    // A value that does not fit anyway has a better message.
+    if rounded.last().is_none_or(takes) || !Value::from_json(json).is_ok_and(|value| fits(&value)) {
+        return Ok(());
+    }
+    refuse(
+        rounded
+            .get(rounded.partition_point(takes))
+            .map(|(_, word)| *word),
+    )
+}
+
+/// Checks valid JSON that becomes a [`Value`] without a type.
+pub fn check_untyped(json: &str) -> Result<(), String> {
+    check(json, |probe| probe.find(&is_rounded).is_none())
+}
+
+fn refuse(number: Option<&str>) -> Result<(), String> {
+    number.map_or(Ok(()), |number| {
         Err(format!(
-            "{:.100}: the number has too many digits to be kept exactly; round it, or put it in \
-             quotes to keep it as text",
-            &json[at]
+            "{number:.100}: the number has too many digits to be kept exactly; round it, or put it in \
+             quotes to keep it as text"
         ))
     })
 }
 
-/// Returns the positions of the floats that lose digits, and of the integers that are not kept.
-fn rounded(json: &str, is_kept: fn(&str) -> bool) -> impl Iterator<Item = Range<usize>> {
-    numbers(json).filter(move |at| match &json[at.clone()] {
-        float if float.contains(['.', 'e', 'E']) => !spells_f64(float),
-        integer => !is_kept(integer),
-    })
+fn loses_digits(word: &str, is_kept: fn(&str) -> bool) -> bool {
+    /// An `f64` keeps this many decimal digits.
+    const SAFE_DIGITS: usize = 15;
+    if word.contains(['e', 'E']) || word.len() > SAFE_DIGITS && word.contains('.') {
+        return !spells_f64(word);
+    }
+    word.len() > SAFE_DIGITS && !is_kept(word)
 }
 
 fn numbers(json: &str) -> impl Iterator<Item = Range<usize>> {
@@ -86,7 +124,7 @@ fn spells_f64(word: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, mosaik::dynamic::Shape};
+    use {super::*, crate::shape::Shape};
 
     #[test]
     fn only_numbers_that_lose_digits_are_refused() {
@@ -107,9 +145,10 @@ mod tests {
 
     #[test]
     fn a_float_field_rounds_and_a_field_for_anything_does_not() {
-        let shape: Shape = "{ a: f64, b: anything }".parse().unwrap();
+        let shape: Shape = "{ a: [f64], b: anything }".parse().unwrap();
         let accepts = |b: &str| {
-            let json = format!(r#"{{"a": 3.14159265358979323846, "b": {b}}}"#);
+            let floats = ["3.14159265358979323846"; 100].join(",");
+            let json = format!(r#"{{"a": [{floats}], "b": {b}}}"#);
             check(&json, |value| shape.fit(value).is_ok()).is_ok()
         };
         assert!(accepts(&u128::MAX.to_string()));

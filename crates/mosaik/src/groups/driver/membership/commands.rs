@@ -1,0 +1,84 @@
+//! Keeps members apart whose programs would misread each other's commands.
+//!
+//! The first message of a bond is the shape of the sender's commands, so the bond ends before any entry is taken.
+
+use {
+    crate::{
+        groups::{
+            GroupConfig,
+            driver::{
+                inbox::Slot,
+                io::{Io, peer_key},
+                member::Member,
+            },
+            lanes::{Frame, LaneSender},
+        },
+        transport::close::groups as reasons,
+        util::{
+            PeerId,
+            inspection::{node, problem_kind, report::Problem},
+        },
+    },
+    mosaik_primitives::shape::Shape,
+};
+
+/// The first byte of a [`Frame::Sync`] with a shape, and the protocol revision from which peers read it.
+pub(super) const SHAPE: u8 = 2;
+const SHAPE_REVISION: u8 = 5;
+
+/// Sends the shape of a program's commands. Returns `false` if the lane is full, so that the handshake must be repeated.
+pub(super) fn announce(config: &GroupConfig, lane: &LaneSender, slot: Slot) -> bool {
+    if !config.is_programs() || lane.revision() < SHAPE_REVISION {
+        return true;
+    }
+    let wire = (config.commands)().map(|shape| shape.to_exact_wire());
+    let message = [&[SHAPE], &wire.unwrap_or_default()[..]].concat().into();
+    lane.send(Frame::Sync { slot, message }).is_ok()
+}
+
+impl Member {
+    /// Compares a peer's shape. This node may still be validating the hello that completes the bond.
+    pub(super) fn on_commands(&mut self, peer: PeerId, wire: &[u8], io: &mut Io) {
+        let key = peer_key(&peer);
+        let bond = self.membership.bonds.get_mut(&key);
+        let Some(bond) = bond.filter(|bond| bond.evidence.is_proven && self.config.is_programs())
+        else {
+            return;
+        };
+        let shapes = (self.config.commands)().zip(Shape::from_wire(wire).ok());
+        bond.evidence.conflict =
+            shapes.and_then(|(ours, theirs)| ours.positional_conflict(&theirs));
+        if bond.evidence.conflict.is_some() {
+            self.close_bond(key, reasons::InvalidHandshake::REASON.code, io);
+        }
+        self.review_conflicts(io);
+    }
+
+    /// Reports a peer with other commands, and keeps this member from founding a second copy beside it.
+    pub(super) fn review_conflicts(&mut self, io: &mut Io) {
+        let bonds = self.membership.bonds.values();
+        let conflict = bonds
+            .filter(|bond| self.could_write(&bond.peer))
+            .find_map(|bond| Some((bond.peer, bond.evidence.conflict.clone()?)));
+        if core::mem::replace(&mut self.membership.has_conflict, conflict.is_some())
+            != conflict.is_some()
+        {
+            self.review_founding(io);
+        }
+        let Some((peer, why)) = conflict else {
+            return self.shared.withdraw(problem_kind::INCOMPATIBLE_COMMANDS);
+        };
+        self.shared.raise(Problem {
+            is_error: true,
+            kind: problem_kind::INCOMPATIBLE_COMMANDS.to_owned(),
+            subject: self.config.subject(),
+            peers: vec![node(&peer)],
+            detail: format!(
+                "this node and {} would misread each other's commands: here, {why}",
+                peer.fmt_short()
+            ),
+            remedy: "Undo the change to the command type, and append a new variant instead."
+                .to_owned(),
+        });
+    }
+}

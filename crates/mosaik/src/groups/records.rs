@@ -1,0 +1,141 @@
+//! [`Records`]: a file in the data directory with the name and the commands' shapes of each of the program's groups.
+//!
+//! The log has neither, so a changed program could replay it as other commands, or start an empty group beside it.
+
+use {
+    super::{GroupConfig, Halted, has_history},
+    crate::util::{GroupId, replace_file},
+    bytes::Bytes,
+    mosaik_primitives::{Digest, shape::Shape},
+    mosaik_storage::{DiskStore, LogStore},
+    parking_lot::Mutex,
+    serde::{Deserialize, Serialize},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        fs, io,
+        path::Path,
+    },
+};
+
+pub(crate) const FILE: &str = "machines";
+/// How many versions of a group's commands are remembered.
+const MAX_VERSIONS: usize = 32;
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Record {
+    /// Stands for the group's name and its key's fingerprint.
+    name: Digest,
+    /// The hashes of the shapes with which this member has run, the earliest first.
+    versions: Vec<Digest>,
+}
+
+/// The file has the hash of this encoded content, and then the content.
+#[derive(Default, Serialize, Deserialize)]
+struct Content {
+    groups: BTreeMap<GroupId, Record>,
+    shapes: BTreeMap<Digest, Bytes>,
+}
+
+impl Content {
+    fn read(path: &Path) -> io::Result<Self> {
+        let bytes = match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            bytes => bytes?,
+        };
+        let checked = bytes
+            .split_first_chunk()
+            .filter(|(hash, body)| Digest::hash(body).as_bytes() == *hash);
+        checked
+            .and_then(|(_, body)| postcard::from_bytes(body).ok())
+            .ok_or_else(|| {
+                io::Error::other(
+                    "the file is damaged; if the program's commands are unchanged, delete the file",
+                )
+            })
+    }
+
+    /// Writes the records of the groups that the store still has, and that of `own`.
+    fn write(mut self, path: &Path, store: &mut DiskStore, own: &GroupId) -> io::Result<()> {
+        let stored = BTreeSet::from_iter(store.groups().map_err(io::Error::other)?);
+        self.groups.retain(|id, _| id == own || stored.contains(id));
+        let used: BTreeSet<_> = self
+            .groups
+            .values()
+            .flat_map(|record| &record.versions)
+            .collect();
+        self.shapes.retain(|hash, _| used.contains(hash));
+        let body = postcard::to_allocvec(&self).map_err(io::Error::other)?;
+        replace_file(path, &[&Digest::hash(&body).as_bytes()[..], &body].concat())
+    }
+
+    fn conflict(&self, shape: &Shape, versions: &[Digest]) -> Option<String> {
+        versions.iter().find_map(|hash| {
+            shape.positional_conflict(&Shape::from_wire(self.shapes.get(hash)?).ok()?)
+        })
+    }
+}
+
+/// Lets one opening group at a time use the file.
+#[derive(Debug, Default)]
+pub(super) struct Records(Mutex<()>);
+
+impl Records {
+    /// Checks that the program reads the group's stored commands as they were meant, and records its shape. Returns the
+    /// other groups that have a history, and the same name and key. Blocks.
+    pub(super) fn open(
+        &self,
+        store: &mut DiskStore,
+        config: &GroupConfig,
+    ) -> Result<Vec<GroupId>, Halted> {
+        let _turn = self.0.lock();
+        let (path, id) = (store.directory().join(FILE), *config.group_id());
+        let mut content = Content::read(&path)
+            .map_err(|error| Halted::Storage(format!("{}: {error}", path.display()).into()))?;
+        let mut is_founded =
+            |id| has_history(store, id).map_err(|error| Halted::Storage(error.to_string().into()));
+        let mut record = Record {
+            name: config
+                .key()
+                .fingerprint()
+                .derive(config.subject().name.as_str()),
+            versions: Vec::new(),
+        };
+        let mut namesakes = Vec::new();
+        if is_founded(id)? {
+            record.versions.extend(
+                content
+                    .groups
+                    .get(&id)
+                    .iter()
+                    .flat_map(|known| &known.versions),
+            );
+        } else {
+            for (other, known) in &content.groups {
+                if known.name == record.name && is_founded(*other)? {
+                    namesakes.push(*other);
+                }
+            }
+        }
+        if let Some(shape) = (config.commands)() {
+            if let Some(why) = content.conflict(&shape, &record.versions) {
+                return Err(Halted::OtherCommands(why.into()));
+            }
+            let wire = shape.to_exact_wire();
+            let hash = Digest::hash(&wire);
+            if !record.versions.contains(&hash) {
+                record.versions.truncate(MAX_VERSIONS - 1);
+                record.versions.push(hash);
+                content.shapes.insert(hash, wire);
+            }
+        }
+        // A group must also open on a full disk, and the next start tries again.
+        if content.groups.insert(id, record.clone()) != Some(record)
+            && let Err(error) = content.write(&path, store, &id)
+        {
+            tracing::warn!(%error, ?path, "cannot record the group's commands, so a change to them may go unnoticed");
+        }
+        Ok(namesakes)
+    }
+}
+
+crate::util::pinned::shapes!("the records of programs' groups": Content);

@@ -1,0 +1,17 @@
+//! Warns readers without a type of a shape that may be wrong.
+
+use {mosaik_primitives::shape::Shape, std::sync::Once};
+
+/// Logs once in a process that values are being read by a shape which a release up to 0.7 may have got wrong.
+pub(crate) fn warn_if_doubtful(writer: &Shape) {
+    static WARNED: Once = Once::new();
+    if let Some(variant) = writer.doubtful_variant() {
+        WARNED.call_once(|| {
+            tracing::warn!(
+                "values of the variant {:?} may be shown wrongly, because mosaik 0.7 or earlier has described it like \
+                 another variant; upgrade the program that writes them, with unchanged types, and let it write once",
+                format!("{variant:.64}")
+            );
+        });
+    }
+}
