@@ -43,6 +43,20 @@ pub(crate) fn lifecycles(root: &Path, runs: u32, histories: u32) -> Result<()> {
     )
 }
 
+/// Runs the tests that ask for `testkit::all_variations`.
+pub(crate) fn variations(root: &Path) -> Result<()> {
+    call(
+        cargo_test(root)
+            .args(["--lib", "--test=swap", "--"])
+            .args([
+                "a_swap_is_atomic",
+                "congestion::",
+                "random_messages_and_exports",
+            ])
+            .env(testkit::ALL_VARIATIONS, "1"),
+    )
+}
+
 pub(crate) fn topics(root: &Path, seeds: u32) -> Result<()> {
     call(
         cargo_test(root)

@@ -25,6 +25,7 @@ mod release;
 mod soak;
 mod test;
 mod tidy;
+mod types;
 
 use std::{
     io::{Error, Result},
@@ -35,7 +36,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | upgrade OLD_TOOL \
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | types [COUNT] | variations | upgrade OLD_TOOL \
      | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
@@ -45,6 +46,7 @@ const LIFECYCLE_RUNS: u32 = 20;
 const LIFECYCLE_HISTORIES: u32 = 200;
 const TOPIC_SEEDS: u32 = 20;
 const BFT_SEEDS: usize = 2_000;
+const TYPES: u64 = 2_000;
 const FUZZ_SECONDS: u32 = 60;
 /// How many times `cargo xtask image` boots the guest by default.
 const STARTS: u32 = 1;
@@ -98,6 +100,8 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         }
         ["topics"] | ["topics", _] => long_runs::topics(root, number(first, TOPIC_SEEDS)?),
         ["bft"] | ["bft", _] => bft::simulate(root, number(first, BFT_SEEDS)?),
+        ["types"] | ["types", _] => types::run(root, number(first, TYPES)?),
+        ["variations"] => long_runs::variations(root),
         ["upgrade", old] => long_runs::upgrade(root, old),
         ["image"] | ["image", _] => image::run(root, number(first, STARTS)?),
         ["fuzz", ..] if words.len() <= 3 => {

@@ -73,6 +73,14 @@ pub fn or_skip<T>(requirement: &str, setup: Result<T, impl Display>) -> Option<T
     setup.ok()
 }
 
+/// The environment variable with which `cargo xtask variations` asks for [`all_variations`].
+pub const ALL_VARIATIONS: &str = "MOSAIK_TEST_ALL_VARIATIONS";
+
+/// Returns whether a test should run all variations of its promise, instead of one case of each kind.
+pub fn all_variations() -> bool {
+    std::env::var_os(ALL_VARIATIONS).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use {

@@ -28,7 +28,9 @@ pub use long_link::{Bandwidth, LinkSettings, LongLink};
 pub use {
     child::{ChildGuard, for_each_line, piped, test_command, without_proxies},
     directory::TempDir,
-    environment::{NO_SKIP, load, log_filter, or_skip, released, seconds},
+    environment::{
+        ALL_VARIATIONS, NO_SKIP, all_variations, load, log_filter, or_skip, released, seconds,
+    },
     namespace::Namespace,
     process::Process,
     usage::children_time,

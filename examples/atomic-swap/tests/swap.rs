@@ -203,10 +203,14 @@ fn euros_to_bob(amount: u64) -> Transfer {
     Transfer { from, to, amount }
 }
 
-/// Kills `victim` at each step of a swap that commits, and at each of its own steps of one that
-/// aborts.
+/// Kills `victim` at each of its own steps, of a swap that commits and of one that aborts. It is also killed at every
+/// fourth step of the other roles, or at all of them in the long run.
 fn kill_at_each_step(victim: &str) {
-    let commits = STEPS.iter().map(|step| (*step, [2, 3], COMMITTED));
+    let is_chosen =
+        |at: usize| STEPS[at].0 == victim || at.is_multiple_of(4) || testkit::all_variations();
+    let commits = (0..STEPS.len())
+        .filter(|at| is_chosen(*at))
+        .map(|at| (STEPS[at], [2, 3], COMMITTED));
     let own = STEPS.iter().filter(|(role, _)| *role == victim);
     let aborts = own.map(|step| (*step, [2, 5_000], NO_DOLLARS));
     let cases: Vec<_> = commits.chain(aborts).collect();

@@ -5,13 +5,19 @@ use {
         cargo::{self, call},
         test,
     },
-    std::{fs, io::Result, path::Path, process::Command},
+    std::{
+        fs,
+        io::Result,
+        path::{Path, PathBuf},
+        process::Command,
+    },
 };
 
 /// The tests that start with the programs of `testkit::released`.
 const TESTS: [&str; 3] = ["released_clients_", "_are_upgraded_", "killing_any_role"];
 
-pub(crate) fn run(root: &Path, commit: &str) -> Result<()> {
+/// Writes the sources of `commit` to `target/COMMIT`, and returns that directory.
+pub(crate) fn extract(root: &Path, commit: &str) -> Result<PathBuf> {
     let target = root.canonicalize()?.join("target");
     let (source, archive) = (target.join(commit), target.join("released.tar"));
     fs::create_dir_all(&source)?;
@@ -27,6 +33,11 @@ pub(crate) fn run(root: &Path, commit: &str) -> Result<()> {
             .arg("xf")
             .arg(archive),
     )?;
+    Ok(source)
+}
+
+pub(crate) fn run(root: &Path, commit: &str) -> Result<()> {
+    let (source, target) = (extract(root, commit)?, root.canonicalize()?.join("target"));
     call(
         cargo::fresh()
             .current_dir(&source)

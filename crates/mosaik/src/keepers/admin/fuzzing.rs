@@ -77,7 +77,11 @@ fn random_messages_and_exports_cause_no_panic() {
         bytes
     }
     let mut accepted = [0; 4];
-    for seed in 0..100_000 {
+    for seed in 0..if testkit::all_variations() {
+        100_000
+    } else {
+        25_000
+    } {
         let mut random = Prng::new(seed);
         let (bytes, mut file) = (message(&mut random), Vec::new());
         for _ in 0..4 {

@@ -172,7 +172,7 @@ fn assert_fills(path: Path, outcome: Outcome) {
 
 #[test]
 fn a_sender_fills_any_path_with_a_short_queue_and_follows_its_changes() {
-    for seed in 0..40 {
+    for seed in 0..if testkit::all_variations() { 40 } else { 10 } {
         let mut world = World::new(seed);
         let mut path = any_path(&mut world.random);
         world.add(u64::MAX);
@@ -191,7 +191,7 @@ fn a_sender_fills_any_path_with_a_short_queue_and_follows_its_changes() {
 
 #[test]
 fn senders_share_a_path_without_losing_much() {
-    for seed in 0..20 {
+    for seed in 0..if testkit::all_variations() { 20 } else { 5 } {
         let mut world = World::new(seed);
         let path = Path {
             bytes_per_second: 5e6,
