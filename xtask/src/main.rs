@@ -36,7 +36,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | types [COUNT] | variations | upgrade OLD_TOOL \
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
      | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
@@ -100,7 +100,9 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         }
         ["topics"] | ["topics", _] => long_runs::topics(root, number(first, TOPIC_SEEDS)?),
         ["bft"] | ["bft", _] => bft::simulate(root, number(first, BFT_SEEDS)?),
-        ["types"] | ["types", _] => types::run(root, number(first, TYPES)?),
+        ["types", ..] if words.len() <= 3 => {
+            types::run(root, number(first, TYPES)?, number(second, 0)?)
+        }
         ["variations"] => long_runs::variations(root),
         ["upgrade", old] => long_runs::upgrade(root, old),
         ["image"] | ["image", _] => image::run(root, number(first, STARTS)?),

@@ -93,6 +93,12 @@ pub trait Datum: Sized + Send + 'static {
         None
     }
 
+    /// Returns the shape with which versions of a group's commands are compared.
+    #[doc(hidden)]
+    fn positional_shape() -> Option<Arc<Shape>> {
+        Self::shape()
+    }
+
     /// Decodes a value that was encoded by a possibly different type, whose shape is `writer`.
     #[doc(hidden)]
     fn decode_from(writer: Option<&Shape>, bytes: &[u8]) -> Result<Self, Unreadable> {
@@ -177,6 +183,10 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     fn shape() -> Option<Arc<Shape>> {
         encoding::shape::<Self>()
+    }
+
+    fn positional_shape() -> Option<Arc<Shape>> {
+        encoding::positional_shape::<Self>()
     }
 
     fn decode_from(writer: Option<&Shape>, bytes: &[u8]) -> Result<Self, Unreadable> {

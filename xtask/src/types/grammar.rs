@@ -119,7 +119,8 @@ impl Grammar {
         for name in &["a", "b"][..=self.below(2)] {
             let mut part = self.any(depth);
             let attribute = match self.below(8) {
-                0 => format!("#[serde(alias = \"{name}2\")] "),
+                // Without a placeholder for the field, a shape cannot tell its name from its alias.
+                0 if !part.shape.contains("anything") => format!("#[serde(alias = \"{name}2\")] "),
                 1..4 if part.shape.starts_with("optional") => {
                     "#[serde(skip_serializing_if = \"Option::is_none\")] ".to_owned()
                 }

@@ -1,4 +1,4 @@
-//! `cargo xtask types [COUNT]`: generates serde types, compiles them, and checks them beside the last release's encoding.
+//! `cargo xtask types [COUNT [FIRST]]`: generates serde types, compiles them, and checks them beside the last release's encoding.
 //!
 //! The checks are those of the test `types` in `mosaik-primitives`. This command also writes that test's sample, and what
 //! the release makes of it.
@@ -20,7 +20,7 @@ const SAMPLE: u64 = 24;
 /// The compiler's memory limits the types in one program.
 const BATCH: u64 = 100;
 
-pub(crate) fn run(root: &Path, count: u64) -> Result<()> {
+pub(crate) fn run(root: &Path, count: u64, first: u64) -> Result<()> {
     let root = root.canonicalize()?;
     let (test, project) = (root.join(TEST), root.join("target/types"));
     let manifest = release::mixed::extract(&root, RELEASE)?.join("crates/primitives/Cargo.toml");
@@ -64,7 +64,10 @@ pub(crate) fn run(root: &Path, count: u64) -> Result<()> {
     let batch = |first: u64| {
         "use cases as all;\n".to_owned() + &grammar::cases(first..count.min(first + BATCH))
     };
-    let batches: Vec<_> = (SAMPLE..count).step_by(BATCH as usize).map(batch).collect();
+    let batches: Vec<_> = (first.max(SAMPLE)..count)
+        .step_by(BATCH as usize)
+        .map(batch)
+        .collect();
     batches.chunks(2).try_for_each(check)
 }
 

@@ -16,7 +16,7 @@ use {
         util::{GroupId, impl_debug, inspection::report::Subject},
     },
     core::time::Duration,
-    mosaik_primitives::{Digest, UniqueId, shape::Shape},
+    mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape},
     std::sync::Arc,
 };
 
@@ -147,7 +147,7 @@ impl GroupConfig {
             name: core::any::type_name::<M>().into(),
             kind: PROGRAMS.into(),
             types: Default::default(),
-            commands: Shape::of::<M::Command>,
+            commands: M::Command::positional_shape,
             custody: Custody::default(),
             naming: Naming::default(),
         };
@@ -184,6 +184,14 @@ impl GroupConfig {
     /// Returns whether the group runs a program's own state machine.
     pub(crate) fn is_programs(&self) -> bool {
         *self.kind == *PROGRAMS && !matches!(self.custody, Custody::Registry(_))
+    }
+
+    /// Returns the ids that compatible value types give this collection, each with the difference.
+    pub(crate) fn alternatives(&self) -> Vec<(GroupId, String)> {
+        let kinds = self.naming.alternatives.iter();
+        kinds
+            .map(|kind| (self.id_as(kind), format!("as a {kind}")))
+            .collect()
     }
 
     /// Returns the id that this collection would have with another description.

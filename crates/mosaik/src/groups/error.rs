@@ -84,7 +84,7 @@ pub enum Halted {
     /// The state machine's command type has changed so that stored commands would run as others. The data is untouched.
     #[error(
         "the stored commands would be misread, because the command type has changed: {0}. Undo that change, and append a \
-         new variant instead"
+         new variant instead. If this is the type that wrote the log, delete the file `machines` in the data directory"
     )]
     OtherCommands(Arc<str>),
 }

@@ -15,3 +15,17 @@ pub(crate) fn warn_if_doubtful(writer: &Shape) {
         });
     }
 }
+
+/// Like [`warn_if_doubtful`], for a shape of keys. Those are passed on as text, which does not say who wrote it.
+pub(crate) fn warn_of_doubtful_keys(key: &Shape) {
+    static WARNED: Once = Once::new();
+    if key.has_hidden_variants() {
+        WARNED.call_once(|| {
+            tracing::warn!(
+                "the keys are described as {:.400}, which mosaik 0.7 or earlier may have got wrong. If those variants have different \
+                 types, this reads and writes other keys than the program's; give the right type with --key-type",
+                key.to_text()
+            );
+        });
+    }
+}

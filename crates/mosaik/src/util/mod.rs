@@ -25,7 +25,7 @@ pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use {
     builder_error::builder_error,
     debug::impl_debug,
-    doubt::warn_if_doubtful,
+    doubt::{warn_if_doubtful, warn_of_doubtful_keys},
     example::example,
     file::replace_file,
     late::{ByReason, metrics},

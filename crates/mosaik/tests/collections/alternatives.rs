@@ -14,12 +14,12 @@ use {
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-enum Plain {
+pub enum Plain {
     Cancelled,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-enum Aliased {
+pub enum Aliased {
     #[serde(alias = "Canceled")]
     Cancelled,
 }

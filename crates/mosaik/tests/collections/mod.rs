@@ -1,6 +1,6 @@
 //! Collections, tested through the public API on loopback.
 
-mod alternatives;
+pub mod alternatives;
 mod apart;
 mod content;
 mod dead_letters;

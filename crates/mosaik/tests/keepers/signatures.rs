@@ -1,12 +1,18 @@
-//! A server whose program opens its group with another signature.
+//! A server whose program opens its group with another signature, or its collection with another id.
 
 use {
     super::{Running, Site, problem, ready, three},
     crate::{
+        collections::alternatives::{Aliased, Plain},
         groups::commands::Journal,
         support::{succeeds, until, within},
     },
-    mosaik::{Group, keepers::Server, primitives::ShortFmtExt},
+    mosaik::{
+        Group,
+        collections::{Error, Map},
+        keepers::Server,
+        primitives::ShortFmtExt,
+    },
 };
 
 fn open(server: &Running, name: &str, signature: &'static str) -> Group<Journal<u8>> {
@@ -73,4 +79,28 @@ async fn a_server_is_not_ready_until_its_programs_group_has_formed() {
     until("the server is not ready", is_waiting).await;
     let _others = [1, 2].map(|at| open(&servers[at], "ledger", "v1"));
     ready(&servers[0].node).await;
+}
+
+// Guarantees: K5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_servers_own_handle_creates_no_map_beside_that_of_a_compatible_type() {
+    let site = Site::new().await;
+    let server = Running::start(site.keeper("a", 1), Server::new()).await;
+    let own = Map::<u8, Plain>::writer(&server.node, "own");
+    within("online", own.when().online()).await;
+    succeeds("a write", own.insert(1, Plain::Cancelled)).await;
+    let client = site.client().await;
+    succeeds(
+        "a write",
+        Map::<u8, Plain>::client(&client, "served").insert(1, Plain::Cancelled),
+    )
+    .await;
+    server.stop().await;
+
+    let server = Running::start(site.keeper("a", 1), Server::new()).await;
+    for map in ["own", "served"].map(|name| Map::<u8, Aliased>::writer(&server.node, name)) {
+        let error = within("the refusal", map.when().unusable()).await;
+        assert!(matches!(error, Error::NotKept((), why) if why.contains("map of u8 to enum")));
+        assert_eq!(map.status().lineage, None);
+    }
 }

@@ -21,7 +21,7 @@ use {
         collections::HashMap,
         panic::{AssertUnwindSafe, catch_unwind},
         sync::{
-            Arc, PoisonError, RwLock,
+            Arc, OnceLock, PoisonError, RwLock,
             atomic::{AtomicU32, Ordering},
         },
     },
@@ -85,6 +85,7 @@ struct Plan {
     /// The nodes for [`Audience::Anyone`].
     agreed: Box<[Node]>,
     checked: AtomicU32,
+    positional: OnceLock<Probed>,
 }
 
 impl Plan {
@@ -104,7 +105,7 @@ impl Plan {
     }
 
     #[cold]
-    fn find(id: TypeId, probe: fn() -> Probed) -> &'static Self {
+    fn find(id: TypeId, probe: fn(bool) -> Probed) -> &'static Self {
         /// Caches how each type is encoded. Each `Plan` is leaked, but there is only one per type.
         static PLANS: RwLock<Option<HashMap<TypeId, &'static Plan>>> = RwLock::new(None);
         // Poisoning can be ignored: a panic cannot leave the map half updated.
@@ -113,7 +114,7 @@ impl Plan {
             return plan;
         }
         drop(plans);
-        let probed = probe();
+        let probed = probe(false);
         let (is_compact, agreed) = match &probed {
             Probed::Shape(shape) => (!shape.needs_names(), shape.agreed_nodes().into()),
             Probed::Unknown | Probed::WriteOnly => (true, Box::default()),
@@ -123,12 +124,17 @@ impl Plan {
             is_compact,
             agreed,
             checked: AtomicU32::new(0),
+            positional: OnceLock::new(),
         };
         let mut plans = PLANS.write().unwrap_or_else(PoisonError::into_inner);
         plans
             .get_or_insert_default()
             .entry(id)
             .or_insert_with(|| Box::leak(Box::new(plan)))
+    }
+
+    fn positional(&self, probe: fn(bool) -> Probed) -> Option<Arc<Shape>> {
+        self.positional.get_or_init(|| probe(true)).shape()
     }
 
     fn exact(&self) -> &[Node] {
@@ -155,10 +161,12 @@ impl Plan {
 
 /// Returns a description of the serde structure of `T`, or `None` if it cannot be determined.
 pub(crate) fn shape<T: DeserializeOwned + 'static>() -> Option<Arc<Shape>> {
-    match &Plan::of::<T>().probed {
-        Probed::Shape(shape) => Some(Arc::clone(shape)),
-        Probed::Unknown | Probed::WriteOnly => None,
-    }
+    Plan::of::<T>().probed.shape()
+}
+
+/// Like [`shape`], for [`Shape::positional_conflict`].
+pub(crate) fn positional_shape<T: DeserializeOwned + 'static>() -> Option<Arc<Shape>> {
+    Plan::of::<T>().positional(probe::<T>)
 }
 
 /// A value behind a trait object, so that the rare choices are compiled once for all types.

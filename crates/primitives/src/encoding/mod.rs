@@ -35,7 +35,7 @@ pub use {
     unknown::{Stored, WouldErase},
 };
 pub(crate) use {
-    choice::{encode_into, is_same, shape, why_refused},
+    choice::{encode_into, is_same, positional_shape, shape, why_refused},
     reader::MAX_DEPTH,
 };
 

@@ -5,6 +5,8 @@ use {
     std::collections::{HashMap, HashSet},
 };
 
+/// Separates the names of a variant that has aliases.
+pub(super) const ALIAS_SEPARATOR: &str = " | ";
 /// Bounds the work for a peer's shape.
 const MAX_STEPS: usize = 1 << 20;
 
@@ -14,6 +16,20 @@ fn names(node: &Node) -> Vec<&str> {
         Node::Enum(variants) => variants.iter().map(|variant| &*variant.name).collect(),
         _ => Vec::new(),
     }
+}
+
+/// Returns each name and alias of the fields or variants, with its position.
+fn positions(node: &Node) -> Vec<(&str, usize)> {
+    let names = names(node).into_iter().zip(0..);
+    let mut all: Vec<_> = names
+        .flat_map(|(names, at)| names.split(ALIAS_SEPARATOR).map(move |name| (name, at)))
+        .collect();
+    if let Node::Struct(record) = node {
+        for (at, field) in record.fields.iter().enumerate() {
+            all.extend(field.aliases.iter().map(|alias| (&**alias, at)));
+        }
+    }
+    all
 }
 
 impl Shape {
@@ -40,9 +56,9 @@ impl Shape {
                 return Some("the types are too large to compare".to_owned());
             }
             let our_names = names(ours);
-            let positions: HashMap<_, usize> = names(theirs).into_iter().zip(0..).collect();
-            for (at, name) in our_names.iter().enumerate() {
-                if let Some(before) = positions.get(name).filter(|before| **before != at) {
+            let earlier: HashMap<_, _> = positions(theirs).into_iter().collect();
+            for (name, at) in positions(ours) {
+                if let Some(before) = earlier.get(name).filter(|before| **before != at) {
                     return Some(format!(
                         "\"{}\" is at position {} instead of {}",
                         Shown(name),
@@ -79,8 +95,7 @@ impl Shape {
                     open.extend(parts.map(|(ours, theirs)| (ours, theirs, is_last, place)));
                 }
                 (.., Some(len), Some(before))
-                    if len == before
-                        || is_last && !our_names.is_empty() && !positions.is_empty() =>
+                    if len == before || is_last && !our_names.is_empty() && !earlier.is_empty() =>
                 {
                     for (at, (ours, theirs)) in ours.elements().zip(theirs.elements()).enumerate() {
                         let name = our_names.get(at).unwrap_or(&place);

@@ -67,6 +67,12 @@ impl Shape {
         })
     }
 
+    /// Returns whether two variants have the same node as their content.
+    #[doc(hidden)]
+    pub fn has_hidden_variants(&self) -> bool {
+        self.hidden_variants().next().is_some()
+    }
+
     /// Returns a variant whose content an earlier release may have described wrongly.
     #[doc(hidden)]
     pub fn doubtful_variant(&self) -> Option<&str> {
@@ -145,7 +151,7 @@ impl Shape {
 
     /// Returns both shapes as one list of nodes, unless the released one leaves no doubt.
     pub(super) fn with_exact_appended(&self) -> Option<Self> {
-        let is_evident = self.notes.released.is_none() && self.hidden_variants().next().is_none();
+        let is_evident = self.notes.released.is_none() && !self.has_hidden_variants();
         if is_evident || self.notes.is_unconfirmed {
             return None;
         }

@@ -168,6 +168,29 @@ fn commands_may_be_renamed_and_appended_but_not_moved_or_retyped() {
     assert_eq!(new.positional_conflict(&old), None);
 }
 
+#[test]
+fn an_alias_hides_no_change_of_commands() {
+    types! {
+        enum Old { Add(u32), Move { from: u8, to: u8 } }
+        enum Renamed<N> { #[serde(alias = "Add")] Plus(N), Move { from: u8, to: u8 }, #[serde(other)] Unknown }
+        enum Moved { Burn(u32), #[serde(alias = "Add")] Plus(u8, u8) }
+        enum Swapped { Add(u32), Move { #[serde(alias = "to")] payee: u8, payer: u8 } }
+    }
+    let old = Old::positional_shape().unwrap();
+    let shapes = [
+        Renamed::<u32>::positional_shape(),
+        Renamed::<i32>::positional_shape(),
+        Moved::positional_shape(),
+        Swapped::positional_shape(),
+    ];
+    let conflicts = shapes.map(|new| {
+        received(&new.unwrap().to_exact_wire())
+            .positional_conflict(&old)
+            .is_some()
+    });
+    assert_eq!(conflicts, [false, true, true, true]);
+}
+
 fn nodes(first: u16) -> impl Strategy<Value = Vec<Node>> {
     let parts = || prop::collection::vec(first..first + 4, 0..4);
     let variants = |parts: Vec<u16>| {

@@ -101,6 +101,11 @@ impl Member {
             Ok(core) => core,
             Err(error) => return Err(NotStarted { join, error }),
         };
+        // A single keeper bootstraps at once, so the core must know of namesakes first.
+        let has_namesakes = !join.shared.namesakes.lock().is_empty();
+        if has_namesakes {
+            core.handle(io.now, Input::Refused(true), &mut outputs);
+        }
         if let Some(kept) = &join.shared.kept {
             core.handle(
                 io.now,
@@ -135,6 +140,9 @@ impl Member {
         member.restore_state(chunks, io);
         member.execute_outputs(&mut outputs, io);
         member.review_namesakes(io);
+        if has_namesakes {
+            member.review_founding(io);
+        }
         Ok(member)
     }
 
@@ -171,6 +179,7 @@ impl Member {
                 }
             }
             Action::Keep => {
+                self.review_namesakes(io);
                 if let Some(keeping) = self
                     .shared
                     .kept

@@ -231,9 +231,15 @@ impl Hosting {
 
     /// Lets lookups show a running program's types, which the collection's first client may not have known.
     async fn learn_types(&self, group: &GroupId, asked: &Description, client: &PeerInfo) {
-        let is_news = self
-            .get(group)
-            .is_some_and(|(known, _)| !asked.types[1].is_empty() && known.types != asked.types);
+        let is_news = self.get(group).is_some_and(|(known, _)| {
+            let [was_exact, is_exact] = [&*known, asked].map(Description::has_exact_key);
+            // A release up to 0.7 can have described the keys wrongly.
+            if was_exact == is_exact {
+                !asked.types[1].is_empty() && known.types != asked.types
+            } else {
+                is_exact
+            }
+        });
         if is_news
             && self.keeper.allows(client, Need::Prepare, group)
             && self

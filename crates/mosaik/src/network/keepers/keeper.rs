@@ -24,7 +24,7 @@ use {
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Founding,
-    mosaik_state::cluster::{Fate, Generation},
+    mosaik_state::cluster::{Fate, Generation, registry::Standing},
     parking_lot::Mutex,
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -237,6 +237,7 @@ impl Keeper {
             let (groups, keepers) = (kept_of(&self.node.groups, &scope), self.keepers());
             let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
+                self.find_namesakes(group);
                 group.set_terms(self.terms(group));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
             }
@@ -265,6 +266,34 @@ impl Keeper {
                 () = sleep(if keepers.is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
             }
         }
+    }
+
+    /// Keeps the program's new collection from being founded beside that of a compatible type. Clients ask the server instead.
+    fn find_namesakes(&self, group: &Overview) {
+        let config = &group.config;
+        if config.naming.alternatives.is_empty() {
+            return;
+        }
+        let is_stranded = |id: &GroupId| {
+            let standing = self
+                .state
+                .borrow()
+                .directory
+                .objects
+                .get(id)
+                .map(|object| object.standing);
+            let open = self.node.groups.overview_of(&Scope::Only([*id].into()));
+            self.exists(id)
+                && standing != Some(Standing::Unwritten)
+                && open.iter().all(|other| other.config.naming.is_internal)
+        };
+        let mut found = if self.exists(config.group_id()) {
+            Vec::new()
+        } else {
+            config.alternatives()
+        };
+        found.retain(|(id, _)| is_stranded(id));
+        *group.shared.namesakes.lock() = found;
     }
 
     fn founding(&self, group: &GroupId, keepers: &[Digest]) -> Founding {

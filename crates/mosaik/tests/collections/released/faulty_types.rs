@@ -28,7 +28,7 @@ fn address<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
 }
 
 fn trusted<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    Ok(address(from).expect("this type panics on a placeholder"))
+    address(from).inspect_err(|_| panic!("this type panics on a placeholder"))
 }
 
 /// Writes each value under itself as the key. If the entry `exists`, the write is conditional on that.

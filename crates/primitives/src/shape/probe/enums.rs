@@ -2,11 +2,16 @@
 
 use {
     super::{Draft, Probe, Prober, Stop, VisitEnum},
-    crate::shape::{Id, Node, Variant},
+    crate::shape::{Id, Node, Variant, positions::ALIAS_SEPARATOR},
+    core::{
+        hash::{Hash, Hasher},
+        mem::discriminant,
+    },
     serde::de::{
         DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, VariantAccess, Visitor,
-        value::U32Deserializer,
+        value::{BorrowedStrDeserializer, U32Deserializer},
     },
+    std::hash::DefaultHasher,
 };
 
 pub(super) struct EnumDraft {
@@ -15,6 +20,8 @@ pub(super) struct EnumDraft {
     /// and accept index n - 1. Together they show that no variant has an alias.
     checked: u8,
     of: Vec<Option<Id>>,
+    /// If the checks have failed, a hash of the variant to which each name is parsed.
+    keys: Option<Vec<u64>>,
 }
 
 impl EnumDraft {
@@ -23,6 +30,7 @@ impl EnumDraft {
             names,
             checked: 0,
             of: Vec::new(),
+            keys: None,
         }
     }
 
@@ -38,21 +46,38 @@ impl EnumDraft {
             1 => self.names.len().saturating_sub(1),
             _ => self.of.len(),
         };
+        let name = self
+            .keys
+            .as_ref()
+            .and_then(|keys| self.names.get(keys.len()))
+            .copied();
         let mut seen = Seen::default();
         drop(visit(Pick {
             prober: &mut *prober,
             depth,
             index: index as u32,
-            stops: self.checked < 2,
+            name,
+            stops: self.checked < 2 || name.is_some(),
             seen: &mut seen,
         }));
+        if let Some(keys) = self.keys.as_mut().filter(|_| name.is_some()) {
+            keys.push(seen.key.finish());
+            return if seen.is_known {
+                Draft::Enum(self)
+            } else {
+                Draft::Known(Node::Any)
+            };
+        }
         if self.checked < 2 {
             // An enum with n variant names must accept index n - 1 and reject index n. Otherwise it
             // has aliases or a `#[serde(other)]` variant, and names cannot be mapped to indices.
-            if seen.is_known != (self.checked == 1) {
+            if seen.is_known == (self.checked == 1) {
+                self.checked += 1;
+            } else if prober.joins_aliases {
+                (self.checked, self.keys) = (2, Some(Vec::new()));
+            } else {
                 return Draft::Known(Node::Any);
             }
-            self.checked += 1;
             return Draft::Enum(self);
         }
         if seen.is_unit {
@@ -63,13 +88,25 @@ impl EnumDraft {
                 self.of.push(Some(asked));
             }
         }
-        if self.of.len() < self.names.len() {
+        let count = self
+            .keys
+            .as_ref()
+            .map_or(self.names.len(), |keys| keys.chunk_by(u64::eq).count());
+        if self.of.len() < count {
             return Draft::Enum(self);
         }
-        let variants = self.names.iter().zip(self.of);
-        let variants = variants.map(|(name, of)| Variant {
-            name: (*name).into(),
-            of,
+        // serde lists a variant's names together.
+        let keys = self.keys.unwrap_or_else(|| (0..count as u64).collect());
+        let mut names = self.names.iter().copied();
+        let variants = keys.chunk_by(u64::eq).zip(self.of).map(|(same, of)| {
+            Variant::new(
+                names
+                    .by_ref()
+                    .take(same.len())
+                    .collect::<Vec<_>>()
+                    .join(ALIAS_SEPARATOR),
+                of,
+            )
         });
         Draft::Known(Node::Enum(variants.collect()))
     }
@@ -80,12 +117,15 @@ impl EnumDraft {
 struct Seen {
     is_known: bool,
     is_unit: bool,
+    key: DefaultHasher,
 }
 
 pub(super) struct Pick<'p> {
     prober: &'p mut Prober,
     depth: usize,
     index: u32,
+    /// The name that selects the variant instead of `index`.
+    name: Option<&'static str>,
     /// Whether to stop after checking that the variant exists, without probing its payload.
     stops: bool,
     seen: &'p mut Seen,
@@ -106,7 +146,11 @@ impl<'de> EnumAccess<'de> for Pick<'_> {
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Stop> {
         let index: U32Deserializer<Stop> = self.index.into_deserializer();
-        let variant = seed.deserialize(index)?;
+        let variant = match self.name {
+            Some(name) => seed.deserialize(BorrowedStrDeserializer::new(name)),
+            None => seed.deserialize(index),
+        }?;
+        discriminant(&variant).hash(&mut self.seen.key);
         self.seen.is_known = true;
         if self.stops {
             return Err(Stop::Done);

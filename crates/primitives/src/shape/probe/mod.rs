@@ -51,6 +51,15 @@ pub(crate) enum Probed {
     WriteOnly,
 }
 
+impl Probed {
+    pub(crate) fn shape(&self) -> Option<Arc<Shape>> {
+        match self {
+            Self::Shape(shape) => Some(Arc::clone(shape)),
+            Self::Unknown | Self::WriteOnly => None,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Mode {
     /// Gives the shapes of releases 0.6 and 0.7, which take types with one name for the same.
@@ -100,35 +109,40 @@ impl Identity {
     }
 }
 
+/// With `joins_aliases`, an enum with aliases is no [`Node::Any`], and each variant has all its names. Only a comparison
+/// by position can use that, because the probe cannot tell which name is written.
 #[inline(never)]
-pub(crate) fn probe<T: DeserializeOwned>() -> Probed {
+pub(crate) fn probe<T: DeserializeOwned>(joins_aliases: bool) -> Probed {
     // Ignore the result: only the calls recorded in the prober matter.
-    probe_with(|probe| drop(T::deserialize(probe)))
+    probe_with(joins_aliases, |probe| drop(T::deserialize(probe)))
 }
 
-fn probe_with(deserialize: fn(Probe<'_>)) -> Probed {
-    let released = match shape_in(Mode::Released, deserialize) {
+fn probe_with(joins_aliases: bool, deserialize: fn(Probe<'_>)) -> Probed {
+    let released = match shape_in(Mode::Released, false, deserialize) {
         Ok(shape) => shape,
         Err(failure) => return failure,
     };
-    Probed::Shape(Arc::new(match shape_in(Mode::Exact, deserialize) {
-        Ok(exact) => exact.with_released(released),
-        Err(_) => released.unconfirmed(),
-    }))
+    Probed::Shape(Arc::new(
+        match shape_in(Mode::Exact, joins_aliases, deserialize) {
+            Ok(exact) => exact.with_released(released),
+            Err(_) => released.unconfirmed(),
+        },
+    ))
 }
 
-fn shape_in(mode: Mode, deserialize: fn(Probe<'_>)) -> Result<Shape, Probed> {
+fn shape_in(mode: Mode, joins_aliases: bool, deserialize: fn(Probe<'_>)) -> Result<Shape, Probed> {
     let run = |splits_uuids| {
         let mut prober = Prober {
             mode,
             placeholders: Placeholders::new(mode),
             splits_uuids,
+            joins_aliases,
             ..Prober::default()
         };
         // User serde code may panic. Unwinding is safe because partial results are discarded.
         match catch_unwind(AssertUnwindSafe(|| prober.run(deserialize))) {
             Ok(true) => prober.finish(),
-            _ if !prober.was_called => Err(Probed::WriteOnly),
+            _ if prober.drafts.is_empty() && prober.requests == 0 => Err(Probed::WriteOnly),
             _ => Err(Probed::Unknown),
         }
     };
@@ -197,12 +211,14 @@ enum Draft {
 struct Prober {
     mode: Mode,
     placeholders: Placeholders,
-    was_called: bool,
+    joins_aliases: bool,
     drafts: Vec<(Draft, bool)>,
     ids_by_key: HashMap<NodeKey, Id>,
     leaves: HashMap<Node, Id>,
     /// The shape node of the type that most recently called the deserializer.
     last: Option<Id>,
+    /// How often a compound type has called the deserializer.
+    requests: usize,
     is_too_large: bool,
     /// The node of UUIDs. Other byte strings share it, unless `splits_uuids` is set.
     uuid: Option<Id>,
@@ -294,7 +310,6 @@ struct Probe<'p> {
 
 impl Probe<'_> {
     fn is<T>(self, node: Node) -> Result<T, Stop> {
-        self.prober.was_called = true;
         let id = self.prober.leaf(node);
         self.prober.last = Some(id);
         Err(Stop::Done)
@@ -303,7 +318,7 @@ impl Probe<'_> {
     /// Runs one step of discovering the shape of a compound type. `visitor` names its visitor's type.
     fn learn(self, visitor: Identity, request: Request<'_>) -> Stop {
         let Self { prober, depth } = self;
-        prober.was_called = true;
+        prober.requests += 1;
         let key = request.key(visitor.in_mode(prober.mode));
         let known = prober.ids_by_key.get(&key).copied();
         let id = known.unwrap_or_else(|| {

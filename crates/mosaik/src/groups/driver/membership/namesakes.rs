@@ -47,15 +47,10 @@ impl Namesakes {
 impl Join {
     /// Returns the collection's alternatives, unless it is under servers, which compare all collections of a name.
     pub(in crate::groups::driver) fn alternatives(&self) -> Vec<Namesake> {
-        let kinds = self
-            .config
-            .naming
-            .alternatives
-            .iter()
-            .filter(|_| self.shared.kept.is_none());
-        kinds
-            .map(|kind| (self.config.id_as(kind), format!("as a {kind}")))
-            .collect()
+        match self.shared.kept {
+            Some(_) => Vec::new(),
+            None => self.config.alternatives(),
+        }
     }
 
     /// Finds the stored namesakes, and checks a program's commands. The `alternatives` must not be open. Blocks.
@@ -84,7 +79,7 @@ impl Join {
                 found.push((id, difference));
             }
         }
-        *self.shared.namesakes.lock() = found;
+        self.shared.namesakes.lock().extend(found);
         Ok(())
     }
 }
@@ -130,6 +125,8 @@ impl Member {
             return None;
         }
         let (own, peers) = (io.discovery.me(), io.discovery.infos());
+        // A server opens all collections, so its keeper says which ones the program has left.
+        let is_hosted = self.shared.kept.is_some() && !self.config.is_programs();
         let advertised = alternatives.iter().filter_map(|alternative| {
             let voter = peers.iter().find(|peer| {
                 peer.groups().contains(&alternative.0)
@@ -143,7 +140,7 @@ impl Member {
             .map(|namesake| (namesake, "the data directory".to_owned()));
         let ((id, difference), holder) = stored
             .chain(advertised)
-            .find(|((id, _), _)| !own.groups().contains(id))?;
+            .find(|((id, _), _)| is_hosted || !own.groups().contains(id))?;
         let remedy = if self.config.is_programs() {
             "Go back to that group's signature and settings. If an empty group is meant, give it another name with `with_name`, \
              open the old group too, or stop each server and delete the file `machines` in its data directory."

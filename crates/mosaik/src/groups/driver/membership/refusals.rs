@@ -38,7 +38,7 @@ pub(crate) struct Evidence {
 
 impl Member {
     /// Tells the core whether a group that this member founded would be a second copy.
-    pub(super) fn review_founding(&mut self, io: &mut Io) {
+    pub(crate) fn review_founding(&mut self, io: &mut Io) {
         let membership = &self.membership;
         let is_barred =
             membership.is_refused || membership.has_conflict || membership.namesakes.exist();
