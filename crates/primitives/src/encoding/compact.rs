@@ -227,7 +227,7 @@ impl<'c, 'b> Part<'c, 'b> {
     fn element(&mut self) -> &'b Node {
         let id = match self.node {
             Node::Seq(of) => *of,
-            Node::Bytes | Node::Text => return &Node::Number(Number::U8),
+            Node::Bytes => return &Node::Number(Number::U8),
             _ => self.out.depart(),
         };
         self.out.node(id)
@@ -292,8 +292,11 @@ impl<'c, 'b> Serializer for Part<'c, 'b> {
 
     #[inline]
     fn serialize_bytes(mut self, value: &[u8]) -> Result<()> {
-        let is_octets = matches!(self.element(), Node::Number(Number::U8));
-        self.out.expect(is_octets);
+        let conforms = match self.node {
+            Node::Text => core::str::from_utf8(value).is_ok(),
+            _ => matches!(self.element(), Node::Number(Number::U8)),
+        };
+        self.out.expect(conforms);
         self.out.sized(value);
         Ok(())
     }

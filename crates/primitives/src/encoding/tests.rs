@@ -201,6 +201,22 @@ fn asymmetric_serde_types_use_the_named_encoding() {
 }
 
 #[test]
+fn bytes_that_are_read_as_text_are_compact_only_if_they_are_text() {
+    let written = |bytes: &'static [u8]| {
+        let (nodes, out) = ([crate::shape::Node::Text], &mut BytesMut::new());
+        [
+            compact::write(&Bytes::from(bytes), &nodes, out),
+            compact::write(&bytes, &nodes, out),
+        ]
+        .map(|written| written == Ok(compact::Written::Conforming))
+    };
+    assert_eq!(
+        [written(b"text"), written(b"\xf6")],
+        [[true, false], [false, false]]
+    );
+}
+
+#[test]
 fn serialize_only_types_are_encoded_unchanged() {
     #[derive(Debug)]
     struct Out;
