@@ -329,7 +329,9 @@ proptest! {
     fn values_with_names_round_trip(value in any::<Everything>()) {
         let mut bytes = BytesMut::from(&MARKER[..]);
         value.serialize(&mut named::Named::new(&mut bytes)).unwrap();
-        prop_assert_eq!(Everything::decode(&bytes).unwrap(), value);
+        prop_assert_eq!(&Everything::decode(&bytes).unwrap(), &value);
+        // The tagged enum makes the encoder choose names.
+        arrives((value, None::<Tagged>), false);
     }
 
     // Guarantees: N1
