@@ -4,6 +4,7 @@
 pub(crate) mod attest;
 pub(crate) mod beacon;
 pub(crate) mod call;
+pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod credentials;
 pub(crate) mod dashboard;
@@ -125,6 +126,9 @@ pub(crate) enum Command {
     /// List, add, replace and retire the keepers of all groups.
     #[command(after_help = keeper::HELP)]
     Keeper(keeper::KeeperArgs),
+    /// Show the servers' feature level, or raise it to finish an upgrade.
+    #[command(subcommand, after_help = cluster::HELP)]
+    Cluster(cluster::ClusterCommand),
     /// List the servers' topics and collections.
     Ls(objects::ListArgs),
     /// Remove a topic or collection from the servers, and erase its data.
@@ -228,6 +232,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Server(args) => Box::pin(server::run(args)).await,
         Command::Gateway(args) => Box::pin(gateway::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,
+        Command::Cluster(command) => Box::pin(cluster::run(command)).await,
         Command::Ls(args) => Box::pin(objects::list(args)).await,
         Command::Drop(args) => Box::pin(objects::drop(args)).await,
         Command::Purge(args) => Box::pin(objects::purge(args)).await,

@@ -2,8 +2,13 @@
 
 mod credentials;
 mod http;
+mod levels;
+mod lost_work;
 mod many;
 mod objects;
+mod one_truth;
+mod oversight;
+mod surroundings;
 
 use {
     crate::{

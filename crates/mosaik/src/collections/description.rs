@@ -20,7 +20,7 @@ use {
         util::GroupId,
     },
     core::{any::TypeId, cmp::Reverse},
-    mosaik_primitives::{Digest, ShortFmtExt, shape::Shape},
+    mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},
     std::sync::Arc,
 };
@@ -162,12 +162,6 @@ impl Description {
 
     pub(crate) fn kind(&self) -> &str {
         self.of.split_once(" of ").unwrap_or_default().0
-    }
-
-    pub(crate) fn has_exact_key(&self) -> bool {
-        self.types[0]
-            .parse::<Shape>()
-            .is_ok_and(|key| !key.has_hidden_variants())
     }
 
     pub(crate) fn is_lock(&self) -> bool {

@@ -14,13 +14,17 @@ use {
     },
     mosaik_state::cluster::grants::{Need, Target},
     parking_lot::Mutex,
-    std::sync::Arc,
+    std::sync::{Arc, OnceLock},
     tokio::sync::watch,
 };
 
 pub(crate) struct Grants {
     pub(crate) access: Arc<Access>,
-    pub(crate) target: Target,
+    target: Target,
+    /// Replaces a nameless `target` once the registry has the name.
+    named: OnceLock<Target>,
+    /// On a client, the room that a server has last stated.
+    room: Mutex<Option<u64>>,
     is_client: bool,
     /// On a client, the commands that the servers would discard without an answer.
     refusals: Mutex<Vec<(Need, String)>>,
@@ -39,16 +43,44 @@ impl Grants {
         Some(Self {
             access,
             target,
+            named: OnceLock::new(),
+            room: Mutex::default(),
             is_client: role.is_client,
             refusals: Mutex::default(),
             are_known: watch::Sender::new(false),
         })
     }
 
+    pub(crate) fn target(&self) -> &Target {
+        self.named.get().unwrap_or(&self.target)
+    }
+
+    /// Adopts the registry's name for a collection that was opened by its id.
+    pub(crate) fn learn_name(&self, recorded: impl FnOnce() -> Target) {
+        let recorded = self.target().is_nameless().then(recorded);
+        if let Some(target) = recorded.filter(|target| !target.is_nameless()) {
+            self.named.get_or_init(|| target);
+        }
+    }
+
+    pub(crate) fn set_room(&self, room: Option<u64>) {
+        *self.room.lock() = room;
+    }
+
+    /// Returns whether the prefix's limit lets one write add this many bytes.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        let room = if self.is_client {
+            *self.room.lock()
+        } else {
+            self.access.room(self.target())
+        };
+        room.is_none_or(|room| bytes as u64 <= room)
+    }
+
     /// Returns whether it counts that the peer lists the group, or has its key.
     pub(super) fn heeds(&self, peer: &PeerEntry) -> bool {
         self.access.trusts(peer)
-            || !self.is_client && self.access.preview(peer, Need::Read, &self.target).is_ok()
+            || !self.is_client && self.access.preview(peer, Need::Read, self.target()).is_ok()
     }
 
     pub(super) fn judge(&self, peer: &PeerEntry, side: Option<Side>) -> Verdict {
@@ -59,7 +91,7 @@ impl Grants {
                 Verdict::Never
             };
         }
-        let checked = self.access.check(peer, Need::Read, &self.target);
+        let checked = self.access.check(peer, Need::Read, self.target());
         match checked.and_then(|()| {
             self.access
                 .check_replica(peer, side.is_some_and(|it| !it.is_keeper))
@@ -75,7 +107,7 @@ impl Grants {
         let mut last = None;
         needs
             .filter(|need| last.replace(*need) != Some(*need))
-            .all(|need| self.access.check(peer, need, &self.target).is_ok())
+            .all(|need| self.access.check(peer, need, self.target()).is_ok())
     }
 
     pub(crate) fn set_refusals(&self, refusals: Vec<(Need, String)>) {

@@ -37,6 +37,8 @@ pub(crate) struct Terms {
     pub(crate) refuses_merges: bool,
     /// Whether this member refuses commands and strong reads.
     pub(crate) is_suspended: bool,
+    /// The protocol revision that other keepers need. An older one would skip the commands of the cluster's feature level.
+    pub(crate) keepers_revision: u8,
     /// For the registry, the only cluster that this keeper joins.
     pub(crate) pinned: Option<u64>,
     /// Makes a member with credentials review its bonds when the grants have changed.
@@ -58,6 +60,7 @@ impl Terms {
             admits_any: true,
             refuses_merges: false,
             is_suspended: false,
+            keepers_revision: 0,
             pinned: None,
             grants: None,
         }

@@ -30,7 +30,7 @@ use {
     std::path::Path,
 };
 pub use {
-    crate::network::keepers::{ClusterId, Role, RoleError},
+    crate::network::keepers::{ClusterId, FeatureLevel, Role, RoleError, ServerLevel},
     admin::{
         Cluster, Erasure, Error, Grants, Limit, Listing, Object, ObjectState, Selection,
         export_backup,

@@ -1,10 +1,11 @@
 //! The rules by which servers own their data (ADR 49).
 //!
 //! `identity` says which servers are the same cluster, and `locator` chooses one of them. The `registry` lists the objects,
-//! `names` decides which of them has a name, and `shares` divides a server among its clients.
+//! `names` decides which of them has a name, and `shares` divides a server among its clients. The `level` says which formats are in use.
 
 pub mod grants;
 mod identity;
+mod level;
 mod locator;
 pub mod names;
 pub mod namesakes;
@@ -15,6 +16,7 @@ mod simulation;
 
 pub use {
     identity::{Distrust, Epoch, Generation, History, Identity, Relation, Stamp, Trust},
+    level::Level,
     locator::{Input, Output, Rank, Search, Timing},
     registry::Fate,
     shares::Shares,

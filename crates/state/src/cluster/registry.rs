@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Epoch, Generation,
+        Epoch, Generation, Level,
         grants::{Change, Grants, Target},
     },
     crate::{collections::planted::planted, topics::DEAD},
@@ -25,8 +25,11 @@ const MIN_UNWRITTEN_OF_PREFIX: u64 = 16;
 const MAX_EPOCHS: usize = 1_024;
 /// Starts a snapshot that has a [`Directory`]. It is no valid length, so 0.6.0 refuses such a snapshot.
 const UPGRADED: &[u8] = &[0xff; 10];
+/// Starts a snapshot above [`Level::FIRST`], before the level. It is no valid length either, so 0.7.0 refuses such a snapshot.
+const RAISED: &[u8] = &[0xfe; 10];
 
 /// Add variants last. Those after `Change` wait until no keeper runs 0.6.0, and `Begin` is the first of them.
+/// Those after `Raise` need [`Level::SECOND`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// A node has registered its stored groups. The first `of` nodes become the keepers.
@@ -97,6 +100,21 @@ pub enum Command {
         count: u64,
     },
     Grants(Change),
+    Raise(Level),
+    /// Like `Describe`, for a [tentative](Directory::tentative) object.
+    Sketch {
+        object: GroupId,
+        description: Vec<u8>,
+        limit: u32,
+    },
+    /// Corrects a collection's label or shapes, if its description still has the hash `from`.
+    Redescribe {
+        group: GroupId,
+        from: Digest,
+        to: Vec<u8>,
+        /// Whether the collection stops being tentative.
+        confirms: bool,
+    },
 }
 
 /// How far a keeper has erased its files.
@@ -165,6 +183,10 @@ pub struct Directory {
     pub erase_upto: u64,
     pub purge_upto: u64,
     pub erased: BTreeMap<Digest, Erased>,
+    /// The topics that only workers have opened, and the collections that only services without the right to write have.
+    /// They hold no slot until `Keep` or `Bind`. Such a topic is never evicted, because it has consumer groups.
+    #[serde(skip)]
+    pub tentative: BTreeSet<GroupId>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -180,6 +202,8 @@ pub struct State {
     pub directory: Directory,
     #[serde(skip)]
     pub grants: Grants,
+    #[serde(skip)]
+    pub level: Level,
 }
 
 /// Returns what stands for the kind and name in a description.
@@ -200,11 +224,33 @@ impl Directory {
         }
     }
 
-    pub fn slots(&self) -> usize {
+    pub fn holds_slot(&self, group: &GroupId) -> bool {
+        self.is_lasting(group) && !self.tentative.contains(group)
+    }
+
+    /// Returns whether the object is listed, and cannot be evicted.
+    fn is_lasting(&self, group: &GroupId) -> bool {
+        self.objects
+            .get(group)
+            .is_some_and(|object| object.standing > Standing::Unwritten)
+    }
+
+    fn lasting(&self) -> usize {
         self.objects
             .values()
-            .filter(|it| it.standing > Standing::Unwritten)
+            .filter(|object| object.standing > Standing::Unwritten)
             .count()
+    }
+
+    fn tentative_topics(&self) -> usize {
+        self.tentative
+            .iter()
+            .filter(|id| self.is_lasting(id))
+            .count()
+    }
+
+    pub fn slots(&self) -> usize {
+        self.lasting() - self.tentative_topics()
     }
 
     /// Returns whether fewer than `limit` slots are taken. Counts them only when the answer is in doubt.
@@ -273,6 +319,7 @@ impl Directory {
             {
                 object.standing = Standing::Bound;
             }
+            self.tentative.clear();
         } else if after < self.epoch.time {
             return;
         }
@@ -284,11 +331,9 @@ impl Directory {
     }
 
     fn keep(&mut self, group: &GroupId, limit: u32) -> Option<&mut Object> {
-        let has_room = self.has_slot(limit as usize);
-        let object = self
-            .objects
-            .get_mut(group)
-            .filter(|it| has_room || it.standing > Standing::Unwritten)?;
+        let has_room = self.holds_slot(group) || self.has_slot(limit as usize);
+        let object = self.objects.get_mut(group).filter(|_| has_room)?;
+        self.tentative.remove(group);
         object.standing = object.standing.max(Standing::Kept);
         Some(object)
     }
@@ -306,14 +351,42 @@ impl Directory {
 
 impl State {
     pub fn encode(&self) -> postcard::Result<Vec<u8>> {
-        if self.is_upgraded() {
+        if self.level > Level::FIRST {
+            let parts = (
+                self.level,
+                self,
+                &self.directory,
+                &self.directory.tentative,
+                &self.grants,
+            );
+            postcard::to_extend(&parts, RAISED.to_vec())
+        } else if self.is_upgraded() {
             postcard::to_extend(&(self, &self.directory, &self.grants), UPGRADED.to_vec())
         } else {
             postcard::to_allocvec(self)
         }
     }
 
+    /// Fails with the reason if a snapshot is of a later release. The errors of [`Self::decode`] have no text.
+    pub fn check_level(bytes: &[u8]) -> Result<(), String> {
+        let level = bytes.strip_prefix(RAISED).and_then(<[u8]>::first);
+        level.map_or(Ok(()), |number| Level::try_from(*number).map(drop))
+    }
+
     pub fn decode(bytes: &[u8]) -> postcard::Result<Self> {
+        if let Some(bytes) = bytes.strip_prefix(RAISED) {
+            let (level, state, directory, tentative, grants): (_, Self, Directory, _, _) =
+                postcard::from_bytes(bytes)?;
+            return Ok(Self {
+                directory: Directory {
+                    tentative,
+                    ..directory
+                },
+                grants,
+                level,
+                ..state
+            });
+        }
         if let Some(bytes) = bytes.strip_prefix(UPGRADED) {
             let ((state, directory), rest): ((Self, _), _) = postcard::take_from_bytes(bytes)?;
             let grants = if rest.is_empty() {
@@ -362,10 +435,8 @@ impl State {
 
     /// Returns a limit that leaves no slot for this object, with its prefix. A topic's workers depend on its dead letters, so those always get one.
     pub fn reached_limit(&self, group: &GroupId, description: &[u8]) -> Option<(String, u64)> {
-        let (target, has_slot) = (Target::described(group, description), |it: &Object| {
-            it.standing > Standing::Unwritten
-        });
-        if self.directory.objects.get(group).is_some_and(has_slot)
+        let target = Target::described(group, description);
+        if self.directory.holds_slot(group)
             || description == [TOPIC_PREFIX, target.label().as_bytes(), DEAD.as_bytes()].concat()
         {
             return None;
@@ -373,7 +444,10 @@ impl State {
         let (pattern, max) = target
             .covering(&self.grants.limits)
             .find(|(pattern, max)| {
-                self.covered(pattern).filter(|(_, it)| has_slot(it)).count() as u64 >= max.objects
+                self.covered(pattern)
+                    .filter(|(id, _)| self.directory.holds_slot(id))
+                    .count() as u64
+                    >= max.objects
             })?;
         Some((pattern.clone(), max.objects))
     }
@@ -381,6 +455,31 @@ impl State {
     /// Like [`Self::reached_limit`], for a listed object.
     pub fn lacks_slot(&self, group: &GroupId) -> Option<(String, u64)> {
         self.reached_limit(group, self.descriptions.get(group)?)
+    }
+
+    /// Returns the bound that leaves no room for this tentative topic. There may be as many of those as there are slots.
+    pub fn reached_tentative_limit(
+        &self,
+        group: &GroupId,
+        description: &[u8],
+        limit: u32,
+    ) -> Option<u64> {
+        description.strip_prefix(TOPIC_PREFIX)?;
+        let directory = &self.directory;
+        let total = directory.tentative_topics();
+        if total >= MIN_UNWRITTEN.max(limit as usize) || directory.objects.len() >= MAX_GROUPS {
+            return Some(total as u64);
+        }
+        let target = Target::described(group, description);
+        target
+            .covering(&self.grants.limits)
+            .find_map(|(pattern, max)| {
+                let max = max.objects.max(MIN_UNWRITTEN_OF_PREFIX);
+                let topics = self
+                    .covered(pattern)
+                    .filter(|(id, _)| directory.tentative.contains(id) && directory.is_lasting(id));
+                (topics.count() as u64 >= max).then_some(max)
+            })
     }
 
     /// Returns the unwritten object that makes way for a `new` one of its prefix, so that one tenant's readers do not evict another's.
@@ -544,6 +643,27 @@ impl State {
                 (directory.erase_upto, directory.purge_upto) = (directory.index, directory.index);
             }
             Command::Erased(node, erased) => drop(directory.erased.insert(node, erased)),
+            Command::Raise(level) => self.level = self.level.max(level),
+            Command::Sketch {
+                object,
+                description,
+                limit,
+            } => self.sketch(object, description, limit, now),
+            Command::Redescribe {
+                group,
+                from,
+                to,
+                confirms,
+            } => {
+                let known = self.descriptions.get_mut(&group)?;
+                if Digest::hash(known.as_slice()) != from || name_of(known) != name_of(&to) {
+                    return None;
+                }
+                *known = to;
+                if confirms {
+                    directory.tentative.remove(&group);
+                }
+            }
         }
         Some(())
     }
@@ -577,7 +697,7 @@ impl State {
         if let Some(oldest) = self.displaced_by(&Target::described(&group, &description)) {
             self.remove(&oldest);
         } else if objects.len() >= MAX_GROUPS.min(limit)
-            && objects.len() >= MAX_GROUPS.min(directory.slots() + limit.max(MIN_UNWRITTEN))
+            && objects.len() >= MAX_GROUPS.min(directory.lasting() + limit.max(MIN_UNWRITTEN))
             && let Some((&oldest, _)) = unwritten.min_by_key(|(_, it)| it.used_at)
         {
             self.remove(&oldest);
@@ -587,6 +707,21 @@ impl State {
         let is_adopted = !self.is_upgraded() || self.origins.contains_key(&group);
         self.directory.list(group, &description, is_adopted, now);
         self.descriptions.insert(group, description);
+    }
+
+    fn sketch(&mut self, group: GroupId, description: Vec<u8>, limit: u32, now: u64) {
+        if self.descriptions.contains_key(&group)
+            || self
+                .reached_tentative_limit(&group, &description, limit)
+                .is_some()
+        {
+            return;
+        }
+        self.describe(group, description, limit as usize, now);
+        // A group with an origin is adopted, and may have content.
+        if self.descriptions.contains_key(&group) && !self.origins.contains_key(&group) {
+            self.directory.tentative.insert(group);
+        }
     }
 
     /// A full registry founds nothing either, so a group that it cannot record stays unique.
@@ -601,6 +736,7 @@ impl State {
         self.origins.remove(group);
         self.descriptions.remove(group);
         self.directory.recoveries.remove(group);
+        self.directory.tentative.remove(group);
         let directory = &mut self.directory;
         let Some(object) = directory.objects.remove(group) else {
             return;

@@ -131,6 +131,16 @@ impl<S: State> Gate<S> {
             .map_or(Ok(()), |why| Err(Error::Denied((), why)))
     }
 
+    /// Returns whether the prefix's limit lets one write add this many bytes.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        bytes == 0
+            || self
+                .group
+                .shared()
+                .grants()
+                .is_none_or(|grants| grants.has_room(bytes))
+    }
+
     /// Resolves once [`Self::check_grant`] may answer otherwise than at the time of this call.
     pub(crate) fn regranted(&self) -> impl Future<Output = ()> + Send + Sync + use<S> {
         let shared = self.group.shared();

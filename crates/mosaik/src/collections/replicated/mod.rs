@@ -187,12 +187,18 @@ impl<S: State> Replicated<S> {
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
         let need = operation.as_ref().map_or(Need::Write, S::need);
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
+        let grows = operation.as_ref().is_ok_and(S::grows);
         let commands = operation
             .map_err(Refusal::clone)
             .and_then(|operation| self.commands(operation))
             .inspect_err(|refusal| self.group.count_failed_write(refusal.cause()));
         let done = commands.map(|commands| {
+            let added = commands
+                .last()
+                .filter(|_| grows)
+                .map_or(0, |command| command.0.len());
             if !needs_salt
+                && self.gate.has_room(added)
                 && !self.gate.is_waiting()
                 && self.gate.check_grant(need).is_ok()
                 && self.mismatch_of_values().is_none()
@@ -202,6 +208,9 @@ impl<S: State> Replicated<S> {
             let this = self.clone();
             Either::Right(Box::pin(async move {
                 this.prepare(need, needs_salt).await?;
+                if !this.gate.has_room(added) {
+                    return Err(Error::Full(()));
+                }
                 Ok(this.group.execute_many(commands).await)
             })
                 as Pin<Box<dyn Future<Output = Result<_, Error<()>>> + Send + Sync>>)
@@ -230,7 +239,11 @@ impl<S: State> Replicated<S> {
         &self,
         encoded: Vec<&[u8]>,
     ) -> Option<Result<Vec<Result<Version, Error<()>>>, Error<()>>> {
-        if self.gate.is_waiting() || self.mismatch_of_values().is_some() {
+        let largest = encoded.iter().map(|operation| operation.len()).max()?;
+        if self.gate.is_waiting()
+            || self.mismatch_of_values().is_some()
+            || !self.gate.has_room(largest)
+        {
             return None;
         }
         let mut commands = Vec::new();

@@ -18,8 +18,8 @@ use {
 /// The revision of the group protocol that this node reads. Revision 1 added recovery, merging by
 /// effect and upgraded queues. Revision 2 added salted fencing tokens and background digests.
 /// Revision 3 added migrations, and requests for the leadership. Revision 4 added clusters. Revision 5 added
-/// the shapes of commands.
-pub(crate) const REVISION: u8 = 5;
+/// the shapes of commands, and revision 6 the second feature level.
+pub(crate) const REVISION: u8 = 6;
 /// Sent as the resource id in a stream's header to ask which protocol revision the peer supports.
 /// Nodes of `bc0eff1` ignore the request and send an empty reply.
 const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);

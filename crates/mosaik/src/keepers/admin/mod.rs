@@ -6,6 +6,7 @@ mod file;
 pub(crate) mod fuzzing;
 mod granting;
 mod grants;
+mod level;
 mod object;
 mod transfer;
 mod wire;
@@ -14,7 +15,7 @@ use {
     crate::{
         collections::CollectionConfig,
         discovery::Discovery,
-        functions::{CallError, Caller},
+        functions::{CallError, Caller, Functions},
         groups::{
             naming::{ADMIN, EXPORT},
             secrets::GroupSecret,
@@ -75,6 +76,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct Cluster {
     discovery: Discovery,
+    functions: Functions,
     locator: Arc<Locator>,
     requests: Caller<Call<Request>, Reply, Error>,
     exports: Caller<Call<Target>, Piece, Error>,
@@ -120,6 +122,7 @@ impl Cluster {
         }
         Self {
             discovery: network.discovery().clone(),
+            functions: network.functions().clone(),
             locator: Arc::clone(&network.locator),
             requests: caller(network, ADMIN),
             exports: caller(network, EXPORT),

@@ -88,7 +88,7 @@ impl Hosting {
                 group,
                 of: description.of.clone(),
                 types: if may_read {
-                    description.types.clone()
+                    self.types(&group)
                 } else {
                     Default::default()
                 },
@@ -96,6 +96,7 @@ impl Hosting {
                     description.consensus.min_voters,
                     description.consensus.max_voters,
                 ),
+                is_tentative: self.keeper.hides(&group, client),
                 is_unwritten: own.version == 0,
                 is_closed: own.succession.is_closed()
                     || self.is_superseded(&own, &self.summaries(&description)),

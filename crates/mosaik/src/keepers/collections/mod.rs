@@ -1,6 +1,7 @@
 //! [`Hosting`]: a running server's collections, and its decisions on new ones.
 
 mod admin;
+mod learning;
 mod names;
 mod replica;
 mod review;
@@ -27,7 +28,7 @@ use {
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
     mosaik_primitives::{Digest, ShortFmtExt},
-    mosaik_state::cluster::grants::Need,
+    mosaik_state::cluster::grants::{Need, Target},
     parking_lot::Mutex,
     replica::{Opener, Opens, Replica},
     review::{Open, Sizes},
@@ -53,6 +54,8 @@ pub(super) struct Hosting {
     groups: Groups,
     /// Lock this after the registry's state.
     held: Mutex<BTreeMap<GroupId, Held>>,
+    /// The types of the writer that has last opened each collection here, where the registry has others.
+    latest_types: Mutex<BTreeMap<GroupId, [String; 2]>>,
     sizes: Mutex<Sizes>,
     /// Whether all objects together exceeded the server's limit at the last review.
     is_full: AtomicBool,
@@ -75,6 +78,7 @@ impl Hosting {
             discovery: network.discovery().clone(),
             groups: network.groups().clone(),
             held: Mutex::default(),
+            latest_types: Mutex::default(),
             sizes: Mutex::default(),
             is_full: AtomicBool::new(false),
             unopened: Mutex::default(),
@@ -134,6 +138,7 @@ impl Hosting {
                     })
             });
             scope.retain(&mut self.sizes.lock(), |id, _| held.contains_key(id));
+            scope.retain(&mut self.latest_types.lock(), |id, _| held.contains_key(id));
         }
         let is_open = |id: &GroupId, bytes: &[u8]| {
             bytes.starts_with(TOPIC_PREFIX) || matches!(self.held.lock().get(id), Some(Ok(_)))
@@ -212,7 +217,7 @@ impl Hosting {
                 ));
             }
             self.check_open(&group, &asked, client).await?;
-            self.learn_types(&group, &asked, client).await;
+            self.learn(&group, &asked, client).await;
             return self.keeper.adopt(&brought).await;
         }
         drop(self.opener(&group, &asked).await?);
@@ -220,35 +225,18 @@ impl Hosting {
             .await?;
         self.check_new(&group, &asked, client, exists).await?;
         self.keeper.adopt(&brought).await?;
-        self.keeper
-            .describe(
-                group,
-                asked.with_own_timing(),
-                self.settings.max_collections,
-            )
-            .await
-    }
-
-    /// Lets lookups show a running program's types, which the collection's first client may not have known.
-    async fn learn_types(&self, group: &GroupId, asked: &Description, client: &PeerInfo) {
-        let is_news = self.get(group).is_some_and(|(known, _)| {
-            let [was_exact, is_exact] = [&*known, asked].map(Description::has_exact_key);
-            // A release up to 0.7 can have described the keys wrongly.
-            if was_exact == is_exact {
-                !asked.types[1].is_empty() && known.types != asked.types
-            } else {
-                is_exact
-            }
-        });
-        if is_news
-            && self.keeper.allows(client, Need::Prepare, group)
-            && self
-                .check_rules(&asked.writer_rules(), client)
+        let (description, limit) = (asked.with_own_timing(), self.settings.max_collections);
+        let target = Target::described(&group, bytes);
+        let is_reader = self
+            .keeper
+            .access()
+            .is_some_and(|access| access.preview(client, Need::Prepare, &target).is_err());
+        if is_reader {
+            self.keeper
+                .describe_tentatively(group, description, limit)
                 .await
-                .is_ok()
-            && let Some(Ok((known, _))) = self.held.lock().get_mut(group)
-        {
-            Arc::make_mut(known).types.clone_from(&asked.types);
+        } else {
+            self.keeper.describe(group, description, limit).await
         }
     }
 

@@ -134,7 +134,7 @@ impl Hosting {
             || replica
                 .shared()
                 .grants()
-                .is_some_and(|it| it.access.exceeded(&it.target, 1).is_some());
+                .is_some_and(|it| it.access.exceeded(it.target(), 1).is_some());
         if replica.summary().succession.is_full == is_full {
             return Ok(());
         }
@@ -147,16 +147,9 @@ impl Hosting {
             return;
         };
         let state = self.keeper.state.borrow();
-        let has_slot = |id| {
-            state
-                .directory
-                .objects
-                .get(id)
-                .is_some_and(|it| it.standing > Standing::Unwritten)
-        };
         let objects = sizes
             .iter()
-            .filter(|(id, _)| has_slot(*id))
+            .filter(|(id, _)| state.directory.holds_slot(id))
             .filter_map(|(id, (bytes, items))| Some((state.target(id)?, bytes + items)));
         access.set_usage(state.grants.usage(objects));
     }

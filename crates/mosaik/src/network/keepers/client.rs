@@ -309,6 +309,7 @@ impl Client {
             core::mem::replace(&mut blocked.not_kept, not_kept) != blocked.not_kept
         });
         if let Some((grants, refusals)) = kept.grants.as_ref().zip(refusals) {
+            grants.set_room(reply.room);
             grants.set_refusals(refusals);
         }
         if is_answered {

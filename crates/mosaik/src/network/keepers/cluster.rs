@@ -103,6 +103,7 @@ impl Keeper {
             .identity()
             .filter(|now| now.epoch.id == before.epoch.id)
             .ok_or_else(starting)?;
+        self.start_at_newest_level().await?;
         let is_upgraded = self.state.borrow().is_upgraded();
         if now.epoch.time == 0 && (is_upgraded || self.are_all_upgraded()) {
             let begun = self
@@ -125,6 +126,7 @@ impl Keeper {
                     "the cluster has been restored or recovered, which may have rolled back grants and revocations; check `mosaik grants`"
                 );
             }
+            self.mention_pending_upgrade();
             self.changed.send_replace(());
         }
         Ok(())

@@ -8,7 +8,10 @@ use {
         util::{GroupId, inspection::node},
     },
     core::fmt,
-    mosaik_state::cluster::grants::{Kind, Need, Target},
+    mosaik_state::cluster::{
+        Level,
+        grants::{Kind, Need, Target},
+    },
     std::sync::Arc,
     tokio::time::{Instant, sleep, timeout},
 };
@@ -142,13 +145,31 @@ impl Keeper {
             self.catch_up().await;
         }
         let asked = Target::described(group, &request.description);
+        let can_name = self.level() >= Level::SECOND;
+        let lacks_name = !request.description.is_empty() && asked.is_nameless();
         let target = match self.state.borrow().target(group) {
             None => asked,
+            // The collection's first client had only its id. The registry is about to learn the name.
+            Some(recorded)
+                if can_name
+                    && recorded.id == asked.id
+                    && recorded.kind == asked.kind
+                    && recorded.is_nameless() =>
+            {
+                asked
+            }
             Some(recorded) if recorded.id == asked.id && recorded.kind != Kind::Topic => recorded,
             // Groups' ids are public, so a refusal must not reveal their names.
             Some(_) => Target::nameless(group),
         };
-        self.permit(client, Need::Read, &target).await?;
+        if let Err(mut obstacle) = self.permit(client, Need::Read, &target).await {
+            if obstacle.is_refusal && lacks_name && target.is_nameless() {
+                obstacle.remedy.push_str(
+                    " No prefix covers a collection that is known only by its id: when you open it, pass the name itself, of at most 256 bytes.",
+                );
+            }
+            return Err(obstacle);
+        }
         // A client of 0.6.0 shows its replica only in its entry.
         if !request.has_replica && (request.stamp.is_some() || !client.groups().contains(group)) {
             return Ok(Vec::new());

@@ -94,12 +94,17 @@ impl Keeper {
         if settings.is_first {
             consensus.bootstrap_delay = Duration::from_millis(1);
         }
+        let raised = Arc::default();
         let registry = local
             .groups
             .with_key(super::registry::NAME)
             .with_name(super::registry::NAME)
             .with_custody(Custody::Registry(of))
-            .with_state_machine(Registry(sender, local.groups.changes().clone()))
+            .with_state_machine(Registry {
+                state: sender,
+                changes: local.groups.changes().clone(),
+                raised: Arc::clone(&raised),
+            })
             .with_consensus_config(consensus)
             .join_gated(rules);
         let keeper = Arc::new(Self {
@@ -134,7 +139,9 @@ impl Keeper {
                 this.write(of),
                 this.watch_rivals(),
                 this.follow_grants(),
+                this.save_levels(&raised),
                 this.follow_objects(),
+                this.note_names(),
                 this.follow_erasures()
             );
         });
@@ -238,6 +245,9 @@ impl Keeper {
             let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
                 self.find_namesakes(group);
+                if let Some(grants) = group.shared.grants() {
+                    grants.learn_name(|| self.target(group.config.group_id()));
+                }
                 group.set_terms(self.terms(group));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
             }

@@ -7,10 +7,13 @@
 mod client;
 mod cluster;
 mod copies;
+mod describing;
 mod erasing;
 mod grants;
 mod keeper;
+mod level;
 mod locator;
+mod noting;
 mod objects;
 mod operator;
 mod problems;
@@ -32,6 +35,7 @@ use {
 pub(crate) use {
     client::Client,
     keeper::Keeper,
+    level::{LevelRequest, ask_level},
     locator::{Located, Locator},
     registry::stored_registry,
     requests::Host,
@@ -39,6 +43,7 @@ pub(crate) use {
 };
 pub use {
     cluster::ClusterId,
+    level::{FeatureLevel, ServerLevel},
     operator::{KeeperNode, KeepersOverview, KeptGroup},
     role::{Role, RoleError},
 };

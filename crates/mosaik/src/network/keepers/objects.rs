@@ -71,6 +71,7 @@ impl Keeper {
             admits_any: object.map_or(is_adopted, |it| it.needs_tombstone),
             refuses_merges: is_closed && state.is_upgraded()
                 || directory.tombstones.contains(group),
+            keepers_revision: super::level::revision_for(state.level),
             grants,
             is_suspended,
             ..terms

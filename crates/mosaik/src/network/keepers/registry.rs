@@ -7,8 +7,8 @@ use {
     },
     mosaik_primitives::Digest,
     mosaik_storage::DiskStore,
-    std::io,
-    tokio::sync::watch,
+    std::{io, sync::Arc},
+    tokio::sync::{Notify, watch},
 };
 
 pub(super) const NAME: &str = "mosaik.keepers";
@@ -22,15 +22,17 @@ pub(super) fn consensus() -> ConsensusConfig {
     }
 }
 
+fn decode(snapshot: &[u8]) -> io::Result<State> {
+    State::check_level(snapshot).map_err(io::Error::other)?;
+    State::decode(snapshot).map_err(io::Error::other)
+}
+
 /// Reads the registry from a backup. It is empty if the node was no keeper. May block.
 pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
     let config = GroupConfig::new(NAME.into(), consensus(), &Registry::default(), Vec::new());
     let stored = replay::<Registry>(store, *config.group_id())?;
-    let saved = stored.snapshot.map(|it| State::decode(&it));
-    let mut state = saved
-        .transpose()
-        .map_err(io::Error::other)?
-        .unwrap_or_default();
+    let saved = stored.snapshot.map(|snapshot| decode(&snapshot));
+    let mut state = saved.transpose()?.unwrap_or_default();
     for (command, cx) in stored.commands {
         state.apply(command, cx.at);
     }
@@ -38,12 +40,19 @@ pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
 }
 
 #[derive(Default)]
-pub(super) struct Registry(pub(super) watch::Sender<State>, pub(super) Changes);
+pub(super) struct Registry {
+    pub(super) state: watch::Sender<State>,
+    pub(super) changes: Changes,
+    /// Announces a level that is in the log, but in no snapshot yet.
+    pub(super) raised: Arc<Notify>,
+}
 
 /// Applies a command, and notes the groups whose records it may have changed.
 fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
     let group = match &command {
         Command::Describe { group, .. }
+        | Command::Sketch { object: group, .. }
+        | Command::Redescribe { group, .. }
         | Command::Found(group, _)
         | Command::Record { group, .. }
         | Command::Keep { group, .. }
@@ -74,9 +83,9 @@ fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
 
 impl Registry {
     fn replace(&self, new: State) {
-        self.0.send_modify(|state| {
+        self.state.send_modify(|state| {
             *state = new;
-            self.1.note_all();
+            self.changes.note_all();
         });
     }
 }
@@ -96,8 +105,11 @@ impl StateMachine for Registry {
             .committed_time()
             .duration_since(std::time::UNIX_EPOCH)
             .map_or(0, crate::util::inspection::millis);
-        self.0
-            .send_modify(|state| apply(state, command, now, &self.1));
+        if matches!(command, Command::Raise(level) if level > self.state.borrow().level) {
+            self.raised.notify_one();
+        }
+        self.state
+            .send_modify(|state| apply(state, command, now, &self.changes));
     }
 
     fn query(&self, (): ()) {}
@@ -108,14 +120,14 @@ impl StateMachine for Registry {
     }
 
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
-        let bytes = self.0.borrow().encode().map_err(io::Error::other)?;
+        let bytes = self.state.borrow().encode().map_err(io::Error::other)?;
         out.write_all(&bytes).map(|()| true)
     }
 
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
-        self.replace(State::decode(&bytes).map_err(io::Error::other)?);
+        self.replace(decode(&bytes)?);
         Ok(true)
     }
 
@@ -136,7 +148,7 @@ mod tests {
         let mut id = || Digest::from_bytes([(random.next() % 100) as u8; 32]);
         let mut registry = Registry::default();
         for step in 0..1_000u32 {
-            let (before, bytes) = (registry.0.borrow().clone(), step.to_le_bytes().to_vec());
+            let (before, bytes) = (registry.state.borrow().clone(), step.to_le_bytes().to_vec());
             let command = match step % 5 {
                 0 => Command::Enrol {
                     node: id(),
@@ -155,14 +167,14 @@ mod tests {
                     to: vec![id()],
                 },
             };
-            registry.0.send_modify(|state| {
+            registry.state.send_modify(|state| {
                 state.apply(command, 1);
             });
             let mut saved = Vec::new();
             registry.save(&mut saved).unwrap();
             registry.start_over();
             registry.restore(&mut &saved[..]).unwrap();
-            let now = registry.0.borrow();
+            let now = registry.state.borrow();
             assert!(before.origins.iter().all(|(id, it)| now.origins[id] == *it));
             assert!(
                 before
@@ -178,7 +190,7 @@ mod tests {
             );
             assert_eq!(now.keepers.len(), if now.nodes.len() < 3 { 0 } else { 3 });
         }
-        let state = registry.0.borrow();
+        let state = registry.state.borrow();
         assert_eq!(
             (state.nodes.len(), state.descriptions.len()),
             (MAX_NODES, 50)

@@ -3,7 +3,7 @@
 use {
     super::{
         Keeper, Named, Obstacle, kept_of,
-        registry::{Command, MAX_GROUPS},
+        registry::MAX_GROUPS,
         wire::{MAX_BATCH, Reply, Request, function},
     },
     crate::{
@@ -76,6 +76,10 @@ impl Keeper {
             keepers: self.keepers(),
             ..Reply::default()
         };
+        if let Some(asked) = request.level {
+            reply.level = Some(self.answer_level(asked, client).await?);
+            return Ok(reply);
+        }
         if let Some((store, host)) = request.lookup.zip(self.host()) {
             self.refresh().await?;
             reply.named = host.look_up(store, client).await;
@@ -160,6 +164,9 @@ impl Keeper {
             self.answer(&request, client).await.err()
         };
         self.touch(&id, true);
+        reply.room = self
+            .access()
+            .and_then(|access| access.room(&self.target(&id)));
         let is_open = self.node.groups.has_joined(&id);
         let state = self.state.borrow();
         let (directory, object) = (&state.directory, state.directory.objects.get(&id));
@@ -238,31 +245,6 @@ impl Keeper {
         let group =
             group.ok_or_else(|| Obstacle::passing("the servers are opening the collection"))?;
         self.check_group(&group)
-    }
-
-    /// Records a collection's description, unless `limit` collections have one.
-    pub(crate) async fn describe(
-        &self,
-        group: GroupId,
-        description: Vec<u8>,
-        limit: u32,
-    ) -> Result<(), Obstacle> {
-        let reached = || self.state.borrow().reached_limit(&group, &description);
-        if reached().is_some() {
-            self.refresh().await?;
-        }
-        if reached().is_none() && self.state.borrow().directory.has_slot(limit as usize) {
-            self.execute(Command::Describe {
-                group,
-                description: description.clone(),
-                limit,
-            })
-            .await?;
-        }
-        if self.state.borrow().descriptions.contains_key(&group) {
-            return Ok(());
-        }
-        Err(reached().map_or_else(|| Obstacle::no_slot(limit), Obstacle::full_prefix))
     }
 
     pub(super) fn check_room(&self) -> Result<(), Obstacle> {

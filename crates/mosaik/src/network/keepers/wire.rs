@@ -1,6 +1,7 @@
 //! The function through which clients reach the keepers.
 
 use {
+    super::{FeatureLevel, LevelRequest},
     crate::{
         credentials::{DENIED, Refused},
         functions::CallError,
@@ -39,6 +40,8 @@ pub(super) struct Request {
     /// Whether the client has a replica of the group.
     #[serde(default)]
     pub(super) has_replica: bool,
+    #[serde(default)]
+    pub(super) level: Option<LevelRequest>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -67,6 +70,11 @@ pub(crate) struct Reply {
     /// The commands of the client's replica that the servers would discard, with the reasons.
     #[serde(default)]
     pub(crate) refusals: Vec<(Need, String)>,
+    /// How many bytes one write of the client's replica may add, if a prefix limits that.
+    #[serde(default)]
+    pub(crate) room: Option<u64>,
+    #[serde(default)]
+    pub(super) level: Option<FeatureLevel>,
 }
 
 /// A collection that a lookup has found.
@@ -79,6 +87,9 @@ pub(crate) struct Named {
     pub(crate) voters: (u32, u32),
     pub(crate) is_unwritten: bool,
     pub(crate) is_closed: bool,
+    /// Whether only readers have opened the collection, so that its types must not guide this client.
+    #[serde(default)]
+    pub(crate) is_tentative: bool,
 }
 
 /// Why a group is not kept as it should be.

@@ -168,6 +168,10 @@ impl Target {
         }
     }
 
+    pub const fn is_nameless(&self) -> bool {
+        self.name.is_empty()
+    }
+
     /// Returns the text by which a grant names exactly this object.
     pub fn label(&self) -> &str {
         if self.name.is_empty() {

@@ -457,6 +457,13 @@ impl Member {
         if grants.is_some_and(|it| it.judge(&entry, bond.side) != Verdict::Bond) {
             return;
         }
+        let is_outdated = self
+            .shared
+            .terms()
+            .is_some_and(|terms| lane.revision() < terms.keepers_revision);
+        if is_outdated && bond.side.is_some_and(|side| side.is_keeper) {
+            return;
+        }
         if !commands::announce(&self.config, &lane, slot) || bond.evidence.conflict.is_some() {
             return;
         }

@@ -1,0 +1,103 @@
+//! `mosaik cluster`: shows and raises the servers' feature level.
+
+use {
+    super::objects::Client,
+    crate::{failure::Failure, io::confirm::confirm, session::say, terminal::text::safe},
+    clap::Subcommand,
+    mosaik::{
+        keepers::{Cluster, Error},
+        primitives::ShortFmtExt,
+    },
+    serde_json::json,
+    std::io::{self, IsTerminal, Write},
+};
+
+pub(crate) const HELP: &str = "\
+Upgraded servers keep the formats of the previous release, and each can go back to that release,
+until `mosaik cluster upgrade` raises the feature level. A new cluster starts at the newest level.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show the feature level, and the level that each server supports.
+    Status {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        client: Client,
+    },
+    /// Raise the feature level, once every server is upgraded. This cannot be undone.
+    #[command(after_help = HELP)]
+    Upgrade {
+        /// Do not ask for confirmation on a terminal.
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        client: Client,
+    },
+}
+
+pub(crate) async fn run(command: ClusterCommand) -> Result<(), Failure> {
+    match command {
+        ClusterCommand::Status { json, client } => {
+            client
+                .run(async |cluster| status(&cluster, json).await)
+                .await
+        }
+        ClusterCommand::Upgrade { yes, client } => {
+            client
+                .run(async |cluster| upgrade(&cluster, yes).await)
+                .await
+        }
+    }
+}
+
+/// The servers refuse because of their state, not because of an argument.
+fn failure(error: Error) -> Failure {
+    match error {
+        Error::Invalid(why) => Failure::new(safe(&why).into_owned()),
+        other => other.into(),
+    }
+}
+
+async fn status(cluster: &Cluster, is_json: bool) -> Result<(), Failure> {
+    let level = cluster.feature_level().await.map_err(failure)?;
+    let mut out = io::stdout().lock();
+    if is_json {
+        let servers = level.servers.iter().map(|server| json!({"id": server.id.to_string(), "name": server.name, "supports": server.supports}));
+        let servers: Vec<_> = servers.collect();
+        return Ok(writeln!(
+            out,
+            "{}",
+            json!({"level": level.current, "newest": level.newest, "servers": servers})
+        )?);
+    }
+    writeln!(out, "feature level {} of {}", level.current, level.newest)?;
+    for server in &level.servers {
+        let state = server.supports.map_or_else(
+            || "is not connected".to_owned(),
+            |level| format!("supports level {level}"),
+        );
+        writeln!(
+            out,
+            "  {} ({}) {state}",
+            safe(&server.name),
+            server.id.short()
+        )?;
+    }
+    Ok(())
+}
+
+async fn upgrade(cluster: &Cluster, is_confirmed: bool) -> Result<(), Failure> {
+    let before = cluster.feature_level().await.map_err(failure)?;
+    if before.current >= before.newest {
+        say!("the cluster already has feature level {}", before.current);
+        return Ok(());
+    }
+    if !is_confirmed && io::stdin().is_terminal() {
+        confirm("finish the upgrade, after which no server can go back").await?;
+    }
+    let after = cluster.upgrade().await.map_err(failure)?;
+    say!("the cluster now has feature level {}", after.current);
+    Ok(())
+}
