@@ -9,6 +9,7 @@ mod combine;
 pub(crate) mod expected;
 pub(crate) mod overview;
 mod roster;
+mod servers;
 mod source;
 pub(crate) mod text;
 mod watcher;

@@ -8,6 +8,7 @@ use {
         Overview,
         combine::{Combiner, Seen, VANISHED},
         overview::NodeState,
+        servers,
     },
     core::time::Duration,
     mosaik::{
@@ -59,6 +60,8 @@ impl Watcher {
 
     fn start(mut nodes: Nodes, network: Option<Network>) -> Self {
         let (sender, overviews) = watch::channel(Overview::default());
+        // The search for peers has ended, so this lists the servers.
+        let own = network.as_ref().map(Network::inspect);
         let task = tokio::spawn(async move {
             let mut combiner = Combiner::default();
             let mut ticks = interval(INTERVAL);
@@ -66,7 +69,11 @@ impl Watcher {
             loop {
                 ticks.tick().await;
                 nodes.round(ROUND_TIMEOUT).await;
-                sender.send_replace(combiner.combine(&nodes.seen(), nodes.own_id()));
+                let seen = nodes.seen();
+                sender.send_replace(Overview {
+                    unseen: servers::uninspected(&seen, own.as_ref()),
+                    ..combiner.combine(&seen, nodes.own_id())
+                });
             }
         });
         Self {

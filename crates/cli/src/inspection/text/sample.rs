@@ -77,6 +77,7 @@ pub(crate) fn overview(count: usize) -> Overview {
     };
     Overview {
         time_ms: 45_296_000,
+        unseen: Vec::new(),
         networks: vec!["plant".into()],
         problems: errors.into_iter().chain(warnings).collect(),
         nodes: names.iter().enumerate().map(node).collect(),

@@ -16,6 +16,8 @@ use {
     std::time::Instant,
 };
 
+const MAX_SERVERS: usize = 64;
+
 #[derive(Debug)]
 pub(in crate::network) struct Inspector {
     pub(in crate::network) name: String,
@@ -49,6 +51,13 @@ impl Inspector {
             rtt_us: peer.rtt.as_micros() as u64,
         });
         let tags = me.tags().iter().map(|tag| Subject::of(*tag).label());
+        let (catalog, function) = (
+            self.discovery.catalog(),
+            crate::network::keepers::function(),
+        );
+        let servers = catalog
+            .peers()
+            .filter(|peer| peer.functions().contains(&function));
         let mut report = Report {
             node: Subject {
                 id: node(me.id()),
@@ -63,6 +72,10 @@ impl Inspector {
             location: me.location().map(|it| it.to_string()).unwrap_or_default(),
             addresses: status.addresses.iter().map(ToString::to_string).collect(),
             peers: peers.collect(),
+            servers: servers
+                .take(MAX_SERVERS)
+                .map(|peer| node(peer.id()))
+                .collect(),
             tickets: self.tickets(),
             ..Report::default()
         };

@@ -215,6 +215,11 @@ kinds! {
                 down cleanly](production.md#shutting-down). If it is gone for good, move its \
                 data directory away.",
         }
+        UNINSPECTED_SERVERS = "uninspected servers" {
+            severity: "warning",
+            meaning: "The network has servers, but none of them has answered `--check`.",
+            remedy: "Run the check on a server's machine, or with `--remote` and the right to inspect them.",
+        }
         MISSING_NODE = "missing node" {
             severity: "error",
             meaning: "A node that `--expect` names does not answer.",
@@ -291,6 +296,11 @@ kinds! {
             meaning: "The servers [refuse the group](keepers.md#what-servers-refuse), or a server \
                 cannot open a recorded collection.",
             remedy: "Follow the message; see [servers and roles](keepers.md).",
+        }
+        KEPT_BY_SERVERS = "kept by servers" {
+            severity: "error",
+            meaning: "A writer without a role [creates no private copy](without-servers.md#beside-servers), because servers keep the name or refuse the node.",
+            remedy: "Start the servers, or give the node credentials. If they are gone for good, run `mosaik keeper forget`.",
         }
         SECOND_CLUSTER = "second cluster" {
             severity: "error",
@@ -407,6 +417,16 @@ kinds! {
             severity: "warning",
             meaning: "A node that only reports has allowed something in the last ten minutes that it would otherwise refuse.",
             remedy: "Run the command in the message, or give the named node credentials.",
+        }
+        RESTORED_GRANTS = "restored grants" {
+            severity: "warning",
+            meaning: "A restore or recovery may have brought back rights and credentials that were revoked.",
+            remedy: "Repeat the missing revocations, or run `mosaik grants --confirm`.",
+        }
+        CONTESTED_FUNCTION = "contested function" {
+            severity: "warning",
+            meaning: "Several services serve a function that was called over HTTP in the last ten minutes, and neither the caller nor the gateway named one.",
+            remedy: "Start the gateway with `--require-service`, or call with `require_service`.",
         }
         UNUSABLE_CREDENTIALS = "unusable credentials" {
             severity: "warning",

@@ -62,6 +62,8 @@ reports! {
         pub waits: Vec<WaitReport>,
         /// The node's [location](crate::discovery::Location). Empty if it states none.
         pub location: String,
+        /// Up to 64 servers that the node has discovered. Empty in 0.7.0 and earlier.
+        pub servers: Vec<Digest>,
     }
 
     /// Something that has an id and a name, such as a stream.
