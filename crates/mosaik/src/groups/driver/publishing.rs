@@ -22,6 +22,8 @@ pub(super) struct Published {
     /// This member's incarnation number when [`is_role_settled`] last returned `true`. The
     /// member goes online only if that is still its incarnation.
     settled: Option<u64>,
+    /// How many voter failures the group tolerated, if voters that are only late do not count as failed.
+    tolerated: Option<u32>,
 }
 
 impl Published {
@@ -29,6 +31,7 @@ impl Published {
         let returns = status.membership.standing(&status.me).is_some();
         Self {
             leader: None,
+            tolerated: None,
             settled: returns.then_some(status.me.incarnation),
         }
     }
@@ -53,6 +56,7 @@ impl Member {
         let leader = self.published.leader_of(&status);
         self.set_holding(holds_state(&status), io);
         self.review_origin(&status, io);
+        self.review_stall(io);
         if is_role_settled(&status) {
             self.published.settled = Some(status.me.incarnation);
         }
@@ -93,8 +97,9 @@ impl Member {
     }
 
     /// On the leader, logs changes in how many voter failures the group tolerates.
-    fn log_fault_tolerance(&self, can_lose: Option<u32>, status: &Status) {
-        let before = self.shared.leadership.borrow().can_lose;
+    fn log_fault_tolerance(&mut self, can_lose: Option<u32>, status: &Status) {
+        let can_lose = can_lose.map(|spare| self.with_late_voters(spare, status));
+        let before = std::mem::replace(&mut self.published.tolerated, can_lose);
         let Some(losses) = can_lose.filter(|_| status.role == RoleName::Leader) else {
             return;
         };
@@ -117,6 +122,24 @@ impl Member {
                 "the group can survive this many voter failures"
             );
         }
+    }
+
+    /// Corrects the core's figure, which drops whenever a busy voter answers one heartbeat late.
+    fn with_late_voters(&self, spare: u32, status: &Status) -> u32 {
+        let (voters, quorum) = (status.membership.voters(), status.membership.quorum());
+        if spare as usize + quorum >= voters.len() {
+            return spare;
+        }
+        let stuck = self.core.stuck_voters();
+        let working = voters.iter().filter(|voter| {
+            (**voter == status.me || self.is_connected_voter(&voter.peer)) && !stuck.contains(voter)
+        });
+        spare.max(working.count().saturating_sub(quorum) as u32)
+    }
+
+    /// Returns whether a voter is bonded with this member, and has not come back without its data.
+    pub(super) fn is_connected_voter(&self, peer: &consensus::PeerKey) -> bool {
+        self.membership.up(peer).is_some() && self.core.lost_voters().all(|lost| lost.peer != *peer)
     }
 
     pub(super) fn emit_events(&mut self) {

@@ -4,7 +4,7 @@ use {
     super::{Keeper, Obstacle, Role},
     crate::{
         credentials::Refused,
-        groups::{Overview, Standing},
+        groups::{GroupStatus, Overview, Standing},
         tickets::Denial,
         util::inspection::{node, problem_kind, report::Problem},
     },
@@ -96,6 +96,12 @@ impl Keeper {
                     false,
                     self.full_prefixes(),
                 );
+                show(
+                    group,
+                    problem_kind::RESTORED_GRANTS,
+                    false,
+                    self.restored_grants(),
+                );
                 let dispute = self
                     .check_undisputed()
                     .err()
@@ -160,6 +166,22 @@ impl Keeper {
 
     pub(super) fn host_failure(&self) -> Option<Obstacle> {
         self.host()?.failure()
+    }
+
+    /// Warns from a restore or recovery until an admin has dealt with it. Even a backup without any grant may lack revocations.
+    pub(crate) fn restored_grants(&self) -> Option<Obstacle> {
+        self.access()?;
+        let identity = self
+            .identity()
+            .filter(|identity| self.is_confirmed(identity))?;
+        // The first epoch has the cluster's id.
+        let complete = [identity.cluster, self.state.borrow().grants.epoch];
+        (!complete.contains(&identity.epoch.id)).then(|| {
+            Obstacle::refusal(
+                "the cluster has been restored or recovered, which may have rolled back grants and revocations",
+                "Check `mosaik grants`, and repeat the missing revocations. If none is missing, run `mosaik grants --confirm`.",
+            )
+        })
     }
 
     pub(crate) fn full_prefixes(&self) -> Option<Obstacle> {
@@ -274,6 +296,7 @@ impl Keeper {
             self.role.keepers().unwrap_or_default(),
         );
         Err(self.miscount().unwrap_or_else(|| match status.lineage {
+            Some(_) if status.leader.is_none() && self.are_all_connected(&status) => Obstacle::waiting("the keepers' registry has no leader", "All keepers are connected, and may only be busy. Check their load and disks."),
             Some(_) if status.leader.is_none() => Obstacle::waiting("the keepers' registry has no leader", "Start or reconnect a majority of the keepers. If a majority has lost its data, see `mosaik keeper recover`."),
             lineage if lineage.is_some() || running >= of as usize => Obstacle::passing("the keepers' registry is starting"),
             _ => Obstacle::waiting(
@@ -281,6 +304,19 @@ impl Keeper {
                 "Start or reconnect the others, and check their tickets and ids. The first start needs all keepers.",
             ),
         }))
+    }
+
+    /// Returns whether all voters of the registry are connected, and have their data.
+    fn are_all_connected(&self, status: &GroupStatus) -> bool {
+        let running = self.running();
+        status.lost_voters.is_empty()
+            && status
+                .stall
+                .as_ref()
+                .is_none_or(|stall| stall.missing.is_empty())
+            && status
+                .voters()
+                .all(|voter| running.contains(&node(&voter.peer)))
     }
 
     pub(super) fn check_group(&self, group: &Overview) -> Result<(), Obstacle> {

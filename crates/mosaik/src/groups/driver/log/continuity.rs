@@ -7,7 +7,7 @@ use {
         groups::{
             driver::{
                 inbox::Command,
-                io::{Io, wall_clock},
+                io::{Io, peer_key, wall_clock},
                 member::Member,
             },
             error::Halted,
@@ -57,16 +57,46 @@ impl Member {
             role: self.core.status().role.into(),
             is_damaged: self.core.abstains_for().is_some(),
         });
+        self.report_stall(io);
+    }
+
+    /// Returns the stall to show. Servers that are all connected are only late, and recovering would fork their group.
+    fn judged_stall(&self) -> Option<Stall> {
+        let mut stall = self.log.stall.clone().filter(|_| !self.is_denied())?;
+        if stall.is_kept
+            && stall.restarted == 0
+            && !stall.is_damaged
+            && stall.restore_conflict.is_none()
+            && stall
+                .missing
+                .iter()
+                .all(|voter| self.is_connected_voter(&peer_key(voter)))
+        {
+            stall.missing.clear();
+        }
+        Some(stall)
+    }
+
+    /// Reports a stall again if a late server has lost its connection, or the reverse.
+    pub(crate) fn review_stall(&mut self, io: &Io) {
+        let judged = self
+            .judged_stall()
+            .filter(|stall| stall.is_kept && self.log.low_space.is_none());
+        if judged.is_some() && judged != self.shared.status.lock().stall {
+            self.report_stall(io);
+        }
+    }
+
+    fn report_stall(&mut self, io: &Io) {
+        let group = *self.config.group_id();
         // A guest that has not joined its zone yet logs what it is waiting for by itself.
         let is_joining = io
             .warden
             .as_ref()
             .is_some_and(|warden| !warden.is_unlocked());
         if let Some(stall) = self
-            .log
-            .stall
-            .as_ref()
-            .filter(|_| self.log.low_space.is_none() && !is_joining && !self.is_denied())
+            .judged_stall()
+            .filter(|_| self.log.low_space.is_none() && !is_joining)
         {
             tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
         }
@@ -88,7 +118,7 @@ impl Member {
     pub(crate) fn publish_stall(&mut self, io: &Io) {
         let group = *self.config.group_id();
         let stall = match self.log.low_space {
-            None => self.log.stall.clone().filter(|_| !self.is_denied()),
+            None => self.judged_stall(),
             Some(low) => Some(Stall {
                 group,
                 network: *io.links.network_id(),
