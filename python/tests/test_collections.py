@@ -136,3 +136,18 @@ def test_servers_never_replace_a_kept_map_by_an_empty_one(world: World) -> None:
         with pytest.raises(mosaik.UnavailableError):
             net.map("m", str, int, timeout=8)
         assert net.map("m", str, int, keep=True, timeout=TIMEOUT).get("stock") == 100
+
+
+def test_no_private_copy_is_kept_beside_a_stopped_server(world: World) -> None:
+    server = world.server()
+    with world.node(role="client") as net:
+        net.map("m", str, int, timeout=TIMEOUT).insert("stock", 100)
+    server.terminate()
+    server.wait(TIMEOUT)
+    net = world.node()
+    for keep, limit in ((False, 1), (True, 5)):
+        with pytest.raises(mosaik.UnavailableError, match="mosaik keeper forget") as refused:
+            net.map("m", str, int, keep=keep, timeout=limit)
+        assert "keep=True" not in str(refused.value)
+    world.tool("keeper forget {n}").finish()
+    assert net.map("m", str, int, keep=True, timeout=TIMEOUT).get("stock") is None

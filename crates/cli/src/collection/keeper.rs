@@ -83,7 +83,9 @@ pub(crate) async fn until<T>(has_begun: &Cell<bool>, stop: impl Future<Output = 
 pub(crate) async fn unavailable(collection: &impl Collection, timeout: &TimeoutArgs) -> Failure {
     loop {
         collection.when().offline().await;
-        if let Err(failure) = online(collection, timeout).await {
+        if let Err(failure) =
+            online(collection, timeout, "a majority of them must be running").await
+        {
             return failure;
         }
     }

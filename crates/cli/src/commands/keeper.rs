@@ -69,6 +69,8 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Make this machine forget a network's servers, so that nodes without a role may create their names again.
+    Forget,
 }
 
 /// The keeper that the command talks to.
@@ -80,16 +82,42 @@ struct Asked {
 
 pub(crate) async fn run(args: KeeperArgs) -> Result<(), Failure> {
     unless_interrupted(async {
-        let asked = Asked::find(&args, None).await?;
+        let asked = Asked::find(&args, None);
         match &args.command {
-            Command::List => asked.list(),
-            Command::Add { new } => asked.change(Some(new), None).await,
-            Command::Replace { old, new } => asked.change(Some(new), Some(old)).await,
-            Command::Retire { old } => asked.change(None, Some(old)).await,
-            Command::Recover { yes } => asked.recover(&args, *yes).await,
+            Command::List => asked.await?.list(),
+            Command::Add { new } => asked.await?.change(Some(new), None).await,
+            Command::Replace { old, new } => asked.await?.change(Some(new), Some(old)).await,
+            Command::Retire { old } => asked.await?.change(None, Some(old)).await,
+            Command::Recover { yes } => asked.await?.recover(&args, *yes).await,
+            Command::Forget => forget(&args).await,
         }
     })
     .await
+}
+
+async fn forget(args: &KeeperArgs) -> Result<(), Failure> {
+    let (Some(network), None) = (args.network.as_deref(), &args.data_dir) else {
+        return Err(Failure::usage(
+            "`keeper forget` needs --network, and takes no --data-dir",
+        ));
+    };
+    if Asked::find(args, None).await.is_ok() {
+        return Err(Failure::new(
+            "a server of this network runs here; stop it first, or free one name with `mosaik drop`",
+        ));
+    }
+    let selects = |id: Digest| {
+        id == Digest::from(network)
+            || parse_id(network).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
+    };
+    let had_notes = mosaik::groups::forget_servers(&selects)
+        .map_err(|why| Failure::new(format!("cannot change the runtime directory: {why}")))?;
+    if had_notes {
+        say!("this machine has forgotten the servers of {network:?}; their data is unchanged");
+    } else {
+        say!("this machine knows no servers of {network:?}");
+    }
+    Ok(())
 }
 
 const fn state(group: &KeptGroup) -> &'static str {
@@ -194,6 +222,14 @@ impl Asked {
                 state(it),
                 safe(label.as_deref().unwrap_or("-"))
             )?;
+        }
+        let listed = self.registry.nodes.iter().filter(|keeper| keeper.is_listed);
+        for missing in listed.filter(|keeper| !keeper.is_running) {
+            say!(
+                "warning: server {} ({}) is missing, and may lack the latest writes even of `kept` groups; start or replace it before you stop another",
+                safe(&missing.node.name),
+                missing.node.id.short()
+            );
         }
         self.check()
     }

@@ -29,6 +29,7 @@ mod handle;
 mod index;
 pub(crate) mod keeping;
 mod key;
+pub(crate) mod known_servers;
 mod lanes;
 mod link;
 mod log_store;
@@ -66,8 +67,6 @@ pub(crate) use {
 #[cfg_attr(not(feature = "zones"), allow(unused_imports))]
 pub(crate) use driver::warden::{Permit, Warden};
 
-#[doc(hidden)]
-pub use driver::proposing::results::ResultSlot;
 pub use {
     crate::util::GroupId,
     bond::{Bond, Bonds},
@@ -101,6 +100,11 @@ pub use {
     },
     watcher::{CursorWatcher, IndexOrRange},
     when::When,
+};
+#[doc(hidden)]
+pub use {
+    driver::proposing::results::ResultSlot,
+    known_servers::{Reservation, forget_servers, reservation},
 };
 
 /// How many groups under keepers start, or learn of a lost or new peer, at a time (ADR 52).

@@ -7,6 +7,8 @@ use {crate::util::GroupId, mosaik_primitives::Digest};
 pub(crate) const CALL: &str = "mosaik.clients.call";
 pub(crate) const SCAN: &str = "mosaik.clients.scan";
 
+/// The function that every keeper serves.
+pub(crate) const KEEPERS: &str = "mosaik.keepers";
 /// The function through which all topics are used.
 pub(crate) const TOPICS: &str = "mosaik.clients.topics";
 /// The function that takes several requests to topics at once.
@@ -26,6 +28,8 @@ pub(crate) use mosaik_state::cluster::registry::TOPIC_PREFIX;
 pub(crate) struct Naming {
     /// Stands for the name and the kind, but not the types or settings.
     pub(crate) name: Option<Digest>,
+    /// What the servers' registry would call the collection, unless that is exempt from them.
+    pub(crate) on_servers: Option<Digest>,
     /// Guesses earlier descriptions from the current one, for data that was stored without its name.
     pub(crate) earlier_kinds: Option<fn(&str) -> Vec<String>>,
     /// The descriptions that the collection has for compatible versions of its value type.

@@ -42,13 +42,13 @@ fn folders(network: &NetworkId) -> impl Iterator<Item = PathBuf> {
         .map(move |it| it.join(&name))
 }
 
-fn children(folder: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+pub(super) fn children(folder: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.take(MAX_NOTES).map(|it| it.path())
 }
 
 /// Names a data directory's note, whichever path leads to the directory.
-fn note_name(directory: &Path) -> String {
+pub(super) fn note_name(directory: &Path) -> String {
     let real = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     Digest::hash(real.as_os_str().as_encoded_bytes())
         .short()

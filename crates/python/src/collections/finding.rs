@@ -421,6 +421,27 @@ impl Wanted {
         if let Ok(connected) = timeout(limit, &mut connecting).await {
             return connected;
         }
+        let (of, group) = (
+            self.new.to_string(),
+            settings.group(&with_usual_voters(&self.new)),
+        );
+        let reservation = node.with(|network| {
+            Ok(mosaik::groups::reservation(
+                network.discovery(),
+                name.into(),
+                &of,
+                group,
+            ))
+        })?;
+        if let Some(why) = reservation
+            && !node.is_client()
+            && (why == mosaik::groups::Reservation::Refused
+                || existing()?.is_none() && search.voters_with_other_secret().is_empty())
+        {
+            return Err(Kind::Unavailable.of(format_args!(
+                "no node has served {name:?} within {limit:?}: {why}"
+            )));
+        }
         unserved(node, settings, search, existing()?.is_some())
     }
 }

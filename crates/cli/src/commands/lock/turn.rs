@@ -6,6 +6,7 @@
 //! take the file lock shared, so that the two kinds never overlap when a keeper comes or goes.
 //!
 //! A file lock says nothing about other machines. On a network that reaches them, there is no host.
+//! Nor is there one for a lock that servers are known to keep.
 
 use {
     super::RunArgs,
@@ -18,7 +19,7 @@ use {
     mosaik::{
         StoreId, Tag,
         collections::{Lock, dynamic::Kind},
-        discovery::Obstacle,
+        groups::Reservation,
     },
     std::{
         fs::{File, TryLockError},
@@ -49,21 +50,13 @@ impl Turn {
             return Ok(Self::default());
         }
         node.search.settled().await;
-        // The servers' clients would hold the lock at the same time.
-        if node.search.sees_servers()
-            && node
-                .network
-                .discovery()
-                .attempts()
-                .iter()
-                .any(|it| it.obstacle == Some(Obstacle::TicketRefusedThere))
-        {
-            return Err(Failure::new(
-                "the servers refuse this node; give it --credentials or a ticket",
-            ));
-        }
         let attempt = || -> Result<_, Failure> {
-            let is_host = !has_keeper(node);
+            // The servers' clients would hold the lock at the same time as a host.
+            let is_host = match node.reservation() {
+                Some(why @ Reservation::Refused) => return Err(Failure::new(why.to_string())),
+                Some(_) => false,
+                None => !has_keeper(node),
+            };
             let turn = Self::try_take(&name, is_host);
             let turn = turn.map_err(|why| Failure::new(format!("cannot lock a file: {why}")))?;
             Ok(turn.map(|turn| (turn, is_host)))

@@ -94,6 +94,7 @@ impl Opening {
             is_unlisted: false,
             // Servers compare their collections by content, and a lock has none to leave behind.
             name: (!self.is_internal && !S::IS_LOCK).then(|| self.store.derive(S::KIND)),
+            on_servers: (!self.config.is_without_keepers).then(|| self.store.derive(S::KIND)),
             is_internal: self.is_internal,
             earlier_kinds: Some(earlier_descriptions),
             alternatives: value.map_or_else(Vec::new, |value| {

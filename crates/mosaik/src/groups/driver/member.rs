@@ -139,6 +139,7 @@ impl Member {
         member.shared.metrics.active.increment(1.0);
         member.restore_state(chunks, io);
         member.execute_outputs(&mut outputs, io);
+        member.review_servers(io);
         member.review_namesakes(io);
         if has_namesakes {
             member.review_founding(io);
@@ -232,6 +233,7 @@ impl Member {
             return self.over.is_none();
         }
         self.review_horizon(io);
+        self.review_servers(io);
         self.review_namesakes(io);
         self.update_clock(io);
         self.review_holders(io);

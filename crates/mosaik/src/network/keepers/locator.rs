@@ -9,10 +9,10 @@ use {
     crate::{
         discovery::Discovery,
         functions::{CallError, Caller, Functions},
-        groups::{GroupConfig, keeping::Custody},
+        groups::{GroupConfig, keeping::Custody, known_servers},
         network::inspect::Inspector,
         tickets::{Jwt, Policy},
-        util::{PeerId, impl_debug},
+        util::{PeerId, blocking, impl_debug},
     },
     core::{
         sync::atomic::{AtomicBool, Ordering},
@@ -22,9 +22,13 @@ use {
     mosaik_primitives::{Digest, time::Instant as Time},
     mosaik_state::cluster::{
         Distrust, Generation, History, Identity, Input, Output, Rank, Search, Stamp, Timing, Trust,
+        registry::{MAX_GROUPS, name_of},
     },
     parking_lot::Mutex,
-    std::sync::{Arc, OnceLock},
+    std::{
+        collections::BTreeSet,
+        sync::{Arc, OnceLock},
+    },
     tokio::{
         sync::watch,
         time::{Instant, sleep_until, timeout},
@@ -49,10 +53,10 @@ pub(crate) struct Locator {
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
     trust: Arc<Mutex<Trust>>,
-    /// A keeper's guests have their own, because another cluster may answer the node's handles first.
-    guests_trust: Arc<Mutex<Trust>>,
     /// Whether this node is a keeper that has not confirmed its own cluster yet.
     is_joining: Arc<AtomicBool>,
+    /// The groups whose use has been noted in the runtime directory.
+    noted: Arc<Mutex<BTreeSet<Digest>>>,
     settings: Settings,
     foreign_since: Mutex<Option<Instant>>,
 }
@@ -70,8 +74,6 @@ impl Locator {
     pub(in crate::network) fn new(settings: &Settings, node: &Inspector) -> Self {
         let rules = settings.rules();
         let is_keeper = settings.role.is_some_and(|it| it != Role::Client);
-        let new_trust = || Arc::new(Mutex::new(Trust::new(settings.cluster.map(|it| it.0))));
-        let trust = new_trust();
         Self {
             discovery: node.discovery.clone(),
             functions: node.functions.clone(),
@@ -79,12 +81,10 @@ impl Locator {
             settings: settings.clone(),
             rule: Policy::new(&node.network.id, "the rule for keepers", |_| true, &rules),
             is_verified: watch::Sender::new(rules.is_empty()),
-            guests_trust: if is_keeper {
-                new_trust()
-            } else {
-                Arc::clone(&trust)
-            },
-            trust,
+            trust: Arc::new(Mutex::new(Trust::new(
+                settings.cluster.map(|cluster| cluster.0),
+            ))),
+            noted: Arc::default(),
             is_joining: Arc::new(is_keeper.into()),
             foreign_since: Mutex::default(),
         }
@@ -98,8 +98,8 @@ impl Locator {
             caller: OnceLock::new(),
             rule: self.rule.clone(),
             is_verified: self.is_verified.clone(),
-            trust: Arc::clone(&self.guests_trust),
-            guests_trust: Arc::clone(&self.guests_trust),
+            trust: Arc::clone(&self.trust),
+            noted: Arc::clone(&self.noted),
             is_joining: Arc::clone(&self.is_joining),
             settings: self.settings.clone(),
             foreign_since: Mutex::default(),
@@ -149,19 +149,28 @@ impl Locator {
 
     /// Makes a keeper's own handles and its guests use its cluster.
     pub(super) fn join(&self, own: Stamp) {
-        for trust in [&self.trust, &self.guests_trust] {
-            let mut trust = trust.lock();
-            if trust.seen().is_none() {
-                trust
-                    .accept(Some(own))
-                    .expect("the first cluster is accepted");
-            }
+        let mut trust = self.trust.lock();
+        if trust.seen().is_none() {
+            trust
+                .accept(Some(own))
+                .expect("the first cluster is accepted");
         }
         self.is_joining.store(false, Ordering::Release);
     }
 
+    /// Returns whether this node is a keeper that is still joining, and neither its pin nor its data is of this cluster.
+    /// Otherwise, the first cluster to answer would get the writes of the keeper's own handles.
+    fn is_stranger(&self, cluster: u64) -> bool {
+        self.is_joining.load(Ordering::Acquire)
+            && !self.is_pinned()
+            && advertised_by(&self.discovery.my_info()).is_none_or(|own| own.cluster != cluster)
+    }
+
     /// Checks the stamp of a server's reply.
     pub(crate) fn accept(&self, stamp: Option<Stamp>) -> Result<(), Distrust> {
+        if stamp.is_some_and(|stamp| self.is_stranger(stamp.cluster)) {
+            return Err(Distrust::Unidentified);
+        }
         let before = {
             let mut trust = self.trust.lock();
             let before = trust.seen();
@@ -252,8 +261,17 @@ impl Locator {
         is_exempt: bool,
         greet: impl Fn(PeerId, Arc<[PeerId]>) -> F,
     ) -> Located<T> {
-        // The callers of a server's own gateway must never reach the servers of another cluster.
-        if self.functions.guest().is_some() && self.is_joining.load(Ordering::Acquire) {
+        let is_joining = self.is_joining.load(Ordering::Acquire);
+        let offered = servers.len();
+        if is_joining && !is_exempt {
+            servers.retain(|peer| {
+                self.advert(peer)
+                    .is_none_or(|theirs| !self.is_stranger(theirs.cluster))
+            });
+        }
+        let has_only_strangers = servers.is_empty() && offered > 0;
+        // The callers of a server's own gateway must not even reach a server that states no cluster.
+        if has_only_strangers || is_joining && self.functions.guest().is_some() {
             return Located {
                 answers: Vec::new(),
                 foreign: Some(Obstacle::passing(
@@ -417,7 +435,33 @@ impl Locator {
         {
             *refusal = Obstacle::unguarded("this client");
         }
+        // A short command may end without asking again about a group that is being founded.
+        let is_accepted =
+            !reply.keepers.is_empty() && reply.obstacle.as_ref().is_none_or(|why| !why.is_refusal);
+        if let Some(stamp) = reply.stamp.filter(|_| reply.exists || is_accepted) {
+            self.note_use(config, stamp.cluster).await;
+        }
         reply
+    }
+
+    /// Tells this machine's nodes without a role that servers keep the group.
+    async fn note_use(&self, config: &GroupConfig, cluster: u64) {
+        let group = *config.group_id();
+        let is_new = self.discovery.uses_runtime_directory() && {
+            let mut noted = self.noted.lock();
+            if noted.len() >= MAX_GROUPS {
+                noted.clear();
+            }
+            noted.insert(group)
+        };
+        if is_new {
+            let name = match &config.custody {
+                Custody::Described(description) => Some(name_of(description)),
+                _ => None,
+            };
+            let discovery = self.discovery.clone();
+            blocking(move || known_servers::note_use(&discovery, cluster, group, name)).await;
+        }
     }
 
     /// Like [`ask_to_keep`](Self::ask_to_keep), for a guest, which has no copy and no replica.

@@ -4,9 +4,12 @@
 use {
     crate::{
         discovery::Holdings,
-        groups::driver::{
-            io::{Io, peer_key},
-            member::Member,
+        groups::{
+            driver::{
+                io::{Io, peer_key},
+                member::Member,
+            },
+            known_servers::KnownServers,
         },
         util::{GroupId, PeerId},
     },
@@ -28,9 +31,24 @@ pub(crate) struct Holders {
     scan_at: Instant,
     /// Whether a member that may bootstrap has asked. Only these need the slow search for removed lists.
     is_thorough: bool,
+    /// What is known of servers, and until when that is reused.
+    servers: Option<(KnownServers, Instant)>,
 }
 
 impl Io {
+    pub(super) fn known_servers(&mut self) -> &KnownServers {
+        self.holders
+            .servers
+            .take_if(|(_, until)| self.now >= *until);
+        let read = || {
+            (
+                KnownServers::read(&self.discovery),
+                self.now + SCAN_INTERVAL,
+            )
+        };
+        &self.holders.servers.get_or_insert_with(read).0
+    }
+
     /// Returns `None` if this node does not look for peers in the runtime directory.
     fn holdings(&mut self) -> Option<&mut Holdings> {
         let create = || Holdings::new(*self.links.network_id(), self.links.local_id());

@@ -12,6 +12,7 @@ mod namesakes;
 pub(super) mod peers;
 pub(super) mod probe;
 mod refusals;
+mod servers;
 mod terms;
 mod urgency;
 
@@ -51,6 +52,7 @@ pub(super) struct Membership {
     /// What the consensus core was last told about undiscovered members.
     horizon: Horizon,
     namesakes: Namesakes,
+    servers: servers::Servers,
     /// Whether a problem says that a peer has other commands.
     has_conflict: bool,
 }
@@ -70,6 +72,7 @@ impl Membership {
             probing: Probing::default(),
             horizon: Horizon::default(),
             namesakes: Namesakes::new(alternatives),
+            servers: servers::Servers::default(),
             has_conflict: false,
         }
     }

@@ -40,8 +40,10 @@ impl Member {
     /// Tells the core whether a group that this member founded would be a second copy.
     pub(crate) fn review_founding(&mut self, io: &mut Io) {
         let membership = &self.membership;
-        let is_barred =
-            membership.is_refused || membership.has_conflict || membership.namesakes.exist();
+        let is_barred = membership.is_refused
+            || membership.has_conflict
+            || membership.namesakes.exist()
+            || membership.servers.bar_founding();
         self.handle(Input::Refused(is_barred), io);
     }
 

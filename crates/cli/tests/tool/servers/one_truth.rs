@@ -1,0 +1,151 @@
+//! Commands create no private copy beside servers, and report the servers' health as it is.
+
+use {
+    super::{CLIENT, server, wait_kept},
+    crate::{
+        map::{Shell, says, stop},
+        tool::Place,
+    },
+    std::fs,
+    testkit::{Process, seconds, until},
+};
+
+const FORGET: &str = "mosaik keeper forget";
+
+fn peer(server: &Process) -> String {
+    let line = says(server, "join with --peer");
+    format!("--peer {}", line.rsplit(' ').next().unwrap())
+}
+
+/// Checks that no command creates a collection called `kept`, or recommends that.
+fn assert_no_private_copy(shell: &Shell, why: &str) {
+    let lines = [
+        "lock -n shop kept --timeout 5 -- true",
+        "map set -n shop kept tea 2 --timeout 5",
+        "queue push -n shop kept job --timeout 5",
+        "lock keep -n shop kept",
+        "map keep -n shop kept",
+        "queue keep -n shop kept",
+    ];
+    for (line, mut tool) in lines.map(|line| (line, shell.start(line))) {
+        assert!(!tool.wait(seconds(60)).success(), "{line}");
+        let said = tool.said().join("\n");
+        assert!(
+            said.contains(why) && said.contains(FORGET) && !said.contains(" keep`"),
+            "{line}: {said}"
+        );
+    }
+}
+
+#[test]
+fn a_stopped_servers_names_stay_reserved_until_they_are_dropped_erased_or_forgotten() {
+    let [shell, client, cron] = [(); 3].map(|()| Shell(Place::new()));
+    let running = server(&shell, "a", 1);
+    let peer = peer(&running);
+    client.output(&format!("lock {CLIENT} {peer} dropped -- true"));
+    shell.output("drop -n shop dropped --yes");
+    client.output(&format!("map set {CLIENT} {peer} kept tea 1 --type u64"));
+    client.output(&format!("queue push {CLIENT} {peer} kept job"));
+    client.output(&format!("lock {CLIENT} {peer} kept -- true"));
+    cron.output(&format!("lock -n shop {peer} kept -- true"));
+    shell.fails("keeper forget -n shop", 1, "stop it first");
+    stop(running);
+
+    shell.fails("keeper forget", 2, "needs --network");
+    shell.output("keeper forget -n other");
+    assert_no_private_copy(&shell, "servers keep this name");
+    shell.output("lock -n shop dropped -- true");
+    for machine in [&client, &cron] {
+        machine.fails("lock -n shop kept --timeout 1 -- true", 124, FORGET);
+        machine.output("keeper forget -n shop");
+        machine.output("lock -n shop kept -- true");
+    }
+
+    let mut waiting = shell.start("lock -n shop kept -- true");
+    says(&waiting, FORGET);
+    let running = server(&shell, "a", 1);
+    waiting.succeed(seconds(60));
+    stop(running);
+    fs::remove_dir_all(shell.0.file("a")).unwrap();
+    shell.output("lock -n shop kept -- true");
+}
+
+#[test]
+fn a_node_that_the_servers_refuse_creates_no_private_copy() {
+    let shell = Shell(Place::new());
+    shell.output("credentials init root");
+    let file = shell.output("credentials issue root --server").join("\n");
+    fs::write(shell.0.file("server"), file).unwrap();
+    let server = shell.start("server -n shop --data-dir data --credentials server");
+    says(&server, "the server is ready");
+    assert_no_private_copy(&shell, "the servers refuse this node");
+}
+
+#[test]
+fn a_strict_check_fails_unless_it_has_seen_a_server() {
+    let [shell, container] = [(); 2].map(|()| Shell(Place::new()));
+    let servers = [server(&shell, "a", 1)];
+    wait_kept(&shell, &servers, 1);
+    let peer = peer(&servers[0]);
+    let _service = container.start(&format!("serve -n shop {peer} echo -- cat"));
+    for options in ["-n shop".to_owned(), format!("-n shop --remote {peer}")] {
+        until("the check passes with a warning", || {
+            let mut check = container.start(&format!("inspect --check {options}"));
+            check.wait(seconds(60)).success()
+                && check.lines().concat().contains("uninspected servers")
+        });
+        container.fails(
+            &format!("inspect --check --strict {options}"),
+            1,
+            "1 warning",
+        );
+    }
+    shell.output("inspect --check --strict");
+}
+
+#[test]
+fn a_late_server_is_not_reported_as_lost_but_a_dead_one_is() {
+    const FEWER: &str = "fewer voter failures";
+    let shell = Shell(Place::new());
+    let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
+    wait_kept(&shell, &servers, 1);
+    let status = |name: &str| shell.output(&format!("group status {name}")).concat();
+    let leads = |name: &&str| {
+        shell
+            .output(&format!("group status --json {name}"))
+            .concat()
+            .contains(r#""role":"leader""#)
+    };
+    let (leader, name) = ["a", "b", "c"]
+        .into_iter()
+        .enumerate()
+        .find(|(_, name)| leads(name))
+        .unwrap();
+    let late = (leader + 1) % 3;
+    until("all voters answer", || {
+        status(name).contains("can lose 1 voter")
+    });
+    servers[late].signal("STOP");
+    // A registry at rest sends no heartbeats.
+    let mut write = shell.start(&format!("map set {CLIENT} prices tea 1"));
+    until("the voter is late", || {
+        !status(name).contains("can lose 1 voter")
+    });
+    servers[late].signal("CONT");
+    write.succeed(seconds(60));
+    let said = servers[leader].said().join("\n");
+    assert!(!said.contains(FEWER) && !said.contains("recover"), "{said}");
+
+    let warns = || {
+        let mut list = shell.start("keeper list");
+        list.wait(seconds(60)).success() && list.said().concat().contains("warning: server")
+    };
+    assert!(!warns());
+    servers[late].kill();
+    until("the list warns", warns);
+    until("the loss is logged", || {
+        servers
+            .iter()
+            .any(|server| server.said().concat().contains(FEWER))
+    });
+}

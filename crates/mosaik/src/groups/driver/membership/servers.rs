@@ -1,0 +1,101 @@
+//! Keeps a member without a role from founding a private copy of what servers keep. It may still join their group.
+
+use {
+    crate::{
+        groups::{
+            driver::{io::Io, member::Member},
+            keeping::Custody,
+            known_servers::{self, Reservation},
+            terms::Side,
+        },
+        util::inspection::{problem_kind, report::Problem},
+    },
+    core::time::Duration,
+    mosaik_primitives::time::Instant,
+    mosaik_protocol::consensus::RoleName,
+};
+
+/// Reaching a running server normally takes less than this.
+const GRACE: Duration = Duration::from_secs(4);
+
+#[derive(Default)]
+pub(super) struct Servers {
+    barred_since: Option<Instant>,
+    shown: Option<Reservation>,
+    /// Whether the member has joined its group, and noted whether servers keep that.
+    is_noted: bool,
+}
+
+impl Servers {
+    pub(super) const fn bar_founding(&self) -> bool {
+        self.barred_since.is_some()
+    }
+}
+
+impl Member {
+    pub(in crate::groups::driver) fn review_servers(&mut self, io: &mut Io) {
+        let (group, name) = (*self.config.group_id(), self.config.naming.on_servers);
+        let is_exempt = name.is_none() && matches!(self.config.custody, Custody::Exempt);
+        if is_exempt || self.shared.kept.is_some() || io.warden.is_some() {
+            return;
+        }
+        let is_fresh = self.core.role() == RoleName::Fresh;
+        if !is_fresh
+            && !core::mem::replace(&mut self.membership.servers.is_noted, true)
+            && let Some(stamp) = self.bonded_server().and_then(|side| side.stamp)
+        {
+            known_servers::note_use(&io.discovery, stamp.cluster, group, name);
+        }
+        let reservation = (is_fresh && !self.membership.observes)
+            .then(|| {
+                io.known_servers()
+                    .reservation(&[name.unwrap_or(group), group])
+            })
+            .flatten();
+        let before = self.membership.servers.barred_since;
+        let since = reservation.map(|_| before.unwrap_or(io.now));
+        if since != before {
+            self.membership.servers.barred_since = since;
+            self.review_founding(io);
+        }
+        self.show_reservation(reservation.filter(|_| {
+            since.is_some_and(|since| io.now.since(since) >= GRACE)
+                && self.bonded_server().is_none()
+                // These have more exact reports.
+                && !self.membership.namesakes.exist()
+                && !self.membership.is_refused
+        }));
+    }
+
+    fn bonded_server(&self) -> Option<Side> {
+        let bonds = self
+            .membership
+            .bonds
+            .values()
+            .filter(|bond| bond.up.is_some());
+        bonds
+            .filter_map(|bond| bond.side)
+            .find(|side| side.is_keeper)
+    }
+
+    fn show_reservation(&mut self, reservation: Option<Reservation>) {
+        if core::mem::replace(&mut self.membership.servers.shown, reservation) == reservation {
+            return;
+        }
+        match reservation {
+            Some(reservation) => self.shared.raise(Problem {
+                is_error: true,
+                kind: problem_kind::KEPT_BY_SERVERS.to_owned(),
+                subject: self.config.subject(),
+                peers: Vec::new(),
+                detail: reservation.detail().to_owned(),
+                remedy: reservation.remedy(),
+            }),
+            None => self.shared.withdraw(problem_kind::KEPT_BY_SERVERS),
+        }
+        let why = reservation.as_ref().map(ToString::to_string);
+        self.shared
+            .blocked
+            .send_modify(|blocked| blocked.not_kept = why);
+    }
+}

@@ -1,0 +1,57 @@
+//! Tells the other processes on a keeper's machine which names the servers keep.
+
+use {
+    super::{Keeper, registry::State},
+    crate::{groups::known_servers, util::blocking},
+    core::time::Duration,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::registry::{Standing, TOPIC_PREFIX},
+    tokio::time::sleep,
+};
+
+/// How soon notes return that were removed, as by a cleaner of temporary files.
+const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+/// Each pass covers all keys, so a pause in proportion follows it.
+const PAUSE_PER_KEY: Duration = Duration::from_micros(200);
+
+/// Returns the names of written collections, and the ids of other groups. Only servers create topics anyway.
+fn keys(state: &State) -> Vec<Digest> {
+    let groups = state.origins.keys().filter(|group| {
+        let description = state.descriptions.get(*group);
+        description.is_none_or(|bytes| !bytes.starts_with(TOPIC_PREFIX))
+    });
+    let key = |group: &Digest| match state.directory.objects.get(group) {
+        Some(object) if object.standing > Standing::Unwritten => object.name,
+        _ => *group,
+    };
+    groups.map(key).collect()
+}
+
+impl Keeper {
+    pub(super) async fn note_names(&self) {
+        let directory = self.node.groups.directory();
+        let Some(directory) = directory.filter(|_| self.node.discovery.uses_runtime_directory())
+        else {
+            return;
+        };
+        let (mut state, mut changed) = (self.state.clone(), self.changed.subscribe());
+        loop {
+            // Until then, the state may lack names that an earlier run has noted.
+            if let Some(identity) = self.identity().filter(|own| self.is_confirmed(own)) {
+                let keys = keys(&state.borrow_and_update());
+                let (discovery, directory) = (self.node.discovery.clone(), directory.clone());
+                let pause = PAUSE_PER_KEY * keys.len() as u32;
+                blocking(move || {
+                    known_servers::note_server(&discovery, identity.cluster, &directory, &keys);
+                })
+                .await;
+                sleep(pause).await;
+            }
+            tokio::select! {
+                Ok(()) = state.changed() => {}
+                Ok(()) = changed.changed() => {}
+                () = sleep(REFRESH_INTERVAL) => {}
+            }
+        }
+    }
+}
