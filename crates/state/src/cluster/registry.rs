@@ -115,6 +115,8 @@ pub enum Command {
         /// Whether the collection stops being tentative.
         confirms: bool,
     },
+    /// Like `Grants`, but the warning after a restore stays.
+    AmendGrants(Change),
 }
 
 /// How far a keeper has erased its files.
@@ -639,6 +641,7 @@ impl State {
                 directory.recoveries.insert(group, (keeper, count));
             }
             Command::Grants(change) => self.grants.apply(change, now, directory.epoch.id)?,
+            Command::AmendGrants(change) => self.grants.apply(change, now, self.grants.epoch)?,
             Command::Purge => {
                 (directory.erase_upto, directory.purge_upto) = (directory.index, directory.index);
             }

@@ -1,7 +1,8 @@
-//! Upgrades servers that hold objects of several kinds, and a name that 0.6.0 has split.
+//! Upgrades servers that hold objects of several kinds, and a name that 0.6.0 has split. From 0.7.0, the servers also go back once.
 
 use {
     super::world::{DESK, Layout, NETWORK, TOOL, World, has_said, until},
+    crate::tool::has_version,
     serde_json::Value,
     std::collections::BTreeSet,
     testkit::{Process, seconds},
@@ -90,6 +91,7 @@ impl Written {
     }
 }
 
+// Guarantees: R6
 #[test]
 fn objects_and_a_split_name_are_upgraded_with_their_servers() {
     let world = World::new(Layout::OneMachine).expect("no namespace is needed");
@@ -110,7 +112,23 @@ fn objects_and_a_split_name_are_upgraded_with_their_servers() {
         split(old);
     }
     let readers = tools.map(|tool| tool.start("topic sub * log"));
-    for (at, server) in servers.iter_mut().enumerate() {
+    let can_go_back = has_version(&released, "0.7.0");
+    let rounds: &[_] = if can_go_back {
+        &[new, old, new]
+    } else {
+        &[new]
+    };
+    for step in 0..3 * rounds.len() {
+        let (next, at) = (rounds[step / 3], step % 3);
+        let server = &mut servers[at];
+        if step == 3 {
+            // The older release must read snapshots as well as commands.
+            new.run("purge * --yes");
+            written.add(new);
+        } else if can_go_back {
+            let mut refused = new.start("cluster upgrade *");
+            assert_eq!(refused.wait(seconds(60)).code(), Some(1));
+        }
         if can_split {
             let (timeout, cause) = if at == 0 {
                 (5, "0.6.0")
@@ -121,7 +139,7 @@ fn objects_and_a_split_name_are_upgraded_with_their_servers() {
             assert!(!refused.wait(seconds(60)).success());
             assert!(has_said(&refused, cause), "{:?}", refused.said());
         }
-        let writes = [(old, format!("old-{at}")), (new, format!("new-{at}"))]
+        let writes = [(old, format!("old-{step}")), (new, format!("new-{step}"))]
             .map(|(tool, key)| (tool.start(&format!("map set * prices {key} 1")), key));
         server.terminate();
         server.succeed(seconds(60));
@@ -130,7 +148,7 @@ fn objects_and_a_split_name_are_upgraded_with_their_servers() {
                 written.keys.push(key);
             }
         }
-        *server = new.serve(at);
+        *server = next.serve(at);
         until("the upgraded server is ready", || is_ready(server));
         written.add(old);
         written.add(new);
@@ -145,6 +163,18 @@ fn objects_and_a_split_name_are_upgraded_with_their_servers() {
     });
     if can_split {
         end_split(new);
+    }
+    until("the upgrade is finished", || {
+        new.start("cluster upgrade *").wait(seconds(60)).success()
+    });
+    if can_go_back {
+        written.add(old);
+        servers[0].terminate();
+        servers[0].succeed(seconds(60));
+        let mut outdated = old.serve(0);
+        assert!(!outdated.wait(seconds(60)).success() && !is_ready(&outdated));
+        servers[0] = new.serve(0);
+        until("the server is back", || is_ready(&servers[0]));
     }
     written.check(old);
     written.check(new);

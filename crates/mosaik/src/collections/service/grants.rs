@@ -19,7 +19,10 @@ impl Service {
     ) -> Result<(), Fault> {
         let shared = self.replica.shared();
         match (shared.grants(), site.keeper.upgrade()) {
-            (Some(grants), Some(keeper)) => Ok(keeper.permit(peer, need, grants.target()).await?),
+            (Some(grants), Some(keeper)) => {
+                grants.learn_name(|| keeper.target(self.replica.config().group_id()));
+                Ok(keeper.permit(peer, need, grants.target()).await?)
+            }
             // A client does not know the grants, so its replica serves no other node.
             (Some(grants), None) if grants.access.enforces() => Err(Fault::Offline),
             _ => Ok(()),

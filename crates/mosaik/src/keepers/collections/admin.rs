@@ -174,7 +174,7 @@ impl Hosting {
             description.is_lock() && it.len() > 0 && !it.summary().succession.is_closed()
         }) {
             return Err(Error::InUse(
-                "the lock is held; stop its holder, or wait for the lease to end".to_owned(),
+                "the lock is held; stop its holder, wait for the lease to end, or use `mosaik lock break`".to_owned(),
             ));
         }
         Ok(self

@@ -120,12 +120,6 @@ impl Keeper {
         }
         if self.confirmed.swap(now.epoch.id, Ordering::AcqRel) != now.epoch.id {
             self.locator.join(now.stamp(None));
-            let grants = self.state.borrow().grants.epoch;
-            if ![0, now.epoch.id].contains(&grants) {
-                tracing::warn!(
-                    "the cluster has been restored or recovered, which may have rolled back grants and revocations; check `mosaik grants`"
-                );
-            }
             self.mention_pending_upgrade();
             self.changed.send_replace(());
         }

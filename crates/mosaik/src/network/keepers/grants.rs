@@ -110,7 +110,7 @@ impl Keeper {
     ) -> Result<(), Obstacle> {
         let Some(access) = self
             .access()
-            .filter(|it| it.check(peer, need, target).is_err())
+            .filter(|access| access.decide(peer, need, target).is_err())
         else {
             return Ok(());
         };

@@ -151,7 +151,9 @@ impl Keeper {
 
     pub(super) fn mention_pending_upgrade(&self) {
         if self.level() < Level::NEWEST {
+            // The tool shows this target by default.
             tracing::info!(
+                target: "mosaik::audit",
                 "the cluster has feature level {}; once all servers are upgraded, finish with `mosaik cluster upgrade`",
                 self.level()
             );
@@ -175,7 +177,7 @@ impl Keeper {
                         self.level(),
                         holdouts.join(", and ")
                     ),
-                    "Upgrade and start every server, or retire it with `mosaik keeper retire`. A stopped spare is forgotten after a while.",
+                    "Upgrade and start every server, or retire it with `mosaik keeper retire` and stop it.",
                 ));
             }
             // The commands of later levels rely on an epoch.

@@ -36,11 +36,15 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
     intruding.refuse(Action::Read, LACKS).await;
     intruding.refuse(Action::Write("changed"), LACKS).await;
 
-    secured
-        .cluster()
-        .limit("a/*", Some(4), Some(64 << 10))
-        .await
-        .unwrap();
+    // No write exceeds a limit threefold, so the limit on bytes follows each large write.
+    let limit = async |bytes| {
+        secured
+            .cluster()
+            .limit("a/*", Some(4), bytes)
+            .await
+            .unwrap();
+    };
+    limit(None).await;
     let (map, replica, topic) = (
         Texts::client(&a, "a/map"),
         Texts::writer(&a, "a/replica"),
@@ -80,6 +84,7 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
     assert!(late_replica.clear().await.is_err());
     problem(&a, "limit of 4 objects").await;
     for is_topic_full in [true, false] {
+        limit(Some(64 << 10)).await;
         comes_to(Some("mosaik limit"), async || {
             publisher.publish(String::new()).await
         })
@@ -106,6 +111,8 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
                 .configure(Config::default().with_max_bytes(1 << 10))
                 .await
                 .unwrap();
+            comes_to(None, async || map.insert(0, String::new()).await).await;
+            limit(None).await;
             comes_to(None, async || map.insert(0, large()).await).await;
         }
     }
@@ -147,9 +154,9 @@ async fn new_objects_take_no_data_while_their_prefix_or_the_server_is_full() {
         secured.grant("a", Right::Manage, "*").await;
         let (cluster, node) = (secured.cluster(), secured.service("a").await);
         let limit = is_of_prefix.then_some(MAX_BYTES);
-        cluster.limit("*", None, limit).await.unwrap();
         let filler = Texts::client(&node, "filler");
         succeeds("room", filler.insert(0, "x".repeat(100 << 10))).await;
+        cluster.limit("*", None, limit).await.unwrap();
         comes_to(Some("mosaik limit"), async || {
             filler.insert(1, String::new()).await
         })
@@ -167,6 +174,37 @@ async fn new_objects_take_no_data_while_their_prefix_or_the_server_is_full() {
         new.have(Some("stored")).await;
     };
     join_all([true, false].map(&check)).await;
+}
+
+// Guarantees: R4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_alone_exceeds_the_room_of_its_prefix_is_refused() {
+    let (secured, servers) = Secured::with_servers(1).await;
+    secured.grant("a", Right::Manage, "*").await;
+    secured
+        .cluster()
+        .limit("*", None, Some(100_000))
+        .await
+        .unwrap();
+    let node = secured.service("a").await;
+    // A set's elements are keys, which have a lower limit of their own.
+    let kinds = Kinds::all(&node).only(|name| !name.ends_with("set"));
+    kinds
+        .refuse(Action::Write("x".repeat(101_000).leak()), "mosaik limit")
+        .await;
+    let batch = |count| (0..count).map(|key| (key, "x".repeat(10_000)));
+    let map = Texts::client(&node, "batch");
+    fails("mosaik limit", map.extend(batch(11))).await;
+    succeeds("room", map.extend(batch(6))).await;
+    // The same keys take no more room, but the servers know that only afterwards.
+    comes_to(Some("mosaik limit"), async || map.extend(batch(6)).await).await;
+    fails(
+        "mosaik limit",
+        Texts::writer(&servers[0].node, "batch").extend(batch(6)),
+    )
+    .await;
+    kinds.have(None).await;
+    kinds.write("small").await;
 }
 
 // Guarantees: R4

@@ -4,6 +4,7 @@
 mod clusters;
 mod drops;
 mod handovers;
+mod levels;
 mod shares;
 
 use {

@@ -1,0 +1,95 @@
+//! The commands of the second level keep the limits, and their effects survive snapshots.
+
+use {
+    super::{Command, Dice, State, Verdict, begin, check, describe, ensure, id, revision},
+    crate::cluster::{
+        Level,
+        registry::{MIN_UNWRITTEN, TOPIC_PREFIX},
+    },
+    std::collections::BTreeSet,
+};
+
+const LIMIT: u32 = 8;
+
+fn history(dice: &mut Dice) -> Verdict {
+    let (mut registry, mut topics) = (begin(&State::default(), 1), BTreeSet::new());
+    registry.apply(Command::Raise(Level::SECOND), 1);
+    let (mut restarted, mut published) = (registry.clone(), BTreeSet::new());
+    for step in 0..250 {
+        let (number, action) = (dice.below(100), dice.below(40));
+        let group = id(number);
+        let command = match action {
+            0 => Command::Keep {
+                group,
+                limit: LIMIT,
+                needs_tombstone: false,
+            },
+            1 => Command::Drop {
+                groups: vec![group],
+                revision: revision(&registry, &group).unwrap_or_default(),
+                token: 0,
+            },
+            2 => Command::Evict(vec![group]),
+            3..16 => describe(id(100 + step), step),
+            _ => Command::Sketch {
+                object: group,
+                description: [TOPIC_PREFIX, &[number as u8]].concat(),
+                limit: LIMIT,
+            },
+        };
+        let has_slot = published.len() < LIMIT as usize;
+        match action {
+            0 if has_slot && topics.contains(&group) => drop(published.insert(group)),
+            1 => drop([topics.remove(&group), published.remove(&group)]),
+            16.. if has_slot && topics.len() - published.len() < MIN_UNWRITTEN => {
+                drop(topics.insert(group))
+            }
+            _ => {}
+        }
+        registry.apply(command.clone(), 1);
+        restarted.apply(command, 1);
+        if step % 100 == 99 {
+            restarted = State::decode(&restarted.encode().unwrap()).unwrap();
+        }
+    }
+    let directory = &registry.directory;
+    ensure(
+        directory.tentative == &topics - &published,
+        "a worker's topic is lost, or exceeds the bound",
+    )?;
+    ensure(
+        directory.slots() == published.len(),
+        "a worker's topic holds a slot",
+    )?;
+    ensure(
+        restarted.encode() == registry.encode(),
+        "a snapshot loses state",
+    )
+}
+
+#[test]
+fn workers_topics_hold_no_slot_and_are_bounded_but_never_evicted() {
+    check(history, &["evicts-any"]);
+}
+
+#[test]
+fn a_snapshot_opens_only_at_its_level_or_above() {
+    let mut registry = begin(&State::default(), 1);
+    let first = registry.encode().unwrap();
+    assert_eq!(State::decode(&first).unwrap().level, Level::FIRST);
+    for level in [Level::SECOND, Level::FIRST] {
+        registry.apply(Command::Raise(level), 1);
+    }
+    let mut second = registry.encode().unwrap();
+    assert_eq!(State::decode(&second).unwrap().level, Level::SECOND);
+    // 0.7.0 knows its own prefix, and snapshots without one.
+    assert!(first.starts_with(&[0xff; 10]) && second[0] != 0xff);
+    assert!(postcard::from_bytes::<State>(&second).is_err());
+    second[10] = Level::NEWEST.number() as u8 + 1;
+    assert!(State::decode(&second).is_err());
+    assert!(
+        State::check_level(&second)
+            .unwrap_err()
+            .contains("newer mosaik")
+    );
+}
