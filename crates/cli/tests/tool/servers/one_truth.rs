@@ -1,7 +1,7 @@
 //! Commands create no private copy beside servers, and report the servers' health as it is.
 
 use {
-    super::{CLIENT, server, wait_kept},
+    super::{CLIENT, server, server_command, wait_kept},
     crate::{
         map::{Shell, says, stop},
         tool::Place,
@@ -104,10 +104,15 @@ fn a_strict_check_fails_unless_it_has_seen_a_server() {
 }
 
 #[test]
-fn a_late_server_is_not_reported_as_lost_but_a_dead_one_is() {
+fn a_late_server_is_reported_as_lost_only_once_it_is_disconnected() {
     const FEWER: &str = "fewer voter failures";
     let shell = Shell(Place::new());
-    let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
+    let servers = ["a", "b", "c"].map(|name| {
+        Process::start(
+            server_command(&shell, name, 3)
+                .env("RUST_LOG", "warn,mosaik::transport::links::liveness=debug"),
+        )
+    });
     wait_kept(&shell, &servers, 1);
     let status = |name: &str| shell.output(&format!("group status {name}")).concat();
     let leads = |name: &&str| {
@@ -125,27 +130,19 @@ fn a_late_server_is_not_reported_as_lost_but_a_dead_one_is() {
     until("all voters answer", || {
         status(name).contains("can lose 1 voter")
     });
-    servers[late].signal("STOP");
-    // A registry at rest sends no heartbeats.
-    let mut write = shell.start(&format!("map set {CLIENT} prices tea 1"));
-    until("the voter is late", || {
-        !status(name).contains("can lose 1 voter")
-    });
-    servers[late].signal("CONT");
-    write.succeed(seconds(60));
-    let said = servers[leader].said().join("\n");
-    assert!(!said.contains(FEWER) && !said.contains("recover"), "{said}");
-
     let warns = || {
-        let mut list = shell.start("keeper list");
+        let mut list = shell.start(&format!("keeper list --data-dir {name}"));
         list.wait(seconds(60)).success() && list.said().concat().contains("warning: server")
     };
     assert!(!warns());
-    servers[late].kill();
+
+    // A registry at rest sends no heartbeats, so give it work.
+    shell.output(&format!("map set {CLIENT} prices tea 1"));
+    servers[late].signal("STOP");
+    shell.output(&format!("map set {CLIENT} stock tea 1"));
+    says(&servers[leader], FEWER);
+    let said = servers[leader].said().join("\n");
+    let (earlier, _) = said.rsplit_once(FEWER).unwrap();
+    assert!(earlier.contains("link lost"), "{said}");
     until("the list warns", warns);
-    until("the loss is logged", || {
-        servers
-            .iter()
-            .any(|server| server.said().concat().contains(FEWER))
-    });
 }
