@@ -6,11 +6,14 @@ use {
         cache::{Cache, IDLE_TIME},
         events::Feeds,
         limits::{Lookups, Share, Totals},
+        origins,
         problem::{Kind, Problem},
     },
     core::{any::Any, time::Duration},
+    hyper::http::request::Parts,
     mosaik::{
         Digest, Network,
+        gateway::{self, Rivals},
         keepers::{self, Cluster, Selection},
     },
     parking_lot::Mutex,
@@ -22,6 +25,8 @@ use {
 /// How soon a value that does not fit has its object's types looked up again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+const NEEDS_TOKEN: &str =
+    "send `Authorization: Bearer TOKEN`, with a token from `mosaik credentials token`";
 
 /// A caller's id, a kind of handle, and the names that it was opened with.
 type Key = (Digest, &'static str, Vec<String>);
@@ -38,7 +43,9 @@ pub(crate) struct Shared {
     /// Has no rights, and so lends none by mistake.
     root: Network,
     pub(crate) config: Config,
-    pub(crate) needs_tokens: bool,
+    pub(crate) has_credentials: bool,
+    is_on_loopback: bool,
+    pub(crate) rivals: Arc<Rivals>,
     pub(crate) stopping: CancellationToken,
     pub(crate) feeds: Feeds,
     callers: Cache<Digest, Caller>,
@@ -52,6 +59,7 @@ pub(crate) struct Shared {
 pub(crate) struct Caller {
     pub(crate) id: Digest,
     pub(crate) network: Network,
+    has_token: bool,
     allowance: Allowance,
 }
 
@@ -62,8 +70,13 @@ enum Allowance {
 }
 
 impl Caller {
-    /// Fails once the token has expired or been revoked.
+    /// Fails once the token has expired or been revoked, or a token has become necessary.
     pub(crate) fn check(&self) -> Result<(), Problem> {
+        if !self.has_token {
+            return gateway::admit_guest(&self.network)
+                .then_some(())
+                .ok_or_else(|| Kind::Unauthenticated.because(NEEDS_TOKEN));
+        }
         let holder = self.network.guest_holder().transpose();
         holder.map(drop).map_err(|why| {
             Kind::Unauthenticated.because(format_args!("the bearer token is invalid: {why}"))
@@ -87,12 +100,14 @@ impl Caller {
 }
 
 impl Shared {
-    pub(crate) fn new(network: &Network, config: Config) -> Self {
+    pub(crate) fn new(network: &Network, config: Config, is_on_loopback: bool) -> Self {
         let root = network
             .acting_for(None, &[])
             .expect("there is no token to be malformed");
         Self {
-            needs_tokens: root.guest_holder().is_some(),
+            has_credentials: root.guest_holder().is_some(),
+            is_on_loopback,
+            rivals: Rivals::new(network),
             root,
             config,
             stopping: CancellationToken::new(),
@@ -106,7 +121,35 @@ impl Shared {
     }
 
     pub(crate) const fn is_local_only(&self) -> bool {
-        !self.needs_tokens && !self.config.is_open
+        !self.has_credentials && !self.config.is_open
+    }
+
+    /// A gateway that only reports serves exactly those requests without a token that it would serve without credentials.
+    pub(crate) fn admit_without_token(&self, head: &Parts) -> Result<(), Problem> {
+        if gateway::enforces_credentials(&self.root) {
+            Err(Kind::Unauthenticated.because(NEEDS_TOKEN))
+        } else if self.config.is_open || self.is_on_loopback && origins::has_local_host(head) {
+            Ok(())
+        } else {
+            Err(Kind::Unauthenticated.because(format_args!(
+                "{NEEDS_TOKEN}. Under `report-only`, a request needs none only if the gateway's address and the Host header are on loopback, or with --http-open"
+            )))
+        }
+    }
+
+    /// Records a refusal for a missing or invalid token, which no server gets to see.
+    pub(crate) fn record(&self, problem: &Problem) {
+        if problem.kind == Kind::Unauthenticated {
+            let lacks_token = problem.detail.starts_with(NEEDS_TOKEN);
+            gateway::record_refusal(
+                &self.root,
+                if lacks_token {
+                    "it has no token"
+                } else {
+                    &problem.detail
+                },
+            );
+        }
     }
 
     pub(crate) fn caller(
@@ -114,17 +157,17 @@ impl Shared {
         token: Option<&str>,
         tickets: &[&str],
     ) -> Result<Arc<Caller>, Problem> {
-        if token.is_some() != self.needs_tokens {
-            return Err(Kind::Unauthenticated.because(if self.needs_tokens {
-                "send `Authorization: Bearer TOKEN`, with a token from `mosaik credentials token`"
-            } else {
+        if token.is_some() && !self.has_credentials {
+            return Err(Kind::Unauthenticated.because(
                 "the gateway has no credentials, and so cannot check a token; start it with --credentials"
-            }));
+            ));
         }
+        // A token that is sent as a ticket must not stand for that token's caller.
+        let start = self.salt.derive([u8::from(token.is_some())]);
         let id = token
             .iter()
             .chain(tickets)
-            .fold(self.salt, |id, it| id.derive(it));
+            .fold(start, |id, text| id.derive(text));
         if let Some(known) = self.callers.get(&id) {
             return known.check().map(|()| known);
         }
@@ -133,6 +176,7 @@ impl Shared {
         let caller = Caller {
             id,
             network: network.map_err(|why| Kind::Unauthenticated.because(why))?,
+            has_token: token.is_some(),
             allowance: match tickets {
                 [] => Allowance::Own(Share::new(&self.totals), Lookups::new()),
                 _ => Allowance::Of(self.caller(token, &[])?),
@@ -145,7 +189,7 @@ impl Shared {
     /// A node stays with the first cluster that answers it, so an idle gateway would adopt any later one. Credentials
     /// rule other clusters out.
     pub(crate) async fn choose_cluster(&self) {
-        if self.needs_tokens {
+        if self.has_credentials {
             return;
         }
         let cluster = Cluster::new(&self.root);

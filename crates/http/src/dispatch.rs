@@ -160,6 +160,9 @@ fn context(
         let all = header_text(TICKET_HEADER, value.as_bytes())?.split(',');
         tickets.extend(all.map(str::trim).filter(|it| !it.is_empty()));
     }
+    if tokens.is_empty() {
+        shared.admit_without_token(head)?;
+    }
     let caller = shared.caller(tokens.pop().map(str::trim), &tickets)?;
     Ok(Context::new(shared, &caller))
 }
@@ -177,7 +180,7 @@ async fn answer(
         (Err(_), Err(problem)) if !head.headers.contains_key(header::AUTHORIZATION) => {
             return Err(problem.clone());
         }
-        (context, _) => context?,
+        (context, _) => context.inspect_err(|problem| shared.record(problem))?,
     };
     let (names, params, caller) = (names?, params?, Arc::clone(&context.caller));
     let waits = params.integer(&routes::WAIT).is_some_and(|it| it > 0);

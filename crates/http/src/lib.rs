@@ -21,6 +21,7 @@ mod origins;
 mod problem;
 mod request;
 mod routes;
+mod services;
 
 pub use origins::{Origin, is_loopback};
 use {
@@ -40,10 +41,12 @@ pub struct Config {
     pub tls: Option<(PathBuf, PathBuf)>,
     /// The web pages that may use the API.
     pub origins: Vec<Origin>,
-    /// Lets a node without credentials serve other machines.
+    /// Lets a node that enforces no credentials serve other machines without a token.
     pub is_open: bool,
     /// The ticket rules that are part of the ids of collections and functions.
     pub validators: Vec<Arc<dyn TicketValidator>>,
+    /// The services that may answer calls of functions. If there are none, any node may.
+    pub services: Vec<String>,
 }
 
 /// Why a [`Gateway`] cannot start.
@@ -55,6 +58,9 @@ pub enum Error {
         "without --credentials, the HTTP API listens only on loopback. --http-open lets everyone who reaches {0} use all data"
     )]
     Exposed(SocketAddr),
+    /// Services are required, but the node cannot recognize any.
+    #[error("--require-service needs --credentials")]
+    NoCredentials,
     /// The address cannot be used.
     #[error("cannot listen on {0}: {1}")]
     Listen(SocketAddr, #[source] io::Error),
@@ -79,7 +85,10 @@ impl Gateway {
             let certificate = Certificate::load(TlsFiles { certificates, key })?;
             tls = Some((Arc::new(certificate.config()?).into(), certificate));
         }
-        let shared = Arc::new(Shared::new(network, config));
+        let shared = Arc::new(Shared::new(network, config, address.ip().is_loopback()));
+        if !shared.config.services.is_empty() && !shared.has_credentials {
+            return Err(Error::NoCredentials);
+        }
         if !address.ip().is_loopback() {
             if shared.is_local_only() {
                 return Err(Error::Exposed(address));

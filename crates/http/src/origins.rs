@@ -53,13 +53,16 @@ pub fn is_loopback(host: &str) -> bool {
         || bracketed.is_some_and(|ip| ip.parse() == Ok(Ipv6Addr::LOCALHOST))
 }
 
-/// Returns the request's origin, if it has one. The API serves no page, so only listed origins pass.
-pub(crate) fn check(shared: &Shared, head: &Parts) -> Result<Option<HeaderValue>, Problem> {
+pub(crate) fn has_local_host(head: &Parts) -> bool {
     let hosts: Vec<_> = head.headers.get_all(HOST).iter().collect();
     // A request target that names a host would take precedence over the header.
-    let is_local = head.uri.authority().is_none()
-        && matches!(hosts[..], [host] if host.to_str().is_ok_and(is_loopback));
-    if shared.is_local_only() && !is_local {
+    head.uri.authority().is_none()
+        && matches!(hosts[..], [host] if host.to_str().is_ok_and(is_loopback))
+}
+
+/// Returns the request's origin, if it has one. The API serves no page, so only listed origins pass.
+pub(crate) fn check(shared: &Shared, head: &Parts) -> Result<Option<HeaderValue>, Problem> {
+    if shared.is_local_only() && !has_local_host(head) {
         return Err(Kind::Denied.because(
             "without --credentials or --http-open, the Host header must be localhost or a loopback address",
         ));

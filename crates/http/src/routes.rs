@@ -122,6 +122,11 @@ pub(crate) const TIMEOUT: Param = query(
     Form::Integer(1, 600_000),
     "The call's deadline. Default: 30000.",
 );
+pub(crate) const REQUIRE_SERVICE: Param = query(
+    "require_service",
+    Form::Pattern("^[a-zA-Z0-9][a-zA-Z0-9_.@-]{0,63}(,[a-zA-Z0-9][a-zA-Z0-9_.@-]{0,63}){0,15}$"),
+    "The services that may get the call, separated by commas. Default: all that the gateway admits.",
+);
 pub(crate) const FOR: Param = query(
     "for_ms",
     Form::Integer(1, DAY_MS),
@@ -284,7 +289,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
         [] Some(Body::Rejection) => DONE, |it| leases::settle(it, Action::Reject(String::new()));
 
     POST "/functions/{name}/calls" "call" "Calls a function."
-        [TIMEOUT, IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Answer), functions::call;
+        [TIMEOUT, REQUIRE_SERVICE, IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Answer), functions::call;
 
     GET "/openapi.json" "describe" "Describes the routes, and the caller's objects with their types."
         [NAMES] None => json(Body::Document), openapi::document;

@@ -3,12 +3,22 @@
 //! `Network::acting_for` gives handles a caller's rights in place of the node's. The `detach` methods of jobs, claims and
 //! guards turn a lease into data, which the `settle` methods of any node's handles take.
 
+mod admission;
+mod rivals;
+
+pub use {
+    admission::{admit_guest, enforces_credentials, record_refusal},
+    mosaik_state::cluster::grants::check_service,
+    rivals::Rivals,
+};
+
 pub use crate::{
     collections::{
         claims::detached::QueueLease,
         client::pages::{Page, Piece, Pieces},
         types::lock::LockLease,
     },
+    credentials::token::TokenInfo,
     topics::client::{detached::TopicLease, reader::Location},
     util::leases::Action,
 };

@@ -16,6 +16,8 @@ use {
     mosaik::{
         Digest, PeerId,
         credentials::{Credentials, Error, Holder, Root},
+        gateway::TokenInfo,
+        keepers,
         primitives::ShortFmtExt,
     },
     std::{
@@ -34,15 +36,18 @@ mosaik credentials issue shop.root --admin alice > admin.creds
 mosaik credentials issue shop.root --service billing > billing.creds
 
 Give each node its file with --credentials or MOSAIK_CREDENTIALS_FILE. Replicas share one.
-To rotate a service's key, issue a new file, put it in the old one's place, and revoke the old one.";
+To rotate a service's key, issue a new file, put it in the old one's place, and revoke the old one.
+That ends the old file's bearer tokens and tickets, so replace them first.";
 
 const ROTATE_HELP: &str = "\
 No node has to restart:
 
   1. mosaik credentials rotate shop.root
   2. Issue and replace every file. Old and new ones work together.
+     Replace every bearer token and ticket with one from a new file.
   3. mosaik credentials rotate shop.root --finish
-  4. Issue and replace every file again. Each node then stops trusting the old key.
+  4. Issue and replace every file again. Each node then stops trusting the old key,
+     which ends all tokens and tickets from the files before step 2.
 
 Step 3 cannot be undone. A node that has missed step 2 takes a later file only when it restarts.";
 
@@ -52,15 +57,15 @@ pub(crate) enum CredentialsCommand {
     Init(RootFile),
     /// Write credentials with a new key to standard output.
     Issue(IssueArgs),
-    /// Print whom a file is for, its id and its expiry, but no secret. Fails if it has expired.
+    /// Print whom a file or token is for, its id and its expiry, but no secret. Fails if it has expired.
     Inspect {
-        /// A file of credentials, or the root.
+        /// A file with credentials, a bearer token or the root.
         #[arg(value_hint = ValueHint::FilePath)]
         file: PathBuf,
     },
-    /// Shut a file out of the network for good. This takes an admin's --credentials.
+    /// Shut a file with all its tokens, or one token, out of the network for good. This takes an admin's --credentials.
     Revoke {
-        /// A copy of the file, or its id.
+        /// A file with the credentials or the token, or the id of either.
         #[arg(value_name = "FILE_OR_ID", value_hint = ValueHint::FilePath)]
         revoked: PathBuf,
         #[command(flatten)]
@@ -163,6 +168,21 @@ fn inspect(path: &Path) -> Result<(), Failure> {
             .collect::<Vec<_>>()
             .join(", rotating from ")
     };
+    if TokenInfo::resembles(&text) {
+        let token: TokenInfo = text.parse().map_err(|why| in_file(path, why))?;
+        writeln!(
+            out,
+            "holder   {}\nid       {}\nroot     {}\nexpires  {}\ntoken    of the credentials {}",
+            token.holder,
+            token.id,
+            ids(&token.roots),
+            DateTime::<Utc>::from(token.expires_at),
+            token.issuer
+        )?;
+        return (SystemTime::now() < token.expires_at)
+            .then_some(())
+            .ok_or_else(|| in_file(path, "the token has expired"));
+    }
     if text.contains("root-secret") {
         let root: Root = text.parse().map_err(|why| in_file(path, why))?;
         return Ok(writeln!(
@@ -211,6 +231,10 @@ fn rotate(path: &Path, is_finish: bool) -> Result<(), Failure> {
         "the root's key is {}. Issue and replace every file {next}",
         root.ids()[0].short()
     );
+    say!(
+        "warning: bearer tokens and tickets from files older than this rotation end when nodes get files from after --finish. \
+         Replace them first, with `mosaik credentials token` or `ticket` and a new file"
+    );
     Ok(())
 }
 
@@ -220,7 +244,7 @@ fn token(file: &Path, lifetime: Duration) -> Result<(), Failure> {
         .token(lifetime)
         .map_err(|why| in_file(file, why))?;
     say!(
-        "the token of {} has the id {id}. It expires at {}, or when the credentials {} are revoked",
+        "the token of {} has the id {id}. It expires at {}, or when the credentials {} are revoked or their root is rotated. `mosaik credentials revoke` also ends it alone",
         credentials.holder(),
         expiry(&credentials)
             .min(Utc::now() + lifetime)
@@ -231,17 +255,40 @@ fn token(file: &Path, lifetime: Duration) -> Result<(), Failure> {
 }
 
 async fn revoke(revoked: &Path, client: &Client) -> Result<(), Failure> {
-    let text = revoked.to_string_lossy();
-    let is_id = !revoked.exists() && text.trim().chars().all(|it| it.is_ascii_hexdigit());
-    let id = if is_id {
-        text.trim().to_owned()
+    let argument = revoked.to_string_lossy();
+    let argument = argument.trim();
+    if !revoked.exists() && argument.chars().all(|digit| digit.is_ascii_hexdigit()) {
+        return match Digest::from_hex(argument) {
+            Some(id) => revoke_token(argument, id, client).await,
+            None => revoke_file(argument, client).await,
+        };
+    }
+    let (text, unreadable) = (read(revoked)?, |why: Error| in_file(revoked, why));
+    if TokenInfo::resembles(&text) {
+        let token: TokenInfo = text.parse().map_err(unreadable)?;
+        revoke_token(&text, token.id, client).await
     } else {
-        parsed::<Credentials>(revoked)?.id()
-    };
-    client
-        .run_secured(async |cluster| Ok(cluster.revoke_credentials(&id).await?))
-        .await?;
-    say!("revoked the credentials {id}");
+        let id = text.parse::<Credentials>().map_err(unreadable)?.id();
+        revoke_file(&id, client).await
+    }
+}
+
+async fn revoke_file(id: &str, client: &Client) -> Result<(), Failure> {
+    Box::pin(client.run_secured(async |cluster| Ok(cluster.revoke_credentials(id).await?))).await?;
+    say!("revoked the credentials {id}, and all bearer tokens and tickets that they have issued");
+    Ok(())
+}
+
+async fn revoke_token(token_or_id: &str, id: Digest, client: &Client) -> Result<(), Failure> {
+    Box::pin(client.run_secured(
+        async |cluster| match cluster.revoke_token(token_or_id).await {
+            // The argument has been checked, so the cause is the cluster's state.
+            Err(keepers::Error::Invalid(why)) => Err(Failure::new(why)),
+            outcome => Ok(outcome?),
+        },
+    ))
+    .await?;
+    say!("revoked the token {id}");
     Ok(())
 }
 

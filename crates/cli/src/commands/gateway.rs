@@ -22,7 +22,8 @@ A gateway keeps no data, so run as many as you like. `mosaik server --http` has 
   mosaik gateway -n shop --http 127.0.0.1:8080
   curl 127.0.0.1:8080/topics/orders/items -d '{\"item\": \"tea\", \"count\": 2}'
   curl 127.0.0.1:8080/openapi.json
-With --credentials, every request needs a token from `mosaik credentials token`.";
+With --credentials, every request needs a token from `mosaik credentials token`.
+Under `report-only`, a request needs none on loopback, or with --http-open.";
 
 const HEADING: &str = "HTTP API";
 
@@ -40,9 +41,17 @@ pub(crate) struct HttpArgs {
     /// Let the web pages from this origin, such as `https://shop.example`, use the API. Repeatable.
     #[arg(long, value_name = "ORIGIN", help_heading = HEADING, requires = "http")]
     http_origin: Vec<Origin>,
-    /// Without --credentials, serve any address and Host. Everyone who reaches the port can then use all data.
+    /// Without --credentials, or under `report-only`, serve any address and Host without a token. Everyone who reaches the port can then use all data.
     #[arg(long, help_heading = HEADING, requires = "http")]
     http_open: bool,
+    /// Send HTTP calls of functions only to handlers of this service. Repeatable. Otherwise, any service can serve any name.
+    #[arg(long, value_name = "NAME", help_heading = HEADING, requires = "http", value_parser = parse_service)]
+    require_service: Vec<String>,
+}
+
+fn parse_service(text: &str) -> Result<String, String> {
+    let name = crate::names::parse_service(text)?;
+    mosaik::gateway::check_service(&name).map(|()| name)
 }
 
 fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
@@ -66,13 +75,16 @@ impl HttpArgs {
         let mut config = Config::default();
         config.tls = self.http_cert.zip(self.http_key);
         (config.origins, config.is_open) = (self.http_origin, self.http_open);
+        config.services = self.require_service;
         config.validators = rules
             .iter()
             .map(|it| Arc::new(it.validator()) as _)
             .collect();
         match Gateway::bind(network, address, config) {
             Ok(gateway) => Ok(Some(gateway)),
-            Err(why @ Error::Exposed(_)) => Err(Failure::usage(why.to_string())),
+            Err(why @ (Error::Exposed(_) | Error::NoCredentials)) => {
+                Err(Failure::usage(why.to_string()))
+            }
             Err(why) => Err(Failure::new(why.to_string())),
         }
     }

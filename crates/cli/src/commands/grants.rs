@@ -68,6 +68,9 @@ pub(crate) struct ListArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    /// After a restore or recovery, state that no revocation is missing. This ends the warning.
+    #[arg(long, conflicts_with_all = ["service", "on"])]
+    confirm: bool,
     #[command(flatten)]
     client: Client,
 }
@@ -279,7 +282,7 @@ impl ListArgs {
         if listed.may_be_rolled_back {
             say!(
                 "warning: the cluster has been restored or recovered, which may have rolled back grants and revocations. \
-                 Repeat those that are missing; any change ends this warning"
+                 Repeat all that are missing; a revocation or `mosaik grants --confirm` ends this warning"
             );
         }
         Ok(())
@@ -288,6 +291,12 @@ impl ListArgs {
 
 pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
     args.client
-        .run_secured(async |cluster| args.print(cluster.grants().await?))
+        .run_secured(async |cluster| {
+            if args.confirm {
+                cluster.confirm_grants().await?;
+                say!("confirmed the grants");
+            }
+            args.print(cluster.grants().await?)
+        })
         .await
 }

@@ -8,6 +8,7 @@ use {
         problem::{Kind, Problem},
         request::Request,
         routes::TIMEOUT,
+        services::Services,
     },
     core::time::Duration,
     mosaik::{
@@ -31,11 +32,12 @@ pub(crate) struct Function {
     pub(crate) name: String,
 }
 
-/// Returns the ids of the functions that other nodes serve.
-pub(crate) fn offered(context: &Context) -> BTreeSet<Digest> {
+/// Returns the ids of the functions that other nodes of these services serve.
+pub(crate) fn offered(context: &Context, services: &Services) -> BTreeSet<Digest> {
     let catalog = context.caller.network.discovery().catalog();
     catalog
         .peers()
+        .filter(|peer| services.admit(&context.caller.network, peer))
         .flat_map(PeerEntry::functions)
         .copied()
         .collect()
@@ -43,13 +45,17 @@ pub(crate) fn offered(context: &Context) -> BTreeSet<Digest> {
 
 /// Ticket rules are part of a function's id. The first variant has none. The others have one of the gateway's
 /// validators, for callers or for both sides.
-fn builder(context: &Context, id: Digest, variant: usize) -> Builder<'_, Value, Value, Value> {
-    let builder = context
-        .caller
-        .network
-        .functions()
-        .caller()
-        .with_function_id(id);
+fn builder<'c>(
+    context: &'c Context,
+    id: Digest,
+    services: &Services,
+    variant: usize,
+) -> Builder<'c, Value, Value, Value> {
+    let network = &context.caller.network;
+    let mut builder = network.functions().caller().with_function_id(id);
+    if let Some(names) = services.names() {
+        builder = builder.require(network.services(&names));
+    }
     let Some(nth) = variant.checked_sub(1) else {
         return builder;
     };
@@ -61,14 +67,23 @@ fn builder(context: &Context, id: Digest, variant: usize) -> Builder<'_, Value, 
     }
 }
 
-pub(crate) async fn open(context: &Context, id: Digest) -> Result<Function, Problem> {
-    let offered = offered(context);
+pub(crate) async fn open(
+    context: &Context,
+    id: Digest,
+    services: &Services,
+) -> Result<Function, Problem> {
+    let offered = offered(context, services);
     let variants = 0..=2 * context.shared.config.validators.len();
-    let mut callers = variants.map(|variant| (variant, builder(context, id, variant).build()));
+    let mut callers =
+        variants.map(|variant| (variant, builder(context, id, services, variant).build()));
     let Some((variant, asking)) = callers.find(|(_, it)| offered.contains(it.function_id())) else {
-        return Err(Kind::NotFound.because(
-            "no running node serves this function, or it has a ticket rule that the gateway lacks (--validator)",
-        ));
+        let of = services
+            .names()
+            .map(|names| format!(" of the service {}", names.join(" or ")));
+        return Err(Kind::NotFound.because(format_args!(
+            "no running node{} serves this function, or it has a ticket rule that the gateway lacks (--validator)",
+            of.unwrap_or_default()
+        )));
     };
     let (shapes, name) = asking.describe(DESCRIBE_TIMEOUT).await?.unwrap_or_default();
     if shapes.is_streaming || name.starts_with(INTERNAL) {
@@ -80,7 +95,9 @@ pub(crate) async fn open(context: &Context, id: Digest) -> Result<Function, Prob
     let mut sent = Shapes::default();
     sent.request.clone_from(&shapes.request);
     Ok(Function {
-        caller: builder(context, id, variant).with_shapes(sent).build(),
+        caller: builder(context, id, services, variant)
+            .with_shapes(sent)
+            .build(),
         shapes,
         name: if Digest::from(&*name) == id {
             name
@@ -96,8 +113,19 @@ pub(crate) async fn call(request: &Request) -> Result<Reply, Problem> {
         &request.names[0],
         request.params.idempotency_key()?,
     );
-    let opening = async { Ok((Box::pin(open(context, name.as_str().into())).await?, false)) };
-    let Function { caller, shapes, .. } = &*context.handle("function", &[name], opening).await?;
+    let services = Services::of_request(request)?;
+    let mut names = services.names().unwrap_or_default();
+    names.push(name);
+    let opening = async {
+        Ok((
+            Box::pin(open(context, name.as_str().into(), &services)).await?,
+            false,
+        ))
+    };
+    let Function { caller, shapes, .. } = &*context.handle("function", &names, opening).await?;
+    if matches!(services, Services::Any) {
+        context.shared.rivals.note_call(*caller.function_id(), name);
+    }
     let argument = json::fitted(&request.body, shapes.request.as_slice())?;
     let mut call = caller
         .request(argument)

@@ -12,6 +12,7 @@ use {
         problem::{Kind, Problem},
         request::{ESCAPE, Request},
         routes::{ACCESS_TOKEN, NAMES, ROUTES},
+        services::Services,
     },
     futures::{StreamExt, TryStreamExt, future::BoxFuture, stream},
     mosaik::{
@@ -97,7 +98,7 @@ async fn stored(context: &Context, namesakes: &[Object]) -> Result<Described, Pr
 
 async fn function(context: &Context, id: Digest) -> Result<Described, Problem> {
     // A handler that has just stopped is still in the catalog.
-    let function = functions::open(context, id)
+    let function = functions::open(context, id, &Services::of_gateway(context))
         .await
         .map_err(|it| Kind::NotFound.because(it.detail))?;
     Ok(Described {
@@ -127,7 +128,10 @@ async fn describe_all(context: &Context, prefix: &str) -> Result<Vec<Described>,
             lookups.len()
         )));
     }
-    for id in functions::offered(context).into_iter().take(MAX_OBJECTS) {
+    for id in functions::offered(context, &Services::of_gateway(context))
+        .into_iter()
+        .take(MAX_OBJECTS)
+    {
         lookups.push(Box::pin(function(context, id)));
     }
     // An object that the API refuses to this caller is left out, but one that is merely unavailable must not be.
@@ -262,7 +266,7 @@ pub(crate) async fn document(request: &Request) -> Result<Reply, Problem> {
     let _turn = TURNS.acquire().await;
     let (objects, needs_tokens) = (
         describe_all(context, prefix).await?,
-        context.shared.needs_tokens,
+        context.shared.has_credentials,
     );
     let built =
         tokio::task::spawn_blocking(move || build(&objects, needs_tokens).to_string()).await;

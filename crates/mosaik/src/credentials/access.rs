@@ -146,7 +146,7 @@ impl Access {
         Ok(true)
     }
 
-    pub(super) fn check_revoked(&self, certificate: &Certificate) -> Result<(), Denial> {
+    fn check_revoked(&self, certificate: &Certificate) -> Result<(), Denial> {
         let id = certificate.id();
         if self.known.read().revoked.contains(&id) {
             return Err(Denial::new(
@@ -158,6 +158,31 @@ impl Access {
             ));
         }
         Ok(())
+    }
+
+    /// Fails if the ticket's file, or the token that it belongs to, has been revoked.
+    pub(super) fn check_ticket(&self, ticket: &Presented) -> Result<(), Denial> {
+        self.check_revoked(&ticket.certificate)?;
+        let known = self.known.read();
+        if ticket.ids().any(|id| known.revoked.contains(&id)) {
+            return Err(Denial::new(
+                "revoked",
+                format!(
+                    "the token {} of {} has been revoked",
+                    ticket.node.short(),
+                    ticket.certificate.holder
+                ),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the [`GRACE`] of any of the ticket's revocations has ended.
+    fn is_past_grace(&self, ticket: &Presented) -> bool {
+        let (known, recent) = (self.known.read(), self.recent.lock());
+        ticket.ids().any(|id| {
+            known.revoked.contains(&id) && recent.get(&id).is_none_or(|end| *end <= Instant::now())
+        })
     }
 
     fn check_file(&self, file: &Credentials) -> Result<(), Error> {
@@ -346,17 +371,9 @@ impl Access {
                         it.certificate.holder, it.expires
                     ),
                 ),
-                Ok(it) => match self.check_revoked(&it.certificate) {
-                    Err(why)
-                        if self
-                            .recent
-                            .lock()
-                            .get(&it.certificate.id())
-                            .is_none_or(|end| *end <= Instant::now()) =>
-                    {
-                        why
-                    }
-                    _ => return Ok(it),
+                Ok(ticket) => match self.check_ticket(&ticket) {
+                    Err(why) if self.is_past_grace(&ticket) => why,
+                    _ => return Ok(ticket),
                 },
                 Err(why) => why,
             };
@@ -378,7 +395,7 @@ impl Access {
     /// Returns whether the peer is admitted only for the [`GRACE`] of its revocation.
     pub(crate) fn is_in_grace(&self, peer: &PeerEntry) -> bool {
         self.presented(peer)
-            .is_ok_and(|it| self.check_revoked(&it.certificate).is_err())
+            .is_ok_and(|ticket| self.check_ticket(&ticket).is_err())
     }
 
     /// Returns whether the peer may act as a server. Any peer may until this node enforces credentials.

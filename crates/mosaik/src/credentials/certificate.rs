@@ -147,6 +147,15 @@ impl Certificate {
     }
 }
 
+fn certificates(ticket: &Claims) -> impl Iterator<Item = Result<Certificate, Denial>> {
+    let listed = ticket.all.get("certificates").and_then(Value::as_array);
+    listed
+        .into_iter()
+        .flatten()
+        .take(MAX_ROOTS)
+        .map(|text| Certificate::verify(text.as_str().unwrap_or_default()))
+}
+
 /// A ticket that goes back to a trusted root. Its node, its expiry and revocations remain to be checked.
 #[derive(Debug)]
 pub(super) struct Presented {
@@ -158,6 +167,30 @@ pub(super) struct Presented {
 }
 
 impl Presented {
+    /// Returns the ids under which a token with this ticket is revoked: by its text, and by its id alone, which tells no expiry.
+    pub(super) fn token_ids(&self) -> [Serial; 2] {
+        let key = self.node.as_bytes();
+        [
+            Serial::new(key, self.expires.timestamp_millis() as u64),
+            Serial::lasting(key),
+        ]
+    }
+
+    /// Returns every id whose revocation ends this ticket. A token's ticket is no server's, and never says that it enforces.
+    pub(super) fn ids(&self) -> impl Iterator<Item = Serial> {
+        let may_be_token = !self.enforces && self.certificate.holder != Holder::Server;
+        let of_token = self.token_ids().into_iter().filter(move |_| may_be_token);
+        of_token.chain([self.certificate.id()])
+    }
+
+    /// Returns the roots that have signed a ticket's certificates, whether or not they are trusted.
+    pub(super) fn roots(token: &[u8]) -> Result<Vec<Digest>, Denial> {
+        let claims = Unproven::read(token)?.claims;
+        certificates(&claims)
+            .map(|certificate| Ok(certificate?.root))
+            .collect()
+    }
+
     pub(super) fn sign(
         key: &SecretKey,
         certificates: &[String],
@@ -173,16 +206,10 @@ impl Presented {
     }
 
     pub(super) fn verify(token: &[u8], roots: &[Digest]) -> Result<Self, Denial> {
-        let unproven = Unproven::read(token)?.claims.all;
+        let unproven = Unproven::read(token)?.claims;
         let mut denial = malformed();
-        for certificate in unproven
-            .get("certificates")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .take(MAX_ROOTS)
-        {
-            let certificate = Certificate::verify(certificate.as_str().unwrap_or_default())?;
+        for certificate in certificates(&unproven) {
+            let certificate = certificate?;
             if roots.contains(&certificate.root) {
                 let (claims, node, expires) = verified(token, &certificate.key, TICKET_AUDIENCE)?;
                 let enforces = claims.all.get("enforces") == Some(&Value::Bool(true));

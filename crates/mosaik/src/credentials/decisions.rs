@@ -1,7 +1,7 @@
 //! Decides a server's requests by the registry's grants and limits, and words the refusals.
 
 use {
-    super::{Access, Holder, Version},
+    super::{Access, Holder, Version, refusals::Refusals},
     crate::{peer::PeerEntry, tickets::Denial},
     core::{fmt, time::Duration},
     mosaik_state::cluster::{
@@ -54,6 +54,8 @@ pub(super) struct Ledger {
     usage: RwLock<BTreeMap<String, Amount>>,
     /// What a node that only reports would have refused, and when last.
     pub(super) findings: Mutex<BTreeMap<Refused, Instant>>,
+    /// Set when the node starts.
+    pub(super) refusals: OnceLock<Refusals>,
 }
 
 impl Access {
@@ -120,6 +122,19 @@ impl Access {
         })
     }
 
+    /// Returns how many bytes one write may add to `target`, if a limit covers that.
+    ///
+    /// A write of up to an eighth of a limit may cross it, so that the prefix fills up and is reported as full.
+    pub(crate) fn room(&self, target: &Target) -> Option<u64> {
+        self.grants(|grants| {
+            let rooms = target.covering(&grants.limits).map(|(pattern, max)| {
+                let left = max.bytes.saturating_sub(self.usage(pattern).bytes);
+                left.max(max.bytes / 8)
+            });
+            rooms.min()
+        })
+    }
+
     /// A handle that is being opened has not said what it will do, so the refusal may offer several rights.
     fn lacks(&self, service: &str, need: Need, target: &Target) -> Refused {
         let rights = match need.rights(target.kind) {
@@ -169,7 +184,7 @@ impl Access {
             .presented(peer)
             .map_err(|why| Refused::stranger(peer, &why))?;
         if presented.certificate.holder != Holder::Server {
-            self.check_revoked(&presented.certificate)
+            self.check_ticket(&presented)
                 .map_err(|why| Refused::stranger(peer, &why))?;
         }
         let Holder::Service(service) = &presented.certificate.holder else {
@@ -200,6 +215,7 @@ impl Access {
         self.by_grants(peer, need, target)
     }
 
+    /// Decides a request for good, and records a refusal.
     pub(crate) fn check(
         &self,
         peer: &PeerEntry,
@@ -207,7 +223,7 @@ impl Access {
         target: &Target,
     ) -> Result<(), Refused> {
         self.decide(peer, need, target)
-            .or_else(|why| self.refuse(why))
+            .or_else(|why| self.refuse_request(peer, why))
     }
 
     /// Tells how [`check`](Self::check) would end once the grants are confirmed, without reporting anything.
@@ -228,11 +244,15 @@ impl Access {
     pub(crate) fn check_replica(&self, peer: &PeerEntry, is_client: bool) -> Result<(), Refused> {
         match self.presented(peer) {
             Ok(it) if it.enforces && is_client => Ok(()),
-            Ok(it) => self.refuse(Refused::denied(
+            Ok(it) => self.refuse_request(peer, Refused::denied(
                 format_args!("node {} of {} does not enforce credentials, and so gets no replica", peer.id().fmt_short(), it.certificate.holder),
                 "Give it mosaik 0.7.0 and a file without `report-only`, or use a handle without a replica.")),
-            Err(why) => self.refuse(Refused::stranger(peer, &why)),
+            Err(why) => self.refuse_request(peer, Refused::stranger(peer, &why)),
         }
+    }
+
+    pub(super) fn refuse_request(&self, peer: &PeerEntry, why: Refused) -> Result<(), Refused> {
+        self.refuse(why).inspect_err(|why| self.record(peer, why))
     }
 
     /// Returns the refusal, unless this node only reports.

@@ -43,6 +43,7 @@ fn fields<'a, const N: usize>(
             return Err(match keyword {
                 "root-secret" => Error("this is the root's secret, which should stay offline; issue a file from it with `mosaik credentials issue`".into()),
                 "certificate" => Error("these are credentials, not the root from `mosaik credentials init`".into()),
+                _ if super::token::TokenInfo::resembles(line) => Error("this is a bearer token, which only the HTTP API takes".into()),
                 _ if values.iter().all(Vec::is_empty) => Error("this is no file of `mosaik credentials`, or it is damaged or encoded, as in base64".into()),
                 _ => damaged("a line has an unknown keyword, or is wrapped"),
             });

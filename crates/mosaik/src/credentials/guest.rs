@@ -18,7 +18,7 @@ use {
     std::sync::Arc,
 };
 
-const PREFIX: &str = "mosaik_";
+pub(super) const PREFIX: &str = "mosaik_";
 const MAX_TICKETS: usize = 8;
 /// Leaves room for a call's types in its handshake.
 const MAX_PROOF_BYTES: usize = 12 << 10;
@@ -59,7 +59,7 @@ pub(crate) struct Guest {
 
 impl_debug! { Guest { .. } }
 
-fn parse(token: &str) -> Result<(SecretKey, &str), Error> {
+pub(super) fn parse(token: &str) -> Result<(SecretKey, &str), Error> {
     let parts = token.strip_prefix(PREFIX).and_then(|it| it.split_once('.'));
     let parsed = parts.and_then(|(key, ticket)| Some((super::file::secret(key)?, ticket)));
     parsed.ok_or_else(|| {
@@ -110,7 +110,8 @@ impl Guest {
 
 impl Credentials {
     /// Issues a secret bearer token for the HTTP API, which has the holder's rights. It ends with these credentials at the
-    /// latest, and when they are revoked. The id is the one to which further tickets for this caller are issued.
+    /// latest, when it or they are revoked, and when their root has been rotated.
+    /// The id is the one to which further tickets for this caller are issued.
     pub fn token(&self, lifetime: Duration) -> Result<(String, PeerId), Error> {
         if *self.holder() == Holder::Server {
             return Err(Error(
@@ -131,10 +132,9 @@ impl Access {
     /// Returns whose token a guest has, if that is valid now.
     pub(crate) fn holder_of_guest(&self, guest: &PeerEntry) -> Result<Holder, String> {
         let presented = self.presented(guest).map_err(|why| why.to_string())?;
-        let certificate = &presented.certificate;
-        self.check_revoked(certificate)
+        self.check_ticket(&presented)
             .map_err(|why| why.to_string())?;
-        match &certificate.holder {
+        match &presented.certificate.holder {
             Holder::Server => Err("a server's credentials issue no token".to_owned()),
             holder => Ok(holder.clone()),
         }
@@ -142,12 +142,18 @@ impl Access {
 
     /// The links have checked only the gateway, so every call checks its guest.
     pub(crate) fn admit_guest(&self, guest: &PeerEntry) -> Result<(), Refused> {
-        self.holder_of_guest(guest).map(drop).or_else(|why| {
-            self.refuse(Refused::denied(
-                format_args!("a gateway's caller: {why}"),
-                "Give the gateway --credentials, and its callers tokens from `mosaik credentials token`.",
-            ))
-        })
+        self.holder_of_guest(guest)
+            .map(drop)
+            .or_else(|why| self.refuse_request(guest, Refused::guest(&why)))
+    }
+}
+
+impl Refused {
+    pub(crate) fn guest(why: &str) -> Self {
+        Self::denied(
+            format_args!("a gateway's caller: {why}"),
+            "Give the gateway --credentials, and its callers tokens from `mosaik credentials token`.",
+        )
     }
 }
 

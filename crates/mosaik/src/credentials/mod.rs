@@ -22,8 +22,10 @@ mod certificate;
 mod decisions;
 mod file;
 pub(crate) mod guest;
+mod refusals;
 #[cfg(test)]
 mod tests;
+pub(crate) mod token;
 mod validator;
 
 pub(crate) use {
@@ -44,6 +46,7 @@ pub(crate) fn fuzz(bytes: &[u8]) -> bool {
     [
         text.parse::<Credentials>().is_ok(),
         text.parse::<Root>().is_ok(),
+        text.parse::<token::TokenInfo>().is_ok(),
         certificate::Presented::verify(bytes, &[]).is_ok(),
         postcard::from_bytes::<Notice>(bytes).is_ok(),
         guest::verify(

@@ -273,6 +273,7 @@ impl Discovery {
     }
 
     pub(crate) fn set_access(&self, access: &Arc<Access>) {
+        access.record_refusals_in(self.links().probes(), self.links().network_id());
         self.0.access.get_or_init(|| Arc::clone(access));
     }
 

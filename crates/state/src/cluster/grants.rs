@@ -139,6 +139,11 @@ impl Serial {
         Self(id)
     }
 
+    /// Identifies a key whose expiry is unknown, so that its revocation is never forgotten.
+    pub fn lasting(key: &[u8; 32]) -> Self {
+        Self::new(key, u64::MAX)
+    }
+
     pub fn has_expired(self, now: u64) -> bool {
         u64::from(u16::from_be_bytes([self.0[6], self.0[7]])) < now / DAY_MS
     }
@@ -150,13 +155,20 @@ impl fmt::Display for Serial {
     }
 }
 
-/// Add variants last, because the registry's log stores them.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The registry's log stores these. Released servers refuse all requests of a client whose type has a further variant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     Grant(Vec<Grant>),
     Revoke(Vec<Grant>),
     Limit(String, Amount),
     RevokeCredentials(Serial),
+}
+
+impl Change {
+    /// Returns the change that only ends the warning after a restore. It lifts the limit of an id that no object has.
+    pub fn confirmation() -> Self {
+        Self::Limit(Digest::zero().to_string(), Amount::UNLIMITED)
+    }
 }
 
 pub fn check_service(name: &str) -> Result<(), String> {
@@ -199,7 +211,7 @@ type Rights = BTreeSet<(Right, String)>;
 pub struct Grants {
     /// The time of the latest change, which differs for each.
     pub revision: u64,
-    /// The id of the epoch in which that change was made.
+    /// The id of the epoch in which the warning about a restore was last ended.
     pub epoch: u64,
     /// By service, and then by name or prefix.
     services: BTreeMap<String, BTreeMap<String, Rights>>,
@@ -252,6 +264,18 @@ impl Grants {
             .get(&grant.service)
             .and_then(|it| it.get(&grant.objects));
         rights.is_some_and(|it| it.contains(&(grant.right, grant.group.clone())))
+    }
+
+    /// Returns whether everything that `change` asks for is so already.
+    pub fn includes(&self, change: &Change) -> bool {
+        match change {
+            Change::Grant(grants) => grants.iter().all(|grant| self.has(grant)),
+            Change::Revoke(grants) => !grants.iter().any(|grant| self.has(grant)),
+            Change::Limit(pattern, max) => {
+                self.limits.get(pattern).unwrap_or(&Amount::UNLIMITED) == max
+            }
+            Change::RevokeCredentials(id) => self.revoked.contains(id),
+        }
     }
 
     /// Says why `change` would have no effect.

@@ -12,6 +12,7 @@ use {
     core::fmt,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
+        Level,
         grants::{Amount, Change, Kind, Need, Target},
         registry::{Command, TOPIC_PREFIX, name_of},
     },
@@ -66,15 +67,23 @@ async fn permit_name(keeper: &Keeper, peer: &PeerInfo, name: &str) -> Result<(),
     Ok(keeper.permit(peer, Need::See, &target).await?)
 }
 
-fn check_room(keeper: &Keeper, target: &Target) -> Result<(), Error> {
-    keeper
-        .access()
-        .and_then(|it| it.exceeded(target, 1))
-        .map_or(Ok(()), |why| {
-            Err(Error::Invalid(format!(
-                "{why}; raise it with `mosaik limit`"
-            )))
+fn check_room(keeper: &Keeper, target: &Target, bytes: u64) -> Result<(), Error> {
+    let Some(access) = keeper.access() else {
+        return Ok(());
+    };
+    let lack = access.exceeded(target, 1).or_else(|| {
+        (bytes > access.room(target)?).then(|| {
+            format!(
+                "{bytes} more bytes in {:?} would exceed its prefix's limit",
+                target.label()
+            )
         })
+    });
+    lack.map_or(Ok(()), |why| {
+        Err(Error::Invalid(format!(
+            "{why}; raise it with `mosaik limit`"
+        )))
+    })
 }
 
 pub(super) async fn permit(
@@ -92,17 +101,22 @@ pub(super) async fn permit(
         | Request::Drop(_) => {}
         Request::List(Some(name), _) => permit_name(keeper, peer, name).await?,
         Request::Purge => keeper.permit(peer, Need::Administer, cluster).await?,
-        Request::Change(_) => access(keeper)?
-            .decide(peer, Need::Administer, cluster)
-            .map_err(Obstacle::from)?,
+        Request::Change(_) => {
+            let access = access(keeper)?;
+            access
+                .decide(peer, Need::Administer, cluster)
+                .inspect_err(|why| access.record(peer, why))
+                .map_err(Obstacle::from)?;
+        }
         Request::Check(head) | Request::Begin(head) => {
             let target = Target::described(&head.id, &head.description);
             keeper.permit(peer, Need::Manage, &target).await?;
-            check_room(keeper, &target)?;
+            check_room(keeper, &target, 0)?;
         }
-        Request::Import((id, _), _) => {
+        Request::Import((id, _), commands) => {
             permit_on(keeper, peer, Need::Manage, id).await?;
-            check_room(keeper, &keeper.target(id))?;
+            let bytes = commands.iter().map(|command| command.len() as u64).sum();
+            check_room(keeper, &keeper.target(id), bytes)?;
         }
     }
     Ok(())
@@ -113,12 +127,12 @@ pub(super) fn list(keeper: &Keeper, peer: &PeerInfo) -> Result<Grants, Error> {
     let (holder, _) = access.holder(peer).ok_or_else(|| {
         Error::NotAllowed("this node has no valid credentials (--credentials)".to_owned())
     })?;
-    let state = keeper.state.borrow();
     let listed = Grants {
         are_enforced: access.enforces(),
-        may_be_rolled_back: ![0, state.directory.epoch.id].contains(&state.grants.epoch),
+        may_be_rolled_back: keeper.restored_grants().is_some(),
         ..Grants::default()
     };
+    let state = keeper.state.borrow();
     if let Holder::Service(name) = holder {
         return Ok(Grants {
             grants: state.grants.list(Some(&name)),
@@ -176,6 +190,20 @@ fn check_servers(keeper: &Keeper, peer: &PeerInfo, change: &Change) -> Result<()
     Ok(())
 }
 
+/// `Command::Grants` ends the warning after a restore, which a deployment script that repeats its grants must not do.
+fn command_for(keeper: &Keeper, change: Change) -> Option<Command> {
+    match change {
+        _ if keeper.restored_grants().is_none() || change == Change::confirmation() => {
+            Some(Command::Grants(change))
+        }
+        _ if keeper.state.borrow().grants.includes(&change) => None,
+        Change::Grant(_) | Change::Limit(..) if keeper.level() >= Level::SECOND => {
+            Some(Command::AmendGrants(change))
+        }
+        _ => Some(Command::Grants(change)),
+    }
+}
+
 pub(super) async fn change(keeper: &Keeper, peer: &PeerInfo, change: Change) -> Result<(), Error> {
     let check = || {
         keeper
@@ -187,12 +215,16 @@ pub(super) async fn change(keeper: &Keeper, peer: &PeerInfo, change: Change) -> 
     };
     check_servers(keeper, peer, &change)?;
     check()?;
-    let done = keeper.execute(Command::Grants(change.clone())).await;
+    let done = match command_for(keeper, change.clone()) {
+        Some(command) => keeper.execute(command).await,
+        None => Ok(()),
+    };
     // Another change may have taken the last of the room.
     check()?;
     let doubt = if done.is_ok() { "" } else { "may have " };
     let audit = |deed: fmt::Arguments<'_>| keeper.audit(peer, format_args!("{doubt}{deed}"));
     match &change {
+        _ if change == Change::confirmation() => audit(format_args!("confirmed the grants")),
         Change::Grant(grants) => grants
             .iter()
             .for_each(|it| audit(format_args!("granted {it}"))),

@@ -5,9 +5,17 @@ use {
         Cluster, Error, unexpected,
         wire::{Answer, Request},
     },
-    mosaik_state::cluster::grants::{self as state, Amount, Change, Grant, Serial},
+    crate::credentials::token::TokenInfo,
+    mosaik_primitives::{Digest, text::strip_bom},
+    mosaik_state::cluster::{
+        Level,
+        grants::{self as state, Amount, Change, Grant, MAX_REVOKED, Serial},
+    },
     serde::{Deserialize, Serialize},
 };
+
+/// Revocations that never expire must leave room for those of files.
+const MAX_LASTING: usize = MAX_REVOKED / 2;
 
 /// A cluster's grants, limits and revocations. A service sees only its own grants.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -17,11 +25,11 @@ pub struct Grants {
     pub grants: Vec<Grant>,
     /// The limits, by prefix.
     pub limits: Vec<Limit>,
-    /// The ids of the revoked credentials.
+    /// The ids of the revoked credentials. A token's entry begins with the first 12 digits of its id.
     pub revoked: Vec<String>,
     /// Whether the server that has answered enforces the grants, instead of only reporting.
     pub are_enforced: bool,
-    /// Whether the cluster has been restored or recovered since the latest change that it knows, and so may have lost later ones.
+    /// Whether the cluster has been restored or recovered and so may have lost changes. See [`Cluster::confirm_grants`].
     pub may_be_rolled_back: bool,
 }
 
@@ -88,6 +96,44 @@ impl Cluster {
         })?;
         self.change(Change::RevokeCredentials(Serial(number.to_be_bytes())))
             .await
+    }
+
+    /// Ends one [bearer token](crate::credentials::Credentials::token) for good. Its file and that file's other tokens stay valid.
+    ///
+    /// Takes the token, or its id of 64 hex digits. An id does not tell the expiry, so the cluster remembers it forever, and at most
+    /// 1,024 of them. Fails below [feature level](Self::feature_level) 2. Gateways and handlers of mosaik 0.7.0 ignore such a revocation.
+    #[mosaik_macros::precompiled]
+    pub async fn revoke_token(&self, token_or_id: &str) -> Result<(), Error> {
+        let serial = if let Some(id) = Digest::from_hex(strip_bom(token_or_id).trim()) {
+            let serial = Serial::lasting(id.as_bytes());
+            let (own, revoked) = (serial.to_string(), self.grants().await?.revoked);
+            let lasting = revoked
+                .iter()
+                .filter(|other| other.ends_with("ffff") && **other != own);
+            if lasting.count() >= MAX_LASTING {
+                return Err(Error::Invalid(format!(
+                    "at most {MAX_LASTING} tokens can be revoked by their ids; give the token itself, or revoke its file"
+                )));
+            }
+            serial
+        } else {
+            let token = token_or_id.parse::<TokenInfo>();
+            token.map_err(|why| Error::Invalid(why.to_string()))?.serial
+        };
+        // A server of 0.7.0 would store the revocation, but go on accepting the token.
+        if self.feature_level().await?.current < Level::SECOND.number() {
+            return Err(Error::Invalid(
+                "revoking one token needs feature level 2; upgrade every server and run `mosaik cluster upgrade`, or revoke the token's file".to_owned(),
+            ));
+        }
+        self.change(Change::RevokeCredentials(serial)).await
+    }
+
+    /// States that no revocation is missing after a restore or recovery, which clears [`Grants::may_be_rolled_back`].
+    ///
+    /// Revoking something clears it too. At feature level 1, so does a new grant or limit.
+    pub async fn confirm_grants(&self) -> Result<(), Error> {
+        self.change(Change::confirmation()).await
     }
 
     /// Returns the grants, limits and revocations.

@@ -6,6 +6,7 @@ mod clusters;
 mod events;
 mod limits;
 mod objects;
+mod oversight;
 mod released;
 mod values;
 

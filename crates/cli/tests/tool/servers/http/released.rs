@@ -180,6 +180,8 @@ fn a_released_secured_server_and_its_backup_keep_their_data_and_their_rules() {
         let server = serve(shell, directory);
         let [then, now] = check_listing(shell);
         assert_eq!(now, then, "the cluster's id");
+        // A revocation of nothing must not end the warning, even at the first feature level.
+        shell.fails(&format!("revoke {ADMIN} nobody --all"), 1, "has no grants");
         // Any copy begins a new epoch, and the grants are from the one before.
         let grants = objects(shell, &format!("grants {ADMIN} --json"));
         assert_eq!(grants[0]["may_be_rolled_back"], true);
@@ -204,6 +206,14 @@ fn a_released_secured_server_and_its_backup_keep_their_data_and_their_rules() {
         );
         assert_eq!(objects(shell, &pending), [] as [Value; 0]);
     }
+
+    // A server that went back to 0.7.0 would accept a revoked token again.
+    save(shell, "leaked", "credentials token new");
+    shell.fails(
+        &format!("credentials revoke {ADMIN} leaked"),
+        1,
+        "mosaik cluster upgrade",
+    );
 }
 
 #[test]

@@ -1,0 +1,31 @@
+//! Applies a gateway's own credentials to its callers. Each function takes a handle from `Network::acting_for`.
+
+use crate::{credentials::Refused, network::Network};
+
+/// Returns whether the node has credentials without the line `report-only`. A reload can change that.
+pub fn enforces_credentials(network: &Network) -> bool {
+    network
+        .discovery()
+        .access()
+        .is_some_and(|access| access.enforces())
+}
+
+/// Returns whether the node admits the handle's guest. A node that only reports does, and reports what it would refuse.
+pub fn admit_guest(network: &Network) -> bool {
+    let checked = network
+        .discovery()
+        .access()
+        .zip(network.functions().guest());
+    checked.is_none_or(|(access, guest)| access.admit_guest(&guest.entry).is_ok())
+}
+
+/// Logs and counts a request that the gateway has refused by itself, if the node has credentials.
+pub fn record_refusal(network: &Network, why: &str) {
+    if let Some((access, guest)) = network
+        .discovery()
+        .access()
+        .zip(network.functions().guest())
+    {
+        access.record(&guest.entry, &Refused::guest(why));
+    }
+}
