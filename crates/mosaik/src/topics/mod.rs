@@ -42,6 +42,7 @@ pub use {
         publish::{Batch, Publish},
         publisher::Publisher,
         reader::Reader,
+        receipt::Receipt,
         repairs::Pending,
         worker::Worker,
     },

@@ -31,6 +31,10 @@ use {
 /// How long a keeper waits for items before it answers that there are none.
 pub(crate) const POLL: Duration = Duration::from_secs(2);
 
+/// The [`Call::types`] of a greeting. No topic reaches either version, so servers of 0.7.0 treat them alike.
+pub(crate) const GREETING: u64 = u64::MAX;
+pub(crate) const WORKER_GREETING: u64 = u64::MAX - 1;
+
 /// The most requests in one bundle.
 pub(crate) const MAX_BUNDLED: usize = 128;
 /// Larger requests gain nothing from sharing a call.
@@ -239,7 +243,7 @@ pub(crate) enum Answer {
         at: Place,
         records: Bytes,
     },
-    /// A command's outcome, with the records that a claim has leased.
+    /// A command's outcome, with the records that a claim has leased, or [the end](encode_end) before a publish.
     Done(Outcome, Bytes),
     /// The consumer group has acknowledged every item.
     Drained,
@@ -255,6 +259,15 @@ pub(crate) enum Answer {
     /// How many items were changed, and the request for the rest.
     Repaired(u32, Option<Repair>),
     Count(u64),
+}
+
+/// Encodes where a topic ended before a publish, which tells new items from repeats. 0.7.0 neither sends nor reads it.
+pub(crate) fn encode_end(end: Option<u64>) -> Bytes {
+    end.map_or_else(Bytes::new, |end| Bytes::copy_from_slice(&end.to_le_bytes()))
+}
+
+pub(crate) fn decode_end(bytes: &[u8]) -> Option<u64> {
+    bytes.first_chunk().copied().map(u64::from_le_bytes)
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -93,6 +93,8 @@ pub enum Operation {
     Resolve(Resolution),
     /// Moves the kept items with these handles and records to a new shelf.
     Shelve(Vec<u64>, Bytes),
+    /// Sets [`State::counts_exactly`](super::State::counts_exactly). Needs the second feature level.
+    CountExactly,
 }
 
 /// Asks for all of a batch to be stored, or none of it.
@@ -116,7 +118,8 @@ impl Operation {
             | Self::Hasten(..)
             | Self::Skip(..)
             | Self::Resolve(_)
-            | Self::Shelve(..) => false,
+            | Self::Shelve(..)
+            | Self::CountExactly => false,
             _ => true,
         }
     }
@@ -126,6 +129,23 @@ impl Operation {
             return false;
         };
         Draft::decode_all(drafts, true).is_ok_and(|all| all.iter().any(|it| it.1.is_some()))
+    }
+
+    /// Returns the stored size of an atomic batch, or else of the largest item that the operation publishes.
+    pub fn indivisible_bytes(&self) -> Result<u64, Refusal> {
+        let (drafts, is_whole) = match self {
+            Self::Publish(drafts) => (Draft::decode_all(drafts, false)?, false),
+            Self::Append(drafts, whole) => (Draft::decode_all(drafts, true)?, whole.is_some()),
+            _ => return Ok(0),
+        };
+        let sizes = drafts
+            .iter()
+            .map(|(draft, _)| draft.record(0, 0).size() as u64);
+        Ok(if is_whole {
+            sizes.sum()
+        } else {
+            sizes.max().unwrap_or(0)
+        })
     }
 
     /// Returns whether the operation adds to the topic's files on behalf of a client.

@@ -4,12 +4,12 @@
 
 use {
     super::{
-        Outcome, Place, State,
+        Consumers, Operation, Outcome, Place, State,
         kept::{Kept, Offsets, RETRIED, Table},
     },
     core::ops::Range,
     serde::{Deserialize, Serialize},
-    std::collections::VecDeque,
+    std::collections::{BTreeMap, VecDeque},
 };
 
 /// The most items that a topic keeps apart, which bounds its memory at about 1 GiB.
@@ -78,7 +78,33 @@ impl State {
         self.kept.next_due().filter(|_| !self.is_importing())
     }
 
-    /// Returns whether groups pass over the item with this offset when they reach it in the log.
+    /// Returns whether a due item has left the line, and is kept only for the groups that are working on it. A group
+    /// that has been created or reset since then must take it from the log.
+    pub(super) fn has_left_line(&self, offset: u64) -> bool {
+        let references = self.kept.get(offset).map_or(0, Kept::references);
+        let holders = self
+            .groups
+            .values()
+            .filter(|group| group.handle(offset) == Some(offset));
+        references > 0 && holders.count() as u64 == references
+    }
+
+    /// Returns the offsets of all items that [have left the line](Self::has_left_line), in order.
+    pub(super) fn beyond_line(&self) -> Vec<u64> {
+        if self.kept.len == self.kept.waiting {
+            return Vec::new();
+        }
+        let mut holders = BTreeMap::<u64, u64>::new();
+        for (_, handle) in self.groups.values().flat_map(Consumers::handles) {
+            *holders.entry(handle).or_default() += 1;
+        }
+        holders.retain(|handle, count| {
+            *handle < RETRIED && self.kept.get(*handle).map(Kept::references) == Some(*count)
+        });
+        holders.into_keys().collect()
+    }
+
+    /// Returns whether the item with this offset is cancelled, or kept apart from the log's order.
     pub(super) fn is_apart(&self, offset: u64) -> bool {
         self.kept.get(offset).is_some() || self.line.cancelled.contains(offset)
     }
@@ -157,12 +183,25 @@ impl State {
         }
     }
 
+    /// Returns whether retention could, from this operation on, remove an item without counting it as missed.
+    pub fn may_miscount(&self, next: &Operation) -> bool {
+        let will_drop = matches!(next, Operation::Configure(new) | Operation::Create { declared: new, .. } if new.drops_oldest());
+        !self.counts_exactly && self.kept.len > 0 && (will_drop || self.settings.drops_oldest())
+    }
+
     /// Makes each group give up the items that were published, or became due, before `end`.
     pub(super) fn drop_before(&mut self, end: Place, arrivals: u64) {
+        let beyond = if self.counts_exactly {
+            self.beyond_line()
+        } else {
+            Vec::new()
+        };
+        let beyond_before = |limit: u64| beyond.partition_point(|offset| *offset < limit) as u64;
         let mut groups = core::mem::take(&mut self.groups);
         for group in groups.values_mut() {
             let apart = self.count_apart(group.next.offset..end.offset);
-            group.skip(0, end, apart);
+            let owed = beyond_before(end.offset).saturating_sub(beyond_before(group.next.offset));
+            group.skip(0, end, apart - owed);
             group.skip_arrivals(arrivals, self.line.number_at(arrivals));
         }
         self.groups = groups;

@@ -119,6 +119,9 @@ pub struct State {
     /// Whether a command has been applied that 0.6.0 does not know. Until then, the remaining fields are empty.
     #[serde(skip)]
     pub is_extended: bool,
+    /// Whether a group's missed items include the due ones that were kept only for other groups. 0.7.0 leaves them out.
+    #[serde(skip)]
+    pub counts_exactly: bool,
     #[serde(skip)]
     kept: Table,
     #[serde(skip)]
@@ -135,6 +138,16 @@ impl State {
         self.segments
             .front()
             .map_or(self.end, |segment| segment.start)
+    }
+
+    /// Returns whether the topic shows no trace of an item since it was last created.
+    pub fn is_fresh(&self) -> bool {
+        // Offsets continue after a deletion, which resets the rest.
+        self.end.offset == 0
+            || !self.is_open
+                && self.bytes() == 0
+                && self.types.is_empty()
+                && self.ids.latest.is_empty()
     }
 
     /// Estimates the memory that the state takes.
@@ -200,13 +213,15 @@ impl State {
         }
         self.is_extended |= !operation.is_released();
         self.release();
+        let end = self.end.offset;
         let outcome = self
             .execute(operation, out)
             .unwrap_or_else(Outcome::Refused);
         self.collect();
         self.trim(0);
         if let Some(turn) = turn {
-            self.sessions.record(&turn, self.version, outcome.clone());
+            self.sessions
+                .record(&turn, self.version, end, outcome.clone());
         }
         outcome
     }
@@ -246,6 +261,7 @@ impl State {
                 settings.validate()?;
                 self.settings = settings.or(&self.settings);
             }
+            Operation::CountExactly => self.counts_exactly = true,
             Operation::Delete => self.delete(),
             Operation::Declare(new, after)
                 if after != self.types_version || self.knows(new.fingerprint) => {}

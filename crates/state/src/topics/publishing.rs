@@ -59,7 +59,8 @@ impl State {
         })
     }
 
-    fn offset_of(&self, id: Option<u128>) -> Option<u64> {
+    /// Returns the offset of the item that a new one with this id would repeat.
+    pub fn offset_of(&self, id: Option<u128>) -> Option<u64> {
         let delayed = || Some(self.kept.with_id(id?)?.handle);
         self.ids.get(id?).or_else(delayed)
     }

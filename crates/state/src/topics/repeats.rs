@@ -19,6 +19,9 @@ pub struct Sessions {
     pub(super) weight: u64,
     /// The latest version whose request has been evicted.
     forgotten: u64,
+    /// The number of each session's latest request, and the topic's end before it. Snapshots lack this, so no command may depend on it.
+    #[serde(skip)]
+    ends: BTreeMap<u128, (u64, u64)>,
 }
 
 fn weight(outcome: &Outcome) -> u64 {
@@ -49,7 +52,14 @@ impl Sessions {
         }
     }
 
-    pub(super) fn record(&mut self, turn: &Turn, version: u64, outcome: Outcome) {
+    /// Returns the offset that the request's first new item got, unless this state has the request from a snapshot.
+    pub fn end_before(&self, turn: &Turn) -> Option<u64> {
+        let (number, end) = self.ends.get(&turn.session)?;
+        (*number == turn.number).then_some(*end)
+    }
+
+    pub(super) fn record(&mut self, turn: &Turn, version: u64, end: u64, outcome: Outcome) {
+        self.ends.insert(turn.session, (turn.number, end));
         let before = self
             .versions
             .insert(turn.session, version)
@@ -62,6 +72,7 @@ impl Sessions {
             && let Some((version, (_, outcome, session))) = self.requests.pop_first()
         {
             self.versions.remove(&session);
+            self.ends.remove(&session);
             self.weight -= weight(&outcome);
             self.forgotten = version;
         }

@@ -1,7 +1,7 @@
 //! [`Scan`]: the next items of a consumer group. A keeper reads them, because the state machine never reads the disk.
 //!
 //! A group's order is that of the log, without the items that are kept apart, and with each delayed item where the log
-//! ended when it became due.
+//! ended when it became due. A group that starts after all others have reached such an item gets it at its offset.
 
 use {
     super::{Consumers, Filter, Listing, MAX_CLAIMED, Place, Refusal, State, key_hash},
@@ -99,7 +99,9 @@ impl State {
             }
             let Some(record) = records.next() else { return };
             scan.to.next = at.after(record.size());
-            if filter.is_none_or(|it| it.selects(record.key)) && !self.is_apart(at.offset) {
+            if filter.is_none_or(|it| it.selects(record.key))
+                && (!self.is_apart(at.offset) || self.has_left_line(at.offset))
+            {
                 scan.items.push(Listed::Log {
                     at,
                     size: record.size() as u32,
@@ -114,7 +116,16 @@ impl State {
         group.window_len() == 0 && group.reach().covers(&self.reach())
     }
 
-    /// Returns the number of a group's unfinished items. Beyond its window, that includes those it will not select.
+    /// Returns the number of each group's unfinished items. Beyond its window, that includes those it will not select.
+    pub fn lags(&self) -> impl Iterator<Item = u64> {
+        let beyond = self.beyond_line();
+        self.groups.values().map(move |group| {
+            let passed = beyond.partition_point(|offset| *offset < group.next.offset);
+            self.lag(group) + (beyond.len() - passed) as u64
+        })
+    }
+
+    /// Like [`lags`](Self::lags), without the items that have left the line. The outcomes of released commands depend on this.
     pub fn lag(&self, group: &Consumers) -> u64 {
         let ahead = group.next.offset..self.end.offset;
         (ahead.end - ahead.start).saturating_sub(self.count_apart(ahead))

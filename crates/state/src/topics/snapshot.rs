@@ -1,5 +1,5 @@
 //! The saved form of a topic's state: the fields that 0.6.0 knows, and then, once a later command has been applied, the
-//! [`Extension`] and the kept items.
+//! [`Extension`] and the chunks of kept items. An empty chunk stands for [`State::counts_exactly`].
 
 use {
     super::{
@@ -45,6 +45,9 @@ impl State {
                 groups: self.groups.values().map(Consumers::supplement).collect(),
             }));
         }
+        if self.counts_exactly {
+            head.extend(encode(&Vec::<Kept>::new()));
+        }
         Frozen(head, self.kept.chunks().cloned().collect())
     }
 
@@ -72,6 +75,7 @@ impl State {
         while !rest.is_empty() {
             let items: Vec<Kept>;
             (items, rest) = postcard::take_from_bytes(rest)?;
+            state.counts_exactly |= items.is_empty();
             for item in items {
                 state.shelves.occupy(&item);
                 state.kept.put(item);

@@ -249,6 +249,7 @@ impl Admin {
             .collect();
         ids.into_iter()
             .filter(|id| self.keeper.allows(&asker.peer, Need::See, id))
+            .filter(|id| !self.keeper.hides(id, &asker.peer))
             .filter_map(|id| self.object(id))
             .filter(|(it, _)| name.is_none_or(|name| it.has_name(name)))
             .take(PAGE)
@@ -472,14 +473,39 @@ impl Admin {
         self.target(call.body).map(drop)
     }
 
+    /// Returns whether an object has its name and nothing else, as when an import ends before its first command.
+    async fn is_blank(&self, id: GroupId, asker: &Asker) -> Result<bool, Error> {
+        match self.object(id) {
+            None => Ok(true),
+            Some((topic, None)) => self.topics.is_blank(&topic.name).await,
+            Some((mut object, Some(description))) => {
+                match self
+                    .collections
+                    .describe(&mut object, &description, asker)
+                    .await
+                {
+                    Err(Error::NotAllowed(_)) => Ok(false),
+                    described => described.map(|()| object.state == ObjectState::Unused),
+                }
+            }
+        }
+    }
+
     async fn check(&self, head: &Head, asker: &Asker) -> Result<(), Error> {
-        let is_used = self
+        let holders: Vec<_> = self
             .keeper
             .state
             .borrow()
             .directory
             .named(&name_of(&head.description))
-            .any(|(_, it)| it.standing > Standing::Unwritten);
+            .filter(|(_, object)| object.standing > Standing::Unwritten)
+            .map(|(id, _)| id)
+            .collect();
+        let is_used = match holders[..] {
+            [] => false,
+            [own] if own == head.id => !self.is_blank(own, asker).await?,
+            _ => true,
+        };
         if is_used {
             return Err(Error::InUse("the name is in use; remove it with `mosaik drop` first, or import only other names".to_owned()));
         }

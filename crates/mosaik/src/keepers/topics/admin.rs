@@ -137,6 +137,19 @@ impl Host {
         Ok(())
     }
 
+    /// Returns whether the topic is registered, but neither a client nor an import has created it.
+    pub(in crate::keepers) async fn is_blank(&self, name: &str) -> Result<bool, Error> {
+        Ok(self
+            .current(name)
+            .await?
+            .store
+            .state
+            .read()
+            .settings
+            .rules
+            .is_none())
+    }
+
     /// Succeeds if `peer` could import a topic that begins with `command`.
     pub(in crate::keepers) async fn check_import(
         &self,

@@ -9,7 +9,7 @@ use {
         groups::naming::DISKS,
         topics::{
             Error,
-            state::Segment,
+            state::{Operation, Segment},
             wire::{Fault, admit},
         },
         util::PeerId,
@@ -211,6 +211,21 @@ impl Replica {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses an item or an atomic batch that alone exceeds the room under its prefix's limit.
+    pub(super) fn check_size(&self, operation: &Operation) -> Result<(), Error> {
+        let access = self.node.keeper.access();
+        let Some(room) = access.and_then(|access| access.room(&Target::topic(&self.name))) else {
+            return Ok(());
+        };
+        let bytes = operation.indivisible_bytes()?;
+        if bytes > room {
+            return Err(Error::DiskFull(format!(
+                "the item or batch has {bytes} bytes, and its prefix has room for {room}; publish less at a time, or raise the limit with `mosaik limit`"
+            )));
+        }
+        Ok(())
     }
 }
 

@@ -41,6 +41,7 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
             | Operation::Skip(..)
             | Operation::Resolve(_)
             | Operation::Shelve(..)
+            | Operation::CountExactly
             | Operation::Tick
             | Operation::Holds(..)
             | Operation::Roll => (Need::Administer, None),

@@ -13,8 +13,8 @@ use {
         topics::{
             Error, MAX_HEADER_BYTES, MAX_ITEM_BYTES,
             state::{
-                Annex, Burial, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin, Place,
-                Settings, hash,
+                Annex, Burial, Closed, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin,
+                Place, Settings, hash,
             },
             wire::{Fault, Seek},
         },
@@ -157,10 +157,12 @@ impl Replica {
             while failure.is_none()
                 && self.group.is_leader()
                 && !self.store.state.read().is_importing()
-                && let Some((group, letters)) = self.dead_letters()
+                && let Some((group, letters, closed)) = self.dead_letters()
                 && let Some(host) = host.upgrade()
             {
-                failure = Box::pin(self.bury(&host, group, letters)).await.err();
+                failure = Box::pin(self.bury(&host, group, letters, &closed))
+                    .await
+                    .err();
             }
             failing_since = failure
                 .as_ref()
@@ -183,27 +185,63 @@ impl Replica {
         }
     }
 
-    fn dead_letters(&self) -> Option<(String, Vec<Burial>)> {
-        self.store
-            .state
-            .read()
-            .groups
-            .iter()
-            .find_map(|(name, group)| {
-                let mut bytes = 0;
-                let letters = group.dead().take(MAX_CLAIMED as usize).take_while(
-                    |Burial { grant, .. }| {
+    /// Returns a group's next dead letters, with the letters that it had closed at the same moment.
+    fn dead_letters(&self) -> Option<(String, Vec<Burial>, Closed)> {
+        let state = self.store.state.read();
+        state.groups.iter().find_map(|(name, group)| {
+            let mut bytes = 0;
+            let letters =
+                group
+                    .dead()
+                    .take(MAX_CLAIMED as usize)
+                    .take_while(|Burial { grant, .. }| {
                         bytes += grant.size as usize;
                         bytes <= 2 * MAX_ITEM_BYTES
-                    },
-                );
-                Some(letters.collect::<Vec<_>>())
-                    .filter(|it| !it.is_empty())
-                    .map(|it| (name.clone(), it))
-            })
+                    });
+            Some(letters.collect::<Vec<_>>())
+                .filter(|it| !it.is_empty())
+                .map(|letters| (name.clone(), letters, state.closed_letters(name)))
+        })
     }
 
-    async fn bury(&self, host: &Host, group: String, letters: Vec<Burial>) -> Result<(), Fault> {
+    /// Returns the id for a letter in this topic of dead letters. Tokens start again after an import, so `id` may belong
+    /// to an earlier letter of the item. Unless that is still open, the new one must not count as its repeat.
+    async fn letter_id(&self, mut id: u128, closed: &Closed) -> Result<u128, Error> {
+        loop {
+            let Some(offset) = self.store.state.read().offset_of(Some(id)) else {
+                return Ok(id);
+            };
+            let page = match self
+                .page(
+                    Place {
+                        offset,
+                        position: 0,
+                    },
+                    1,
+                )
+                .await
+            {
+                Err(Error::Gap { .. }) => Bytes::new(),
+                page => page?.1,
+            };
+            let earlier = Record::decode(&page).map(|record| Letter {
+                time: record.time,
+                offset,
+            });
+            if earlier.is_some_and(|letter| !closed.contains(&letter)) {
+                return Ok(id);
+            }
+            id = hash(&id.to_le_bytes());
+        }
+    }
+
+    async fn bury(
+        &self,
+        host: &Host,
+        group: String,
+        letters: Vec<Burial>,
+        closed: &Closed,
+    ) -> Result<(), Fault> {
         let target = host.create(&format!("{}{DEAD}", self.name)).await?;
         target.refresh().await?;
         if !target.store.state.read().exists {
@@ -241,7 +279,8 @@ impl Replica {
                 annex: Annex::EMPTY,
             };
             // A new leader may move the same letter again.
-            let id = Some(hash(&[&token.to_le_bytes()[..], &note.encode()].concat()));
+            let id = hash(&[&token.to_le_bytes()[..], &note.encode()].concat());
+            let id = Some(target.letter_id(id, closed).await?);
             let item = self.granted(&group, &[grant]).await?;
             if let Some(record) = Record::decode(&item) {
                 if is_extended {

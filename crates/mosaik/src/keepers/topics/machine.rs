@@ -21,6 +21,8 @@ const FORMAT: u8 = 1;
 const FORMAT_WITH_HOLES: u8 = 2;
 /// The same encoding, followed by what 0.6.0 does not know.
 const EXTENDED_FORMAT: u8 = 3;
+/// The same encoding, for a state that counts missed items differently from 0.7.0.
+const EXACT_FORMAT: u8 = 4;
 /// The amounts of unwritten records at which the background task writes, at which applying waits for the
 /// disk, and at which the group stops on this node.
 const FLUSH_BYTES: u64 = 1 << 20;
@@ -149,6 +151,7 @@ pub(super) fn wall_clock() -> u64 {
 
 fn snapshot(state: &State) -> (u8, Frozen) {
     let format = match state.holes().next() {
+        _ if state.counts_exactly => EXACT_FORMAT,
         _ if state.is_extended => EXTENDED_FORMAT,
         Some(_) => FORMAT_WITH_HOLES,
         None => FORMAT,
@@ -158,9 +161,10 @@ fn snapshot(state: &State) -> (u8, Frozen) {
 
 pub(super) fn restored(snapshot: &[u8]) -> io::Result<State> {
     match snapshot {
-        [FORMAT | FORMAT_WITH_HOLES | EXTENDED_FORMAT, state @ ..] => {
-            State::decode(state).map_err(io::Error::other)
-        }
+        [
+            FORMAT | FORMAT_WITH_HOLES | EXTENDED_FORMAT | EXACT_FORMAT,
+            state @ ..,
+        ] => State::decode(state).map_err(io::Error::other),
         _ => Err(io::Error::other(
             "the topic was saved by a later version of mosaik",
         )),

@@ -351,6 +351,27 @@ impl Host {
                 .await
                 .map_err(|it| fault(&it))?;
         }
+        let replica = self.find(name).await?.ok_or(Error::NotFound)?;
+        self.give_slot(&replica).await?;
+        Ok(replica)
+    }
+
+    /// Creates a topic that holds no slot yet, because a worker's mistyped name must not use up those of publishers.
+    async fn create_tentatively(&self, name: &str) -> Result<Arc<Replica>, Fault> {
+        let description = [TOPIC_PREFIX, name.as_bytes()].concat();
+        self.node
+            .keeper
+            .describe_tentatively(replica::group_id(name), description, self.max_groups)
+            .await
+            .map_err(|obstacle| fault(&obstacle))?;
         Ok(self.find(name).await?.ok_or(Error::NotFound)?)
+    }
+
+    async fn give_slot(&self, replica: &Replica) -> Result<(), Fault> {
+        let given = self
+            .node
+            .keeper
+            .give_slot(replica.group.id(), self.max_groups);
+        given.await.map_err(|obstacle| fault(&obstacle))
     }
 }

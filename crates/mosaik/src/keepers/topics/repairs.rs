@@ -26,9 +26,12 @@ impl Replica {
     async fn reach(&self, name: &str, offset: u64) -> Result<(), Fault> {
         for _ in 0..MAX_SCANS {
             let (is_ahead, is_full) = self.with_group(name, |state, group| {
+                let is_in_log = (group.next.offset..state.end.offset).contains(&offset);
                 let is_ahead = match state.kept(offset) {
-                    Some(item) => item.due().is_none() && group.reach().due < state.reach().due,
-                    None => (group.next.offset..state.end.offset).contains(&offset),
+                    Some(item) => {
+                        item.due().is_none() && (is_in_log || group.reach().due < state.reach().due)
+                    }
+                    None => is_in_log,
                 };
                 (
                     is_ahead && group.standing(offset).is_none(),

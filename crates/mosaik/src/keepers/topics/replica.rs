@@ -22,6 +22,7 @@ use {
     },
     core::sync::atomic::Ordering,
     mosaik_primitives::Digest,
+    mosaik_state::cluster::Level,
     std::{io, path::PathBuf, sync::Arc},
     tokio::sync::Mutex,
 };
@@ -206,15 +207,25 @@ impl Replica {
                 self.show_trouble();
             }
             self.check_room()?;
+            self.check_size(&operation)?;
         }
         // If no intact copy of a segment is left, new items in it would be lost with the old ones.
         if operation.adds_items() && self.store.doubts_open_segment() {
-            self.group
-                .execute(Command(None, Operation::Roll).into())
-                .await
-                .map_err(|_| Fault::Offline(self.offline()))?;
+            self.prepare(Operation::Roll).await?;
+        }
+        let may_miscount = self.store.state.read().may_miscount(&operation);
+        if may_miscount && self.node.keeper.level() >= Level::SECOND {
+            self.prepare(Operation::CountExactly).await?;
         }
         self.submit(Command(turn, operation).into()).await
+    }
+
+    /// Executes a command that must precede a request. If that fails, the request has had no effect.
+    async fn prepare(&self, operation: Operation) -> Result<(), Fault> {
+        let executed = self.group.execute(Command(None, operation).into()).await;
+        executed
+            .map(drop)
+            .map_err(|_| Fault::Offline(self.offline()))
     }
 
     pub(super) async fn submit(&self, entry: Entry) -> Result<Outcome, Fault> {

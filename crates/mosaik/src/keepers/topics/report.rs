@@ -25,15 +25,16 @@ pub(super) fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
         groups: state
             .groups
             .iter()
-            .map(|(name, group)| of_group(state, group, name, now))
+            .zip(state.lags())
+            .map(|((name, group), lag)| of_group(group, name, lag, now))
             .collect(),
         incomplete: Vec::new(),
         delayed: state.delayed_count(),
     }
 }
 
-fn of_group(state: &State, group: &Consumers, name: &str, now: u64) -> ConsumerGroupReport {
-    let (lag, (leased, failing)) = (state.lag(group), group.leased_and_failing());
+fn of_group(group: &Consumers, name: &str, lag: u64, now: u64) -> ConsumerGroupReport {
+    let (leased, failing) = group.leased_and_failing();
     ConsumerGroupReport {
         name: name.to_owned(),
         offset: group.oldest(),

@@ -19,7 +19,7 @@ use {
     bytes::Bytes,
     futures::future::try_join_all,
     mosaik_primitives::{Digest, ShortFmtExt},
-    mosaik_state::cluster::grants::Need,
+    mosaik_state::cluster::grants::{Need, Target},
     std::collections::BTreeSet,
 };
 
@@ -160,6 +160,35 @@ impl Host {
             .try_for_each(|it| self.policy(it).map(drop))
     }
 
+    async fn check_creation(
+        &self,
+        topic: &str,
+        declared: &Settings,
+        client: &PeerInfo,
+    ) -> Result<(), Fault> {
+        self.check_settings(declared)?;
+        if root(topic) != topic {
+            self.find(root(topic)).await?.ok_or_else(|| {
+                Error::invalid(
+                    "names that end in .dead are for the dead letters of an existing topic",
+                )
+            })?;
+            self.authorize(topic, Right::Either, client).await?;
+        } else if let Some(rules) = &declared.rules {
+            self.check_rules(rules, Right::Either, client).await?;
+        }
+        Ok(())
+    }
+
+    fn may_write(&self, topic: &str, client: &PeerInfo) -> bool {
+        let access = self.node.keeper.access();
+        access.is_none_or(|access| {
+            access
+                .preview(client, Need::Write, &Target::topic(topic))
+                .is_ok()
+        })
+    }
+
     /// A claim waits for items only if the call `is_alone`, and so holds up no other.
     pub(super) async fn reply(
         &self,
@@ -219,18 +248,12 @@ impl Host {
                 },
                 None,
             ) => {
-                self.check_settings(declared)?;
-                if root(&topic) != topic {
-                    self.find(root(&topic)).await?.ok_or_else(|| {
-                        Error::invalid(
-                            "names that end in .dead are for the dead letters of an existing topic",
-                        )
-                    })?;
-                    self.authorize(&topic, Right::Either, client).await?;
-                } else if let Some(rules) = &declared.rules {
-                    self.check_rules(rules, Right::Either, client).await?;
+                self.check_creation(&topic, declared, client).await?;
+                if types == wire::WORKER_GREETING || !self.may_write(&topic, client) {
+                    Box::pin(self.create_tentatively(&topic)).await?
+                } else {
+                    Box::pin(self.create(&topic)).await?
                 }
-                self.create(&topic).await?
             }
             _ => return Err(Error::NotFound.into()),
         };
@@ -372,48 +395,7 @@ impl Host {
                 )
             }
             Request::Execute(turn, operation) => {
-                // A repeated request may be the one that has changed the rules.
-                let known = replica
-                    .store
-                    .state
-                    .read()
-                    .sessions
-                    .recall(&turn)
-                    .filter(|it| *it == Outcome::Done);
-                if let Some(outcome) = known {
-                    return Ok(Answer::Done(outcome, Bytes::new()));
-                }
-                require(right_to(&operation)?).await?;
-                replica.check_session(&turn, client.id())?;
-                replica.check_memory(&operation)?;
-                if let Operation::Configure(settings) = &operation {
-                    self.check_settings(settings)?;
-                    if settings.rules.is_some() && root(&replica.name) != replica.name {
-                        return Err(Error::invalid(
-                            "dead letters have the access rules of their topic",
-                        )
-                        .into());
-                    }
-                }
-                let deed = grants::deed(&operation);
-                let outcome = if operation.is_accept_loss() {
-                    Box::pin(replica.accept_loss(turn)).await
-                } else {
-                    replica.execute(Some(turn), operation).await
-                };
-                if let Some(deed) = deed
-                    && matches!(
-                        outcome,
-                        Ok(Outcome::Done | Outcome::Published(..)) | Err(Fault::Unknown(_))
-                    )
-                {
-                    let doubt = if outcome.is_ok() { "" } else { "may have " };
-                    self.node.keeper.audit(
-                        client,
-                        format_args!("{doubt}{deed} the topic {:?}", replica.name),
-                    );
-                }
-                Answer::Done(outcome?, Bytes::new())
+                self.execute(replica, turn, operation, client).await?
             }
             Request::Fetch { segment, from, len } => {
                 admit_client(&self.node.discovery, &self.node.keeper.rule, client).await?;
@@ -434,6 +416,78 @@ impl Host {
                 )
             }
         })
+    }
+
+    async fn execute(
+        &self,
+        replica: &Replica,
+        turn: Turn,
+        operation: Operation,
+        client: &PeerInfo,
+    ) -> Result<Answer, Fault> {
+        // A repeated request may be the one that has changed the rules.
+        let known = replica
+            .store
+            .state
+            .read()
+            .sessions
+            .recall(&turn)
+            .filter(|it| *it == Outcome::Done);
+        if let Some(outcome) = known {
+            return Ok(Answer::Done(outcome, Bytes::new()));
+        }
+        self.require(replica, right_to(&operation)?, client).await?;
+        replica.check_session(&turn, client.id())?;
+        replica.check_memory(&operation)?;
+        if let Operation::Configure(settings) = &operation {
+            self.check_settings(settings)?;
+            if settings.rules.is_some() && root(&replica.name) != replica.name {
+                return Err(
+                    Error::invalid("dead letters have the access rules of their topic").into(),
+                );
+            }
+        }
+        let adds_items = operation.adds_items();
+        if adds_items || matches!(operation, Operation::Configure(_) | Operation::Declare(..)) {
+            self.give_slot(replica).await?;
+        }
+        let deed = grants::deed(&operation);
+        let outcome = if operation.is_accept_loss() {
+            Box::pin(replica.accept_loss(turn)).await
+        } else {
+            replica.execute(Some(turn), operation).await
+        };
+        if let Some(deed) = deed
+            && matches!(
+                outcome,
+                Ok(Outcome::Done | Outcome::Published(..)) | Err(Fault::Unknown(_))
+            )
+        {
+            let doubt = if outcome.is_ok() { "" } else { "may have " };
+            self.node.keeper.audit(
+                client,
+                format_args!("{doubt}{deed} the topic {:?}", replica.name),
+            );
+        }
+        let end = replica.store.state.read().sessions.end_before(&turn);
+        Ok(Answer::Done(
+            outcome?,
+            wire::encode_end(end.filter(|_| adds_items)),
+        ))
+    }
+
+    /// New limits could remove items, which takes the right to manage the topic. Before the first item, a publisher
+    /// may state them too, so that it does not matter whether a worker has started first.
+    async fn may_limit(&self, replica: &Replica, client: &PeerInfo) -> bool {
+        let name = &replica.name;
+        let is_fresh = root(name) == name && replica.store.state.read().is_fresh();
+        let (need, right) = if is_fresh {
+            (Need::Write, Right::Publish)
+        } else {
+            (Need::Manage, Right::Both)
+        };
+        self.node.keeper.allows(client, need, replica.group.id())
+            && self.authorize(name, right, client).await.is_ok()
     }
 
     async fn hello(
@@ -460,15 +514,10 @@ impl Host {
                            `mosaik topic configure` (`Topic::configure`)";
                 return Err(Error::NotAllowed(why.to_owned()).into());
             }
-            // New limits could remove items, which takes the right to manage the topic.
-            // That includes the limits of dead letters that do not exist yet.
+            // Whoever creates a topic sets its limits, except for those of dead letters.
             if (exists || root(&replica.name) != replica.name)
                 && settings.or(&declared) != settings
-                && (!keeper.allows(client, Need::Manage, replica.group.id())
-                    || self
-                        .authorize(&replica.name, Right::Both, client)
-                        .await
-                        .is_err())
+                && !self.may_limit(replica, client).await
             {
                 declared = Settings::default();
             }

@@ -72,6 +72,8 @@ pub(super) struct Target {
     pub(super) shape: Option<Arc<Shape>>,
     pub(super) discovery: Discovery,
     is_for_guest: bool,
+    /// Tells the servers whether the handle is a worker.
+    greeting: u64,
     courier: Arc<Courier>,
     locator: Arc<Locator>,
 }
@@ -85,9 +87,16 @@ impl Target {
             shape: None,
             discovery: network.discovery().clone(),
             is_for_guest: network.functions().guest().is_some(),
+            greeting: wire::GREETING,
             courier: Courier::of(network),
             locator: Arc::clone(&network.locator),
         }
+    }
+
+    pub(super) fn connect_worker(&self) -> Arc<Connection> {
+        let mut target = self.clone();
+        target.greeting = wire::WORKER_GREETING;
+        target.connect(true)
     }
 
     pub(super) fn connect(&self, create: bool) -> Arc<Connection> {
@@ -190,7 +199,7 @@ impl Connection {
             topic: name.clone(),
             // Other data may have other types under the same version.
             types: if is_greeting {
-                u64::MAX
+                self.target.greeting
             } else {
                 self.types().version
             },

@@ -11,6 +11,7 @@ mod outbox;
 pub(super) mod publish;
 pub(super) mod publisher;
 pub(crate) mod reader;
+pub(super) mod receipt;
 pub(super) mod repairs;
 mod trail;
 mod types;
@@ -95,7 +96,7 @@ impl<T: Datum> Topic<T> {
 
     /// Opens a worker of a consumer group, which creates the topic and the group if necessary.
     pub fn worker(&self, group: &str) -> Worker<T> {
-        Worker::new(self.0.connect(true), group)
+        Worker::new(self.0.connect_worker(), group)
     }
 }
 

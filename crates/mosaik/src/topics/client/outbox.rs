@@ -4,6 +4,7 @@ use {
     super::{
         batches::{self, Queued},
         connection::{Session, unexpected},
+        receipt::Receipt,
         types::Types,
     },
     crate::{
@@ -12,7 +13,7 @@ use {
         topics::{
             Error,
             state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
-            wire::Request,
+            wire::{Answer, Request, decode_end},
         },
     },
     bytes::Bytes,
@@ -72,9 +73,9 @@ pub(super) enum Parcel {
     Cancel(u128),
 }
 
-pub(super) enum Receipt {
-    Offset(u64),
-    Offsets(Vec<u64>),
+pub(super) enum Delivery {
+    Item(Receipt),
+    Batch(Vec<Receipt>),
     Cancelled(bool),
 }
 
@@ -103,10 +104,10 @@ impl Parcel {
     }
 }
 
-type Waiting = Queued<Parcel, Receipt>;
+type Waiting = Queued<Parcel, Delivery>;
 pub(super) type Queue = mpsc::Sender<Waiting>;
 /// The receipts of the first parcels, and why the others have none.
-type Sent = (Vec<Receipt>, Option<Error>);
+type Sent = (Vec<Delivery>, Option<Error>);
 
 #[mosaik_macros::precompiled]
 pub(super) async fn run(
@@ -191,7 +192,7 @@ async fn cancel(session: &mut Session, ids: Vec<u128>) -> Result<Sent, Error> {
     let Outcome::Settled(unknown) = session.execute(Operation::Cancel(ids)).await? else {
         return Err(unexpected());
     };
-    let receipts = (0..count).map(|nth| Receipt::Cancelled(unknown.binary_search(&nth).is_err()));
+    let receipts = (0..count).map(|nth| Delivery::Cancelled(unknown.binary_search(&nth).is_err()));
     Ok((receipts.collect(), None))
 }
 
@@ -224,17 +225,26 @@ async fn send(
     loop {
         let form = session.connection.types().schemas.form_of(ours);
         let nested = (form.fingerprint != ours.fingerprint).then_some(form);
-        match session.execute(operation(parcels, nested)?).await? {
+        let operation = operation(parcels, nested)?;
+        let request = |turn| Request::Execute(turn, operation.clone());
+        let Answer::Done(outcome, end) = session.request(request).await? else {
+            return Err(unexpected());
+        };
+        match outcome {
             Outcome::Published(runs, refusal) => {
-                let count = parcels.iter().map(|it| it.0.items().len()).sum();
+                let items = parcels.iter().flat_map(|parcel| parcel.0.items());
                 let runs = runs.into_iter();
                 let offsets = runs.flat_map(|(first, len)| first..first.saturating_add(len.into()));
+                let mut end = decode_end(&end);
+                let stored = offsets
+                    .zip(items)
+                    .map(|(offset, item)| Receipt::new(offset, item.id.is_some(), &mut end));
                 let receipts = match (&parcels[..], &refusal) {
                     ([Queued(Parcel::Batch(..), ..)], Some(_)) => Vec::new(),
                     ([Queued(Parcel::Batch(..), ..)], None) => {
-                        vec![Receipt::Offsets(offsets.take(count).collect())]
+                        vec![Delivery::Batch(stored.collect())]
                     }
-                    _ => offsets.take(count).map(Receipt::Offset).collect(),
+                    _ => stored.map(Delivery::Item).collect(),
                 };
                 return Ok((receipts, refusal.map(Error::from)));
             }

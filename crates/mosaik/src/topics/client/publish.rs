@@ -4,7 +4,8 @@ use {
     super::{
         batches,
         connection::unexpected,
-        outbox::{Outgoing, Parcel, Queue, Receipt},
+        outbox::{Delivery, Outgoing, Parcel, Queue},
+        receipt::Receipt,
     },
     crate::{
         topics::{
@@ -17,7 +18,7 @@ use {
         },
     },
     core::time::Duration,
-    futures::{FutureExt, future::BoxFuture},
+    futures::{FutureExt, TryFutureExt, future::BoxFuture},
     mosaik_state::work::Due,
     std::time::SystemTime,
 };
@@ -68,6 +69,7 @@ impl Publish {
 
     /// Sets an id. If one of the topic's last 100,000 ids equals it, or that of an item which is not due yet, nothing is
     /// stored, and the result is the earlier item's offset. Use ids to publish again after a restart, or after [`Error::Unknown`].
+    /// The [receipt](Self::send_with_receipt) tells whether the item was a repeat.
     pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
         if let Ok(item) = &mut self.item {
             item.id = Some(hash(id.as_ref()));
@@ -124,8 +126,15 @@ impl Publish {
 
     /// Sends the item now, so that a program can send many in order before it awaits their offsets.
     pub fn send(self) -> impl Future<Output = Result<u64, Error>> + Send + 'static {
+        self.send_with_receipt().map_ok(|receipt| receipt.offset)
+    }
+
+    /// Like [`send`](Self::send), and also tells whether the item has repeated an [`id`](Self::id).
+    pub fn send_with_receipt(
+        self,
+    ) -> impl Future<Output = Result<Receipt, Error>> + Send + 'static {
         batches::submit(&self.queue, self.item.map(Parcel::Item)).map(|sent| match sent? {
-            Receipt::Offset(offset) => Ok(offset),
+            Delivery::Item(receipt) => Ok(receipt),
             _ => Err(unexpected()),
         })
     }
@@ -180,12 +189,20 @@ impl Batch {
 
     /// Sends the batch now, in order with the publisher's other items.
     pub fn send(self) -> impl Future<Output = Result<Vec<u64>, Error>> + Send + 'static {
+        self.send_with_receipts()
+            .map_ok(|receipts| receipts.iter().map(|receipt| receipt.offset).collect())
+    }
+
+    /// Like [`send`](Self::send), and also tells which items have repeated an [`id`](Publish::id).
+    pub fn send_with_receipts(
+        self,
+    ) -> impl Future<Output = Result<Vec<Receipt>, Error>> + Send + 'static {
         let whole = Whole {
             expected_end: self.expected_end,
         };
         let parcel = self.items.map(|items| Parcel::Batch(items, whole));
         batches::submit(&self.queue, parcel).map(|sent| match sent? {
-            Receipt::Offsets(offsets) => Ok(offsets),
+            Delivery::Batch(receipts) => Ok(receipts),
             _ => Err(unexpected()),
         })
     }

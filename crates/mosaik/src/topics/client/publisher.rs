@@ -4,7 +4,7 @@ use {
     super::{
         batches,
         connection::{Connection, unexpected},
-        outbox::{self, Outgoing, Parcel, Queue, Receipt},
+        outbox::{self, Delivery, Outgoing, Parcel, Queue},
         publish::{Batch, Publish},
         types::schema_of,
     },
@@ -169,7 +169,7 @@ impl<T: Datum> Publisher<T> {
 
 fn cancel(queue: &Queue, id: u128) -> BoxFuture<'static, Result<bool, Error>> {
     let sent = batches::submit(queue, Ok(Parcel::Cancel(id))).map(|sent| match sent? {
-        Receipt::Cancelled(is_cancelled) => Ok(is_cancelled),
+        Delivery::Cancelled(is_cancelled) => Ok(is_cancelled),
         _ => Err(unexpected()),
     });
     sent.boxed()

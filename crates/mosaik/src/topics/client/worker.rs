@@ -226,6 +226,19 @@ impl<T: Datum> Worker<T> {
         self.claim_job(false).await
     }
 
+    /// Asks whether the worker's group exists, and creates nothing once the worker has been online.
+    #[doc(hidden)]
+    pub fn has_group(&self) -> impl Future<Output = Result<bool, Error>> + Send + use<T> {
+        let (connection, name) = (Arc::clone(&self.connection), self.claim.group.clone());
+        async move {
+            let Answer::Reports(topics) = connection.request(Request::Status).await? else {
+                return Err(unexpected());
+            };
+            let mut groups = topics.iter().flat_map(|topic| &topic.groups);
+            Ok(groups.any(|group| group.name == name))
+        }
+    }
+
     async fn claim_job(&mut self, repeats: bool) -> Result<Option<Job<T>>, Error> {
         let mut has_claimed = false;
         loop {

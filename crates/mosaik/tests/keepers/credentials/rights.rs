@@ -179,6 +179,19 @@ impl Table<'_> {
         rows!(self, "collections/types/lock", lock; WRITE => acquire(), try_acquire(););
         rows!(self, "collections/types/lock", locks.acquire("c").await.map_err(shown)?; WRITE => release(););
         rows!(self, "collections/types/locks", locks; WRITE => acquire("a"), try_acquire("b"););
+        let admins = Locks::client(self.secured.admin(), id);
+        let _held = succeeds("a lock", admins.acquire("held")).await;
+        let holding = async {
+            // A service that may not read gets no replica, and so cannot see a holder.
+            if !READ.contains(self.right) {
+                locks.try_acquire("held").await.map_err(shown)?;
+            }
+            until("the holder is known", || locks.holding("held").is_some()).await;
+            locks
+                .holding("held")
+                .ok_or_else(|| shown("the lock is free"))
+        };
+        rows!(self, "collections/locks/holding", holding.await?; WRITE => end(););
         rows!(self, "collections/lifecycle", map; WRITE => delete(););
     }
 
@@ -344,8 +357,8 @@ impl Table<'_> {
                 tokio::sync::Mutex::new(topic.worker(self.right).start(Start::First)),
             );
             rows!(self, "topics/client/publisher", publisher; "write work manage" => online(); WRITE => cancel("id"););
-            rows!(self, "topics/client/publish", publisher.publish(1); WRITE => send(););
-            rows!(self, "topics/client/publish", publisher.batch([publisher.publish(1).after(LEASE)]); WRITE => send(););
+            rows!(self, "topics/client/publish", publisher.publish(1); WRITE => send(), send_with_receipt(););
+            rows!(self, "topics/client/publish", publisher.batch([publisher.publish(1).after(LEASE)]); WRITE => send(), send_with_receipts(););
             rows!(self, "topics/client/reader", topic.reader(Start::First); "read work manage" => online(), locate(Start::Now); "read manage" => next(););
             rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(), try_next(););
             rows!(self, "topics/client/worker", topic.worker("of-another-service"); "manage" => online(););
@@ -356,7 +369,7 @@ impl Table<'_> {
             let mut admins = theirs.worker(self.right).with_lease(LEASE);
             let job = succeeds("a job", admins.next()).await.unwrap();
             let (_, lease) = admins.detach(job).unwrap();
-            rows!(self, "topics/client/worker", topic.settler(self.right); WORK => settle(&lease, Action::Renew););
+            rows!(self, "topics/client/worker", topic.settler(self.right); WORK => settle(&lease, Action::Renew); ANY => has_group(););
             succeeds("a group", theirs.reset_group(self.right, Start::First)).await;
             rows!(self, "topics/client/repairs", topic;
                 "read work manage" => pending(self.right).try_next();
@@ -403,8 +416,10 @@ impl Table<'_> {
         let all = &[Grant::new(self.right, Right::Manage, "*")];
         rows!(self, "keepers/admin/grants", cluster;
             self.right => grants();
-            "admin" => grant(all), revoke(all), limit("*", None, None), revoke_credentials("ffffffffffffffff");
+            "admin" => grant(all), revoke(all), limit("*", None, None), revoke_credentials("ffffffffffffffff"),
+                revoke_token(&"f".repeat(64)), confirm_grants();
         );
+        rows!(self, "keepers/admin/level", cluster; "admin" => feature_level(), upgrade(););
         assert!(
             cluster
                 .grants()

@@ -1,4 +1,4 @@
-//! A model of several consumer groups, under delays, filters, batches and repairs.
+//! A model of several consumer groups, under delays, filters, batches, repairs and resets.
 
 use {
     super::*,
@@ -7,6 +7,7 @@ use {
 };
 
 const KEYS: [&[u8]; 5] = [b"", b"a1", b"a2", b"b1", b"b2"];
+const LATE: &str = "late";
 const MAX_BYTES: u64 = 4_000;
 
 struct Stored {
@@ -42,6 +43,7 @@ struct Model {
     items: Vec<Stored>,
     /// The items that are not due, by time and offset.
     waiting: BTreeSet<(u64, u64)>,
+    cancelled: BTreeSet<u64>,
     ids: BTreeMap<u128, u64>,
     groups: Vec<Group>,
     /// Whether retention spares unfinished items.
@@ -81,6 +83,7 @@ impl Model {
             random: Prng::new(seed),
             items: Vec::new(),
             waiting: BTreeSet::new(),
+            cancelled: BTreeSet::new(),
             ids: BTreeMap::new(),
             is_exact: policy == WhenFull::Refuse,
             seen: BTreeSet::new(),
@@ -232,6 +235,7 @@ impl Model {
             .remove(&(self.items[offset as usize].due, offset));
         if is_cancelled {
             self.ids.remove(&id);
+            self.cancelled.insert(offset);
             self.seen.insert("a cancellation");
         }
         let unknown = Vec::from_iter((!is_cancelled).then_some(0));
@@ -413,8 +417,81 @@ impl Model {
         );
     }
 
+    /// Resets a group, or adds one with its filter, at the first item or a later one.
+    fn place(&mut self, mut nth: usize) {
+        let (first, end) = (self.topic.state.first().offset, self.items.len() as u64);
+        let start =
+            first + (self.random.below(2) * self.random.below((end - first) as usize + 1)) as u64;
+        let filter = self.groups[nth].filter.clone();
+        let operation = if self.groups.iter().all(|group| group.name != LATE) {
+            nth = self.groups.len();
+            self.groups.push(Group {
+                name: LATE,
+                filter: filter.clone(),
+                ..Group::default()
+            });
+            match filter.clone() {
+                Some(filter) => Operation::Select(LATE.into(), start, filter),
+                None => Operation::Join(LATE.into(), start),
+            }
+        } else {
+            self.discard_letters(nth);
+            Operation::Reset(self.groups[nth].name.into(), start)
+        };
+        assert_eq!(self.topic.run(operation), Outcome::Done);
+
+        // Every due item from the start on must come. The line only says which of them come later than their offsets.
+        let is_due = |offset: &u64| {
+            self.items[*offset as usize].due <= self.topic.now && !self.cancelled.contains(offset)
+        };
+        let mut ranks: BTreeMap<_, _> = (start..end)
+            .filter(is_due)
+            .map(|offset| (offset, (offset, usize::MAX)))
+            .collect();
+        let arrivals = self.topic.state.line.arrivals.iter().enumerate();
+        for (number, arrival) in arrivals.filter(|(_, arrival)| arrival.before > start) {
+            ranks.insert(arrival.handle, (arrival.before, number));
+        }
+        ranks.retain(|offset, _| {
+            filter
+                .as_ref()
+                .is_none_or(|filter| filter.selects(self.items[*offset as usize].key))
+        });
+        let group = &mut self.groups[nth];
+        group.open = ranks.keys().copied().collect();
+        group.open.sort_by_key(|offset| ranks[offset]);
+        group.retried.clear();
+        ranks.retain(|offset, rank| rank.0 == *offset && self.topic.state.kept(*offset).is_some());
+        if !ranks.is_empty() {
+            self.seen
+                .insert("a start before a due item that another group holds");
+        }
+    }
+
+    /// The model has each item once in a group, which a retry after a reset would break.
+    fn discard_letters(&mut self, nth: usize) {
+        let group = &mut self.groups[nth];
+        self.topic.run(Operation::Resolve(Resolution {
+            group: group.name.into(),
+            letters: group.letters.iter().map(|letter| letter.0).collect(),
+            records: None,
+            before: Letter {
+                time: 0,
+                offset: group.letters.len() as u64,
+            },
+        }));
+        for (.., is_open) in &mut group.letters {
+            *is_open = false;
+        }
+    }
+
     /// Does what the leader does by itself.
     fn tend(&mut self) {
+        if self.groups.iter().any(|group| group.name == LATE)
+            && self.topic.state.may_miscount(&Operation::Tick)
+        {
+            self.topic.run(Operation::CountExactly);
+        }
         for nth in 0..self.groups.len() {
             let name = self.groups[nth].name;
             let dead: Vec<_> = self.topic.state.groups[name].dead().collect();
@@ -485,6 +562,12 @@ impl Model {
                 (file.len(), file.checksum)
             );
         }
+        let lags: BTreeMap<_, _> = state
+            .groups
+            .keys()
+            .map(String::as_str)
+            .zip(state.lags())
+            .collect();
         for group in self.groups.iter().filter(|_| self.is_exact) {
             let (real, open) = (
                 &state.groups[group.name],
@@ -492,8 +575,8 @@ impl Model {
             );
             assert_eq!(real.missed, 0);
             assert!(
-                state.lag(real) >= open as u64
-                    && (group.filter.is_some() || state.lag(real) == open as u64)
+                lags[group.name] >= open as u64
+                    && (group.filter.is_some() || lags[group.name] == open as u64)
             );
         }
     }
@@ -502,8 +585,21 @@ impl Model {
 // Guarantees: L1, L2, L3
 #[test]
 fn groups_follow_the_model_under_delays_filters_batches_and_repairs() {
+    let seen = run_model(0..48, false);
+    assert_eq!(seen.len(), 5, "{seen:?}");
+}
+
+// Guarantees: L2, L3
+#[test]
+fn groups_that_are_added_or_reset_follow_the_model() {
+    let seen = run_model(48..66, true);
+    assert_eq!(seen.len(), 6, "{seen:?}");
+}
+
+/// Returns the rare cases that have occurred.
+fn run_model(seeds: core::ops::Range<u64>, places_groups: bool) -> BTreeSet<&'static str> {
     let mut seen = BTreeSet::new();
-    for seed in 0..48 {
+    for seed in seeds {
         println!("seed {seed}");
         let mut model = Model::new(seed);
         for step in 0..2_400 {
@@ -518,6 +614,7 @@ fn groups_follow_the_model_under_delays_filters_batches_and_repairs() {
                 (6..9, true) => model.cancel(),
                 (9, true) => model.repair(nth),
                 (10, true) => model.resolve(nth),
+                (12, true) if places_groups && step % 3 == 0 => model.place(nth),
                 (11, _) if step % 8 == 0 => model.export_and_import(),
                 (11, _) => model.topic.twin = State::decode(&model.topic.state.encode()).unwrap(),
                 (kind, _) if kind % 2 == 0 => model.lease(nth),
@@ -544,7 +641,7 @@ fn groups_follow_the_model_under_delays_filters_batches_and_repairs() {
         assert_eq!(state.encode(), model.topic.twin.encode());
         seen.extend(model.seen);
     }
-    assert_eq!(seen.len(), 5, "{seen:?}");
+    seen
 }
 
 #[test]
@@ -585,4 +682,36 @@ fn items_of_others_and_items_that_are_not_due_hold_nothing_back() {
     let stored = (0..200).take_while(is_stored).count() as u64;
     assert!(stored < MAX_BYTES / 40 && model.topic.state.bytes() <= MAX_BYTES);
     assert_eq!(model.topic.state.blocked_by(), Some(""));
+}
+
+#[test]
+fn a_removed_item_that_another_group_holds_counts_as_missed_once_the_command_says_so() {
+    for is_exact in [false, true] {
+        let mut model = Model::new(2);
+        let mut drafts = Vec::new();
+        let (key, note, value) = (Raw(b"a1"), Raw(&[]), Raw(&[]));
+        Draft {
+            id: None,
+            schema: 0,
+            key,
+            note,
+            value,
+        }
+        .encode_due(Some(Due::After(1)), &mut drafts);
+        model.topic.run(Operation::Append(drafts.into(), None));
+        model.pass(1);
+        for nth in 0..model.groups.len() {
+            let scan = model.scan(nth);
+            model
+                .topic
+                .run(Operation::Advance(model.groups[nth].name.into(), scan));
+        }
+        model.topic.run(Operation::Join(LATE.into(), 0));
+        if is_exact {
+            model.topic.run(Operation::CountExactly);
+        }
+        model.topic.twin = State::decode(&model.topic.state.encode()).unwrap();
+        model.pass(3_000);
+        assert_eq!(model.topic.twin.groups[LATE].missed, u64::from(is_exact));
+    }
 }
