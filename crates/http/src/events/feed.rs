@@ -145,7 +145,7 @@ async fn run(
         let problem = context.caller.check().err().unwrap_or(problem);
         let is_known = ring.borrow().trouble.is_some() && told == Some(problem.kind);
         if !is_known {
-            let event = Bytes::from(Event::problem(&problem).text);
+            let event = Bytes::from(Event::problem(Move::Stay, &problem).text);
             ring.send_modify(|ring| {
                 ring.extend(vec![(Move::Stay, event.clone())]);
                 (ring.trouble, ring.has_ended) = (Some(event), !problem.kind.may_pass());

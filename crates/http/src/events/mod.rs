@@ -45,6 +45,11 @@ pub(crate) trait Source: Send + Sync {
         context: &'a Context,
     ) -> BoxFuture<'a, Result<Option<Position>, Problem>>;
 
+    /// Notes that `problem` delays the start. Returns an id for a reader that would otherwise miss events by reconnecting.
+    fn postpone(&self, _problem: &Problem) -> Option<Position> {
+        None
+    }
+
     /// Returns the events after `from`. The first comes at once, even if it is [quiet](Event::quiet).
     fn open<'a>(
         &'a self,
@@ -116,8 +121,8 @@ impl Event {
         }
     }
 
-    fn problem(problem: &Problem) -> Self {
-        Self::new(Move::Stay, "problem", &problem.to_json())
+    fn problem(step: Move, problem: &Problem) -> Self {
+        Self::new(step, "problem", &problem.to_json())
     }
 }
 
@@ -146,7 +151,11 @@ impl Reader {
     fn note_problem(&mut self, problem: Problem) -> Option<Bytes> {
         self.context.forget_if_outdated(&problem);
         self.has_ended = !problem.kind.may_pass();
-        let event = Event::problem(&problem);
+        let id = match self.cursor {
+            None => self.source.postpone(&problem),
+            Some(_) => None,
+        };
+        let event = Event::problem(id.map_or(Move::Stay, Move::To), &problem);
         let before = self.trouble.replace(problem).map(|it| it.kind);
         (before != self.trouble.as_ref().map(|it| it.kind)).then(|| event.text.into())
     }

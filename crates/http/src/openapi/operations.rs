@@ -189,7 +189,10 @@ impl Types {
                 ("next", simple("string")),
                 ("is_last", simple("boolean")),
             ]),
-            Body::Offset => record([("offset", simple("integer"))]),
+            Body::Offset => record([
+                ("offset", simple("integer")),
+                ("is_repeat?", simple("boolean")),
+            ]),
             Body::TopicJob => record(self.item().into_iter().chain([attempt]).chain(lease)),
             Body::QueueJob => record([key, value, attempt, fence].into_iter().chain(lease)),
             Body::Lock => record(lease.into_iter().chain([fence])),

@@ -104,11 +104,17 @@ pub(crate) async fn publish(request: &Request) -> Result<Reply, Problem> {
             item = item.header(name, header_text(name, value.as_bytes())?);
         }
     }
+    let has_id = id.is_some();
     if let Some(id) = id {
         item = item.id(id);
     }
     if let Some(delay) = request.params.millis(&DELAY).filter(|it| !it.is_zero()) {
         item = item.after(delay);
     }
-    Ok(object([("offset", number(item.await?))]).into())
+    let receipt = item.send_with_receipt().await?;
+    let mut members = vec![("offset", number(receipt.offset))];
+    if let Some(is_repeat) = receipt.is_repeat.filter(|_| has_id) {
+        members.push(("is_repeat", Value::Bool(is_repeat)));
+    }
+    Ok(object(members).into())
 }

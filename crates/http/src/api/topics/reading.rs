@@ -12,10 +12,7 @@ use {
         request::Request,
         routes::{FROM, LAST_EVENT_ID, LIMIT},
     },
-    core::{
-        sync::atomic::{AtomicBool, Ordering::Relaxed},
-        time::Duration,
-    },
+    core::time::Duration,
     futures::{
         StreamExt, TryStreamExt,
         future::BoxFuture,
@@ -25,10 +22,16 @@ use {
         dynamic::{Shape, Value},
         topics::{Error, Item, Reader, Start},
     },
+    parking_lot::Mutex,
     std::{sync::Arc, time::SystemTime},
 };
 
 const PAGE_BYTES: usize = 1 << 20;
+/// The history in the id of a reader that has not reached its topic yet. Its offset is 0 if the topic did not exist,
+/// because every item is then new. Gateways of 0.7.0 take it for a replaced topic, and resume there after a gap.
+const UNSEEN: u64 = 0;
+/// The offset in such an id if no server has answered. The reader starts at the time of its first request.
+const BY_TIME: u64 = u64::MAX;
 
 #[derive(Clone, Copy)]
 enum Beginning {
@@ -69,9 +72,8 @@ type Steps = BoxStream<'static, Result<(Step, Position), Problem>>;
 struct Reading {
     name: String,
     key: String,
-    from: Beginning,
-    /// Every item of a topic that did not exist is new.
-    was_absent: AtomicBool,
+    from: Mutex<Beginning>,
+    asked_ms: u64,
 }
 
 impl Reading {
@@ -96,8 +98,9 @@ impl Reading {
             from: request
                 .params
                 .position(&LAST_EVENT_ID)?
-                .map_or(from, Beginning::After),
-            was_absent: false.into(),
+                .map_or(from, Beginning::After)
+                .into(),
+            asked_ms: unix_ms(SystemTime::now()),
         })
     }
 
@@ -108,23 +111,30 @@ impl Reading {
     }
 
     async fn position(&self, context: &Context) -> Result<Position, Problem> {
-        let start = match self.from {
-            Beginning::Start(Start::Now) if self.was_absent.load(Relaxed) => Start::First,
-            Beginning::Start(start) => start,
-            Beginning::After(_) => Start::Now,
+        let from = *self.from.lock();
+        let (start, time) = match from {
+            Beginning::Start(Start::Now) => (Start::Now, self.asked_ms),
+            Beginning::Start(start) => (start, 0),
+            Beginning::After(Position {
+                history: UNSEEN,
+                at: BY_TIME,
+                time,
+            }) => (
+                Start::Time(SystemTime::UNIX_EPOCH + Duration::from_millis(time)),
+                time,
+            ),
+            Beginning::After(position) => (Start::Now, position.time),
         };
-        let asked = unix_ms(SystemTime::now());
-        let found = self.finder(context).await?.locate(start).await;
-        self.was_absent
-            .fetch_or(matches!(found, Err(Error::NotFound)), Relaxed);
-        let found = found?;
-        Ok(match self.from {
-            Beginning::After(position) => position,
-            Beginning::Start(_) => Position {
-                history: found.history,
-                at: found.offset,
-                time: if start == Start::Now { asked } else { 0 },
-            },
+        let found = self.finder(context).await?.locate(start).await?;
+        let at = match from {
+            Beginning::After(position) if position.history != UNSEEN => return Ok(position),
+            Beginning::After(position) => position.at.min(found.offset),
+            Beginning::Start(_) => found.offset,
+        };
+        Ok(Position {
+            history: found.history,
+            at,
+            time,
         })
     }
 
@@ -191,6 +201,24 @@ impl Source for Reading {
         context: &'a Context,
     ) -> BoxFuture<'a, Result<Option<Position>, Problem>> {
         Box::pin(async { self.position(context).await.map(Some) })
+    }
+
+    fn postpone(&self, problem: &Problem) -> Option<Position> {
+        let mut from = self.from.lock();
+        let mut position = match *from {
+            Beginning::Start(Start::Now) => Position {
+                history: UNSEEN,
+                at: BY_TIME,
+                time: self.asked_ms,
+            },
+            Beginning::After(position) if position.history == UNSEEN => position,
+            _ => return None,
+        };
+        if problem.kind == Kind::NotFound {
+            position.at = 0;
+        }
+        *from = Beginning::After(position);
+        Some(position)
     }
 
     fn open<'a>(

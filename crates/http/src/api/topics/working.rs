@@ -7,21 +7,54 @@ use {
         caller::Context,
         dispatch::Reply,
         json::number,
-        problem::Problem,
+        problem::{Kind, Problem},
         request::Request,
         routes::{GROUP_START, MAX_ATTEMPTS, WAIT},
     },
+    core::{pin::pin, time::Duration},
     mosaik::{
         dynamic::Value,
-        topics::{Start, Worker},
+        topics::{Error, Job, Start, Worker},
     },
     parking_lot::Mutex,
     std::sync::Arc,
-    tokio::time::Instant,
+    tokio::time::{Instant, sleep},
 };
 
 const MAX_IDLE_WORKERS: usize = 64;
 const DEFAULT_ATTEMPTS: u64 = 10;
+/// A claim that ends sooner costs no second request. A drop within this time may count as having come before it.
+const CONFIRM_AFTER: Duration = Duration::from_millis(100);
+
+/// Claims until `end`. Sets `has_existed` once the group is known to have existed during this request.
+async fn next_job(
+    context: &Context,
+    worker: &mut Worker<Value>,
+    end: Instant,
+    has_existed: &mut bool,
+) -> Result<Option<Job<Value>>, Error> {
+    let (has_group, is_known) = (worker.has_group(), *has_existed);
+    let confirming = async {
+        sleep(CONFIRM_AFTER).await;
+        has_group.await
+    };
+    let mut job = {
+        let mut claiming = pin!(worker.try_next());
+        tokio::select! {
+            job = &mut claiming => job?,
+            // The claim itself reports any failure.
+            Ok(true) = confirming, if !is_known => {
+                *has_existed = true;
+                claiming.await?
+            }
+        }
+    };
+    *has_existed = true;
+    while job.is_none() && Instant::now() < end && !context.shared.stopping.is_cancelled() {
+        job = worker.try_next().await?;
+    }
+    Ok(job)
+}
 
 pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
     let (context, params) = (&request.context, &request.params);
@@ -40,6 +73,8 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
     let opening = async { Ok((Mutex::<Vec<Worker<Value>>>::default(), false)) };
     let idle = context.handle(kind, &[name, group], opening).await?;
     let reused = idle.lock().pop();
+    // A new worker creates its group.
+    let mut has_existed = reused.is_none();
     let worker = if let Some(worker) = reused {
         worker
     } else {
@@ -61,10 +96,13 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
         worker.with_lease(length).with_max_attempts(attempts as u32),
         Instant::now() + wait,
     );
-    let mut job = worker.try_next().await?;
-    while job.is_none() && Instant::now() < end && !context.shared.stopping.is_cancelled() {
-        job = worker.try_next().await?;
-    }
+    let job = next_job(context, &mut worker, end, &mut has_existed).await;
+    let job = job.map_err(Problem::from).inspect_err(|problem| {
+        if has_existed && problem.kind == Kind::NotFound {
+            // Otherwise the request would be repeated with a new worker, which would undo the removal.
+            context.forget_if_outdated(problem);
+        }
+    })?;
     let mut reply = Reply::Nothing;
     if let Some(job) = job {
         let (attempt, left) = (

@@ -202,6 +202,32 @@ fn readers_hear_of_an_outage_and_of_a_restore_that_reuses_their_positions() {
     own.settle("done", &job).refused(409, "restored");
 }
 
+// Guarantees: W1
+#[test]
+fn a_reader_that_reconnects_before_it_has_reached_its_topic_misses_nothing() {
+    let (shell, first, _) = single();
+    let (_gateway, api) = gateway(&shell, "");
+    let id_at = |status: u16| {
+        let mut events = api.follow(&format!("{}?for_ms=1", TOPIC.0));
+        (events.expect("problem")["status"] == status).then_some(events.id)
+    };
+    let resumes = |api: &Api, id: &str, number| {
+        assert!(!id.is_empty());
+        TOPIC.write(api, number, 0);
+        assert_eq!(TOPIC.next(&mut TOPIC.resume(api, id)), number);
+    };
+    until("the gateway has reached the server", || {
+        id_at(404).is_some()
+    });
+    resumes(&api, &id_at(404).unwrap(), 1);
+
+    stop(first);
+    let id = id_at(503).unwrap();
+    let (restarted, own) = server(&shell, "a", 1, "");
+    says(&restarted, "the server is ready");
+    resumes(&own, &id, 2);
+}
+
 #[test]
 fn a_reader_hears_how_many_items_retention_has_removed() {
     let (shell, _server, api) = single();

@@ -621,3 +621,57 @@ fn without_servers_nothing_looks_empty_and_no_write_looks_refused_if_it_may_have
         );
     }
 }
+
+#[test]
+fn a_waiting_claim_undoes_no_removal() {
+    const TOPIC: [&str; 2] = ["POST /topics/@/items", "POST /topics/@/groups/g/claims"];
+    const QUEUE: [&str; 2] = ["PUT /queues/@/jobs/k", "POST /queues/@/claims"];
+    let (shell, _server, api) = single();
+    for (name, lines, removal, status) in [
+        ("a", TOPIC, "drop -n shop a --yes", 404),
+        (
+            "b",
+            TOPIC,
+            "topic delete -n shop --role client b --yes",
+            404,
+        ),
+        (
+            "c",
+            TOPIC,
+            "topic delete -n shop --role client c --group g --yes",
+            404,
+        ),
+        ("d", QUEUE, "drop -n shop d --yes", 204),
+    ] {
+        let [add, claim] = lines.map(|line| line.replace('@', name));
+        let waiting = format!("{claim}?wait_ms={}", seconds(6).as_millis());
+        api.send(&add, 1).ok();
+        api.settle("done", &api.ask(&waiting).ok()).ok();
+        shell.output(&format!("export -n shop {name}.export {name}"));
+        let pending = api.begin(&waiting, b"");
+        // This claim starts later, so the first is waiting when it has ended.
+        api.ask(&format!("{claim}?wait_ms=500")).ok();
+        api.ask(&claim).ok();
+        shell.output(removal);
+        assert_eq!(super::Response::read(pending).status, status, "{removal}");
+        if removal.starts_with("drop") {
+            shell.output(&format!("import -n shop {name}.export"));
+        }
+        // A later claim creates what it needs, although the gateway still has a worker from before.
+        api.ask(&claim).ok();
+    }
+}
+
+#[test]
+fn a_publish_with_a_key_says_whether_it_is_a_repeat() {
+    let (_shell, _server, api) = single();
+    for is_repeat in [false, true] {
+        let response = api
+            .with("Idempotency-Key: cart 17")
+            .send("POST /topics/t/items", 1);
+        assert_eq!(
+            response.ok(),
+            json!({ "offset": 0, "is_repeat": is_repeat })
+        );
+    }
+}
