@@ -54,7 +54,7 @@ from ._hints import (
     u128,
 )
 from ._predecessor import Predecessor
-from ._results import Changes, DeadLetter, Item, Pending, PendingItem, Token
+from ._results import Changes, DeadLetter, Item, Pending, PendingItem, Receipt, Token
 from ._shapes import shape
 from ._tickets import Jwt, issue_ticket
 
@@ -98,6 +98,7 @@ __all__ = [
     "QueueWorker",
     "Raw",
     "Reader",
+    "Receipt",
     "TimeoutError",
     "Token",
     "Topic",

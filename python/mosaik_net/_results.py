@@ -34,6 +34,15 @@ class Item(Generic[T]):
 
 
 @dataclass(frozen=True)
+class Receipt:
+    """What has become of a published item."""
+
+    offset: int
+    is_repeat: bool | None
+    """Whether the topic had the item's id, and stored nothing. `None` if the server cannot tell."""
+
+
+@dataclass(frozen=True)
 class Pending(Generic[K]):
     """An unfinished job of a queue, or item of a consumer group."""
 

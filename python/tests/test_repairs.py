@@ -126,3 +126,12 @@ async def test_a_test_gets_a_network_of_its_own(
         for server, offset in ((mosaik_server, 1), (other, 0)):
             net: Any = server.network() if api == "asyncio" else server.blocking_network()
             assert await net.topic("t", int).publish(2) == offset
+
+
+async def test_receipts_tell_repeats_from_new_items(world: World) -> None:
+    topic = world.client().topic("t", int)
+    for is_repeat in (False, True):
+        assert await topic.publish_with_receipt(1, id="a") == mosaik.Receipt(0, is_repeat)
+    batch = topic.batch().publish(2, id="a").publish(3, id="b")
+    assert await batch.commit_with_receipts() == [mosaik.Receipt(0, True), mosaik.Receipt(1, False)]
+    assert await batch.commit() == [0, 1]

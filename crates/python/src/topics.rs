@@ -138,6 +138,10 @@ pub(crate) fn list_topics(node: &Node) -> Result<Operation> {
     Ok(node.read("a server", async move { json(&any.list_all().await?) }))
 }
 
+const fn receipt(receipt: topics::Receipt) -> (u64, Option<bool>) {
+    (receipt.offset, receipt.is_repeat)
+}
+
 fn item(item: &topics::Item<Value>) -> Item {
     let origin = item.dead_letter().map(|it| {
         (
@@ -237,7 +241,9 @@ impl Topic {
             Some(options) => options.apply(publish)?,
             None => publish.checked()?,
         };
-        Ok(self.node.write(publish.send().err_into()))
+        Ok(self
+            .node
+            .write(publish.send_with_receipt().map_ok(receipt).err_into()))
     }
 
     fn batch(
@@ -259,7 +265,11 @@ impl Topic {
         let batch = expected_end
             .into_iter()
             .fold(publisher.batch(items), topics::Batch::expect_end);
-        failure.map_or_else(|| Ok(self.node.write(batch.send().err_into())), Err)
+        failure.map_or(Ok(()), Err)?;
+        let sent = batch
+            .send_with_receipts()
+            .map_ok(|all| all.into_iter().map(receipt).collect::<Vec<_>>());
+        Ok(self.node.write(sent.err_into()))
     }
 
     fn cancel(&self, id: &[u8]) -> Result<Operation> {

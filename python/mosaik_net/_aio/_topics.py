@@ -10,7 +10,7 @@ from .._arguments import at_least, named, not_empty, terms, timestamp
 from .._errors import Error, InvalidValueError, UnreadableError
 from .._hints import T
 from .._logs import log
-from .._results import DeadLetter, Item, PendingItem, utc
+from .._results import DeadLetter, Item, PendingItem, Receipt, utc
 from .._tickets import Rules, validators
 from ._jobs import Job
 from ._source import Source, take
@@ -110,7 +110,22 @@ class Topic(Generic[T]):
         and a delayed item only `after` some seconds, or `at` a time.
         """
         options = _options(id, key, headers, after, at)
-        return await run(self._handle.publish(self._values.encode(item), options))
+        offset, _ = await run(self._handle.publish(self._values.encode(item), options))
+        return offset
+
+    async def publish_with_receipt(
+        self,
+        item: T,
+        *,
+        id: str | bytes | None = None,
+        key: str | bytes = b"",
+        headers: Mapping[str, str] | None = None,
+        after: float | None = None,
+        at: datetime | None = None,
+    ) -> Receipt:
+        """Like `publish`, and also tells whether the item has repeated an `id`."""
+        options = _options(id, key, headers, after, at)
+        return Receipt(*await run(self._handle.publish(self._values.encode(item), options)))
 
     def batch(self) -> "Batch[T]":
         """Starts a batch of items that are stored together or not at all."""
@@ -130,7 +145,8 @@ class Topic(Generic[T]):
             for first in range(0, len(checked), _IN_FLIGHT):
                 batch = checked[first : first + _IN_FLIGHT]
                 for sent in [self._handle.publish(data, None) for data in batch]:
-                    offsets.append(await run(sent))
+                    offset, _ = await run(sent)
+                    offsets.append(offset)
         except Error as error:
             error.has_run = None
             raise
@@ -299,8 +315,14 @@ class Batch(Generic[T]):
         Each call stores the items that have no `id` again.
         With `expect_end`, raises `ConflictError` unless the first item would get that offset.
         """
+        receipts = await self.commit_with_receipts(expect_end=expect_end)
+        return [receipt.offset for receipt in receipts]
+
+    async def commit_with_receipts(self, *, expect_end: int | None = None) -> list[Receipt]:
+        """Like `commit`, and also tells which items have repeated an `id`."""
         expected = None if expect_end is None else _offset(expect_end)
-        return await run(self._handle.batch(self._items, expected))
+        receipts = await run(self._handle.batch(self._items, expected))
+        return [Receipt(*receipt) for receipt in receipts]
 
 
 class Reader(Source[Item[T]]):

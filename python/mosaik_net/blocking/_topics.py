@@ -12,7 +12,7 @@ from .._arguments import at_least, named, not_empty, terms, timestamp
 from .._errors import Error, InvalidValueError, UnreadableError
 from .._hints import T
 from .._logs import log
-from .._results import DeadLetter, Item, PendingItem, utc
+from .._results import DeadLetter, Item, PendingItem, Receipt, utc
 from .._tickets import Rules, validators
 from ._jobs import Job
 from ._source import Source, take
@@ -112,7 +112,22 @@ class Topic(Generic[T]):
         and a delayed item only `after` some seconds, or `at` a time.
         """
         options = _options(id, key, headers, after, at)
-        return run(self._handle.publish(self._values.encode(item), options))
+        offset, _ = run(self._handle.publish(self._values.encode(item), options))
+        return offset
+
+    def publish_with_receipt(
+        self,
+        item: T,
+        *,
+        id: str | bytes | None = None,
+        key: str | bytes = b"",
+        headers: Mapping[str, str] | None = None,
+        after: float | None = None,
+        at: datetime | None = None,
+    ) -> Receipt:
+        """Like `publish`, and also tells whether the item has repeated an `id`."""
+        options = _options(id, key, headers, after, at)
+        return Receipt(*run(self._handle.publish(self._values.encode(item), options)))
 
     def batch(self) -> "Batch[T]":
         """Starts a batch of items that are stored together or not at all."""
@@ -132,7 +147,8 @@ class Topic(Generic[T]):
             for first in range(0, len(checked), _IN_FLIGHT):
                 batch = checked[first : first + _IN_FLIGHT]
                 for sent in [self._handle.publish(data, None) for data in batch]:
-                    offsets.append(run(sent))
+                    offset, _ = run(sent)
+                    offsets.append(offset)
         except Error as error:
             error.has_run = None
             raise
@@ -301,8 +317,14 @@ class Batch(Generic[T]):
         Each call stores the items that have no `id` again.
         With `expect_end`, raises `ConflictError` unless the first item would get that offset.
         """
+        receipts = self.commit_with_receipts(expect_end=expect_end)
+        return [receipt.offset for receipt in receipts]
+
+    def commit_with_receipts(self, *, expect_end: int | None = None) -> list[Receipt]:
+        """Like `commit`, and also tells which items have repeated an `id`."""
         expected = None if expect_end is None else _offset(expect_end)
-        return run(self._handle.batch(self._items, expected))
+        receipts = run(self._handle.batch(self._items, expected))
+        return [Receipt(*receipt) for receipt in receipts]
 
 
 class Reader(Source[Item[T]]):

@@ -18,7 +18,7 @@ use {
     core::cell::Cell,
     mosaik::{
         dynamic::Value,
-        topics::{Batch, Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, Publish, Publisher},
+        topics::{Batch, Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, Publish, Publisher, Receipt},
     },
     std::{
         io::{self, IsTerminal, Write},
@@ -99,17 +99,25 @@ fn is_like_array(inside: &str) -> bool {
 struct Tally {
     acknowledged: Cell<u64>,
     repeats: Cell<u64>,
-    /// If items have ids, the lowest offset that a new one can get. A repeat gets its original's.
+    /// If items have ids, the lowest offset that a new one can get. It shows repeats where a receipt does not.
     next: Cell<Option<u64>>,
 }
 
 impl Tally {
-    fn add(&self, offset: u64) {
+    /// Returns the item's offset.
+    fn add(
+        &self,
+        Receipt {
+            offset, is_repeat, ..
+        }: Receipt,
+    ) -> u64 {
         self.acknowledged.update(|it| it + 1);
         if let Some(next) = self.next.get() {
-            self.repeats.update(|it| it + u64::from(offset < next));
+            self.repeats
+                .update(|count| count + u64::from(is_repeat.unwrap_or(offset < next)));
             self.next.set(Some(next.max(offset.saturating_add(1))));
         }
+        offset
     }
 }
 
@@ -227,14 +235,17 @@ impl PubArgs {
                 .expect_end
                 .into_iter()
                 .fold(publisher.batch(items), Batch::expect_end);
-            let offsets = batch.await?;
-            for offset in &offsets {
-                tally.add(*offset);
+            for receipt in batch.send_with_receipts().await? {
+                offsets.push(tally.add(receipt));
             }
             return Ok(offsets);
         }
-        for sent in items.into_iter().map(Publish::send).collect::<Vec<_>>() {
-            offsets.push(sent.await.inspect(|offset| tally.add(*offset))?);
+        for sent in items
+            .into_iter()
+            .map(Publish::send_with_receipt)
+            .collect::<Vec<_>>()
+        {
+            offsets.push(tally.add(sent.await?));
         }
         outcome.map(|()| offsets)
     }
