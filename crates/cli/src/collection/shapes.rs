@@ -45,7 +45,8 @@ pub(super) async fn learn(
         let [key, value] =
             [&report.key_type, &report.value_type].map(|it| it.parse::<Shape>().ok());
         if key.is_some() || value.is_some() {
-            return with(of, key, value);
+            // A node reports the types with which it opened the collection, and the registry may have corrected those since.
+            return of.or_shapes(key, value);
         }
     }
     of

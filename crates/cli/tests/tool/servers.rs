@@ -3,7 +3,6 @@
 mod credentials;
 mod http;
 mod levels;
-mod lost_work;
 mod many;
 mod objects;
 mod one_truth;

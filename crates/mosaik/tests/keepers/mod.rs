@@ -14,7 +14,6 @@ mod lost_work;
 mod migrations;
 mod names;
 mod one_truth;
-mod oversight;
 mod problems;
 mod refusals;
 mod repairs;

@@ -474,20 +474,11 @@ impl Admin {
     }
 
     /// Returns whether an object has its name and nothing else, as when an import ends before its first command.
-    async fn is_blank(&self, id: GroupId, asker: &Asker) -> Result<bool, Error> {
+    async fn is_blank(&self, id: GroupId) -> Result<bool, Error> {
         match self.object(id) {
             None => Ok(true),
             Some((topic, None)) => self.topics.is_blank(&topic.name).await,
-            Some((mut object, Some(description))) => {
-                match self
-                    .collections
-                    .describe(&mut object, &description, asker)
-                    .await
-                {
-                    Err(Error::NotAllowed(_)) => Ok(false),
-                    described => described.map(|()| object.state == ObjectState::Unused),
-                }
-            }
+            Some((_, Some(_))) => self.collections.is_blank(&id).await,
         }
     }
 
@@ -503,7 +494,7 @@ impl Admin {
             .collect();
         let is_used = match holders[..] {
             [] => false,
-            [own] if own == head.id => !self.is_blank(own, asker).await?,
+            [own] if own == head.id => !self.is_blank(own).await?,
             _ => true,
         };
         if is_used {

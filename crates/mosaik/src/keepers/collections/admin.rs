@@ -202,6 +202,19 @@ impl Hosting {
             .map_err(|why| Error::Invalid(why.to_string()))
     }
 
+    /// Returns whether a collection has done nothing but take its name, for which a queue or lock raises its tokens.
+    pub(in crate::keepers) async fn is_blank(&self, group: &GroupId) -> Result<bool, Error> {
+        let replica = self.current(group).await?;
+        let summary = replica.summary();
+        Ok(match state_of(&summary) {
+            ObjectState::Unused => true,
+            ObjectState::InUse => {
+                summary.version == 1 && replica.token().is_some() && replica.len() == 0
+            }
+            _ => false,
+        })
+    }
+
     /// Succeeds if the server can keep the collection, and `peer` may write to it. The description contains any secret.
     pub(in crate::keepers) async fn check_import(
         &self,

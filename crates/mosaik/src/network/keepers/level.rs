@@ -95,18 +95,6 @@ impl Keeper {
         self.state.borrow().level
     }
 
-    /// Refuses a `feature` that needs a higher level than the cluster has.
-    pub(crate) fn require(&self, needed: Level, feature: &str) -> Result<(), Obstacle> {
-        let level = self.level();
-        if level >= needed {
-            return Ok(());
-        }
-        Err(Obstacle::refusal(
-            format!("{feature} needs feature level {needed}, and the cluster has level {level}"),
-            "Upgrade every server, and then run `mosaik cluster upgrade`.",
-        ))
-    }
-
     /// Only a live connection counts, because a stopped server may return with another release.
     fn feature_level(&self) -> FeatureLevel {
         let (status, revisions) = (self.registry.status(), self.registry.bonds().revisions());

@@ -17,7 +17,7 @@ use {
 pub(super) const MAX_BATCH: usize = 1_024;
 
 pub(crate) fn function() -> FunctionId {
-    FunctionId::from("mosaik.keepers")
+    FunctionId::from(crate::groups::naming::KEEPERS)
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

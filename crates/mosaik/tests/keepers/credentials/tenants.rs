@@ -207,6 +207,28 @@ async fn a_write_that_alone_exceeds_the_room_of_its_prefix_is_refused() {
     kinds.write("small").await;
 }
 
+/// An import that is interrupted before its first command leaves the same state as this refused write.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_collection_that_has_only_taken_its_name_can_be_imported() {
+    let (secured, _servers) = Secured::with_servers(1).await;
+    let (cluster, file) = (secured.cluster(), secured.file("export"));
+    let open =
+        || Kinds::all(secured.admin()).only(|name| ["remote-map", "remote-queue"].contains(&name));
+    let written = open();
+    written.write("kept").await;
+    succeeds("an export", cluster.export(Selection::all(), &file)).await;
+    for handle in written.0 {
+        succeeds("a drop", cluster.drop(handle.name)).await;
+    }
+    cluster.limit("*", None, Some(5_000)).await.unwrap();
+    let kinds = open();
+    kinds
+        .refuse(Action::Write("x".repeat(6_000).leak()), "mosaik limit")
+        .await;
+    succeeds("an import", cluster.import(Selection::all(), &file)).await;
+    kinds.have(Some("kept")).await;
+}
+
 // Guarantees: R4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_wait_until_their_prefix_has_room() {

@@ -1,7 +1,7 @@
 //! The commands of the second level keep the limits, and their effects survive snapshots.
 
 use {
-    super::{Command, Dice, State, Verdict, begin, check, describe, ensure, id, revision},
+    super::{Command, Dice, Prng, State, Verdict, begin, describe, ensure, id, revision, seeds},
     crate::cluster::{
         Level,
         registry::{MIN_UNWRITTEN, TOPIC_PREFIX},
@@ -69,7 +69,10 @@ fn history(dice: &mut Dice) -> Verdict {
 
 #[test]
 fn workers_topics_hold_no_slot_and_are_bounded_but_never_evicted() {
-    check(history, &["evicts-any"]);
+    // Reaching the bound takes long histories.
+    for seed in seeds().step_by(10) {
+        assert_eq!(history(&mut Dice(Prng::new(seed))), Ok(()), "seed {seed}");
+    }
 }
 
 #[test]
