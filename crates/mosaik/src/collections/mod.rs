@@ -122,6 +122,8 @@ mod value;
 mod version;
 mod when;
 
+#[doc(hidden)]
+pub use locks::holding::Holding;
 pub(crate) use mosaik_state::collections as state;
 pub(crate) use reading::reading_of;
 pub use {

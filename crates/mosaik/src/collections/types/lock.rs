@@ -8,6 +8,7 @@ use {
             lifecycle::lifecycle,
             locks::{
                 disposal::Disposal,
+                holding::Holding,
                 target::{Sight, Target},
                 turns::{Step, Waiter},
             },
@@ -36,6 +37,8 @@ pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(1
 /// The minimum lease duration. It is long enough for several renewal attempts.
 pub(in crate::collections) const MIN_LEASE: Duration = Duration::from_secs(1);
 const RENEWALS_PER_LEASE: u32 = 4;
+/// How often the holder of a long lease checks that an operator has not broken the lock.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A distributed lock, for mutual exclusion or leader election.
@@ -164,6 +167,12 @@ impl Lock {
     pub fn holder(&self) -> Option<PeerId> {
         let held = self.shared.store.read().state.held.clone()?;
         PeerId::try_from(held.value()).ok()
+    }
+
+    /// Returns the current acquisition according to the local replica.
+    #[doc(hidden)]
+    pub fn holding(&self) -> Option<Holding> {
+        Holding::of(Target::Single(self.shared.clone(), None))
     }
 
     /// Returns a handle for awaiting state changes. [`When::updated`] also fires on a new holder.
@@ -354,9 +363,23 @@ impl Attempt {
                 tokio::time::sleep(5 * RETRY_DELAY).await;
                 Some(())
             };
+            // This only brings the renewal forward, which decides whether the lock is lost.
+            let looks_broken = async {
+                loop {
+                    tokio::time::sleep(CHECK_INTERVAL).await;
+                    if target
+                        .look(attempt, lease)
+                        .await
+                        .is_ok_and(|sight| sight.token.is_none())
+                    {
+                        break;
+                    }
+                }
+            };
             tokio::select! {
                 () = tokio::time::sleep_until(next.min(until)) => {}
                 Some(()) = changed => {}
+                () = looks_broken => {}
             }
             let asked = Instant::now();
             if asked >= until {
@@ -432,7 +455,7 @@ impl Guard {
     }
 
     /// Resolves when the lock is lost, because the lease could not be renewed or the network has closed.
-    /// No other node holds the lock before then, unless this process was paused.
+    /// No other node holds the lock before then, unless this process was paused or an operator ran `mosaik lock break`.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut held = self.held.clone();
         async move { while held.changed().await.is_ok() {} }

@@ -7,7 +7,7 @@ use {
             CollectionConfig, Error, Guard, StoreId, When,
             config::warn_if_split_brain_possible,
             lifecycle::lifecycle,
-            locks::target::Target,
+            locks::{holding::Holding, target::Target},
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Leases, Schema},
         },
@@ -17,6 +17,9 @@ use {
     },
     core::time::Duration,
 };
+
+/// Stands for the types in the description, and so is part of the identity.
+pub(in crate::collections) const DESCRIPTION: &str = "one holder per name";
 
 /// A set of named locks that share one group, for example one lock per customer order.
 ///
@@ -48,7 +51,7 @@ impl Typed for Locks {
     type State = Leases;
 
     fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Leases> {
-        let of = ("one holder per name".to_owned(), Schema::none());
+        let of = (DESCRIPTION.to_owned(), Schema::none());
         Blueprint::new(Opening::new(store, config), of, Leases::default())
     }
 }
@@ -103,6 +106,12 @@ impl Locks {
         let id = self.group_id().derive(name.as_ref());
         let content = self.shared.store.read();
         PeerId::try_from(content.state.holder(id.as_bytes())?).ok()
+    }
+
+    /// Returns the named lock's current acquisition according to the local replica.
+    #[doc(hidden)]
+    pub fn holding(&self, name: impl AsRef<[u8]>) -> Option<Holding> {
+        Holding::of(self.target(name))
     }
 
     /// Returns a handle for awaiting conditions on this collection, such as being online.
