@@ -216,7 +216,10 @@ impl Reader {
 
     /// Creates a reader for the interface at `root`, such as a mount point in a container.
     pub fn at(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into() }
+        let root = root.into();
+        Self {
+            root: std::path::absolute(&root).unwrap_or(root),
+        }
     }
 
     /// Reads the measurements of the local TDX guest.

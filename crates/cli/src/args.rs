@@ -1,7 +1,8 @@
 //! The arguments and parsers that several commands share.
 
 use {
-    crate::{admission::AdmissionArgs, names},
+    crate::{admission::AdmissionArgs, names, session::warn},
+    chrono::{DateTime, Datelike},
     clap::{
         Args, ValueHint,
         builder::{PossibleValuesParser, TypedValueParser},
@@ -13,7 +14,7 @@ use {
         network::{Preset, environment::parse_external_address},
     },
     mosaik_toolkit::network::{parse_host, parse_relay},
-    std::{net::SocketAddr, path::PathBuf},
+    std::{net::SocketAddr, path::PathBuf, time::SystemTime},
 };
 
 /// The arguments that identify a network and configure how to join it.
@@ -91,7 +92,21 @@ fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
 
 /// Parses a duration such as `500ms` or `1h30m`. A number without a unit means seconds.
 pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
-    let (mut rest, mut all) = (text.trim(), 0.0);
+    parse_span(text).map(|span| span.time)
+}
+
+/// A duration from the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) time: Duration,
+    /// Whether the user may have meant a longer time.
+    pub(crate) is_ambiguous: bool,
+}
+
+/// Warns of `6M` and `1h30`, which keep their meaning because scripts may rely on it.
+pub(crate) fn parse_span(text: &str) -> Result<Span, &'static str> {
+    let text = text.trim();
+    let (mut rest, mut all, mut doubts) = (text, 0.0, Vec::new());
     loop {
         let letters = |letter: char| letter.is_ascii_alphabetic();
         let (number, after) = rest.split_at(rest.find(letters).unwrap_or(rest.len()));
@@ -104,6 +119,14 @@ pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
             "d" => 86_400.0,
             _ => return Err("the units are ms, s, m, h and d"),
         };
+        match unit {
+            "M" => doubts
+                .push("`M` means minutes, not months; write `m` for minutes, or days as in 30d"),
+            "" if rest != text => {
+                doubts.push("the last number means seconds; give it a unit, as in 1h30m");
+            }
+            _ => {}
+        }
         let number: Result<f64, _> = number.trim().parse();
         let number = number.ok().filter(|number| *number >= 0.0);
         all += number.map_or(f64::INFINITY, |number| number * seconds);
@@ -113,10 +136,36 @@ pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
         }
     }
     if (0.0..=1e9).contains(&all) {
-        Ok(Duration::from_secs_f64(all))
+        for doubt in &doubts {
+            warn(format_args!(
+                "warning: {text:?} is {all} s, because {doubt}"
+            ));
+        }
+        Ok(Span {
+            time: Duration::from_secs_f64(all),
+            is_ambiguous: !doubts.is_empty(),
+        })
     } else {
         Err("expected seconds or a duration with a unit: 10, 0.5, 500ms, 2m, 1h30m")
     }
+}
+
+/// Parses a date and time with a zone, as in RFC 3339 or as this tool, `date` and databases print it.
+pub(crate) fn parse_instant(text: &str) -> Option<SystemTime> {
+    let text = text
+        .trim()
+        .to_ascii_uppercase()
+        .replace("UTC", "Z")
+        .replace('T', " ");
+    let relaxed = ["%F %T%.f %#z", "%F %R %#z"]
+        .into_iter()
+        .find_map(|format| DateTime::parse_from_str(&text, format).ok())
+        // `31-01-26` must not be read as the year 31.
+        .filter(|time| (1_000..10_000).contains(&time.year()));
+    DateTime::parse_from_rfc3339(&text)
+        .ok()
+        .or(relaxed)
+        .map(SystemTime::from)
 }
 
 /// Parses a preset from a fixed list of names, so that shells can complete them.

@@ -82,6 +82,11 @@ impl Failure {
         self
     }
 
+    pub(crate) fn replacing(mut self, text: &str, with: &str) -> Self {
+        self.message = self.message.replace(text, with);
+        self
+    }
+
     /// Prints the message, if there is one, and returns the code.
     pub(crate) fn report(&self) -> u8 {
         if !self.message.is_empty() {

@@ -20,6 +20,7 @@ mod io;
 mod manual_tests;
 mod names;
 mod process;
+mod secrets;
 mod session;
 mod terminal;
 
@@ -43,8 +44,10 @@ pub fn main(arguments: Vec<OsString>) -> u8 {
     run(arguments)
 }
 
-fn run(arguments: Vec<OsString>) -> u8 {
-    let matches = Cli::command().get_matches_from(arguments);
+fn run(mut arguments: Vec<OsString>) -> u8 {
+    commands::lock::keep_break_as_name(&mut arguments);
+    let matches = Cli::command().try_get_matches_from(arguments);
+    let matches = matches.unwrap_or_else(|error| secrets::hide_in_usage(error).exit());
     let cli = Cli::from_arg_matches(&matches);
     let cli = cli.unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
     session::remember_command(&matches);
@@ -70,7 +73,7 @@ fn run(arguments: Vec<OsString>) -> u8 {
     runtime.shutdown_background();
     let code = match outcome {
         Ok(()) => 0,
-        Err(failure) => failure.report(),
+        Err(failure) => secrets::hide_in_failure(failure, &matches).report(),
     };
     io::stderr::flush();
     code

@@ -8,7 +8,7 @@ use {
     },
     mosaik::{
         discovery::PeerInfo,
-        network::environment::bare_token,
+        network::environment::{bare_token, shown_path},
         tickets::{ChronoDuration, Jwt, JwtTicketBuilder, SigningKey, Ticket, Unproven},
     },
     mosaik_cli::Rule,
@@ -56,7 +56,7 @@ pub(crate) fn read_file<T, E: ToString>(
     let parsed = text
         .map_err(|why| why.to_string())
         .and_then(|text| parse(&text).map_err(|why| why.to_string()));
-    parsed.map_err(|why| Failure::invalid(format_args!("{}: {why}", path.display())))
+    parsed.map_err(|why| Failure::invalid(format_args!("{}: {why}", shown_path(path))))
 }
 
 /// Signs a ticket. `claims` is a JSON object.

@@ -33,10 +33,14 @@ impl Certificate {
         deprecated,
         reason = "the provider with post-quantum algorithms needs a C compiler, and clients use this one, too"
     )]
-    pub fn load(files: TlsFiles) -> Result<Arc<Self>, Error> {
+    pub fn load(mut files: TlsFiles) -> Result<Arc<Self>, Error> {
         let provider = Arc::new(ring::default_provider());
         let contents = read(&files)?;
         let key = parse(&files, &contents, &provider)?;
+        // The working directory may change before the files are read again.
+        for file in [&mut files.certificates, &mut files.key] {
+            *file = std::path::absolute(&*file).map_err(|error| invalid_file(file, &error))?;
+        }
         Ok(Arc::new(Self {
             files,
             provider,

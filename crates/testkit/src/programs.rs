@@ -6,7 +6,7 @@ use std::{
 };
 
 /// Each program with its Debian package.
-const PACKAGES: [(&str, &str); 11] = [
+const PACKAGES: [(&str, &str); 12] = [
     ("apt-get", "apt"),
     ("bash", "bash"),
     ("chromium", "chromium"),
@@ -16,6 +16,7 @@ const PACKAGES: [(&str, &str); 11] = [
     ("mount", "mount"),
     ("nft", "nftables"),
     ("node", "nodejs"),
+    ("script", "bsdutils"),
     ("tmux", "tmux"),
     ("unshare", "util-linux"),
 ];

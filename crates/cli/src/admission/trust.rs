@@ -6,7 +6,10 @@ use {
         files::{POLL_INTERVAL, Watched, in_file, read},
         session::say,
     },
-    mosaik::tickets::{Jwt, KeySet, Revocations, VerifyingKey},
+    mosaik::{
+        network::environment::anchored,
+        tickets::{Jwt, KeySet, Revocations, VerifyingKey},
+    },
     std::path::{Path, PathBuf},
 };
 
@@ -27,13 +30,13 @@ impl Trust {
         let keys = keys.map(|path| {
             let stem = path.file_stem().unwrap_or_default().to_string_lossy();
             let keys = KeySet::new(name.unwrap_or(&stem), &read(path)?);
-            Ok::<_, Failure>((path.to_owned(), keys.map_err(|why| in_file(path, why))?))
+            Ok::<_, Failure>((anchored(path), keys.map_err(|why| in_file(path, why))?))
         });
         let keys = keys.transpose()?;
         let revocations = revocations.map(|path| {
             let list = Revocations::new();
             revoke(&list, &read(path)?).map_err(|why| in_file(path, why))?;
-            Ok::<_, Failure>((path.to_owned(), list))
+            Ok::<_, Failure>((anchored(path), list))
         });
         let revocations = revocations.transpose()?;
         Ok(Self { keys, revocations })

@@ -21,7 +21,6 @@ use {
     core::{
         cell::Cell,
         fmt::{self, Display},
-        num::NonZeroUsize,
         time::Duration,
     },
     futures::SinkExt,
@@ -81,10 +80,10 @@ pub(crate) struct PubArgs {
     /// The stream's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     pub(crate) stream: String,
-    /// Send frames of this many bytes instead of lines.
+    /// Send frames of this size, such as 1400 or 64KiB, instead of lines.
     #[arg(
         long,
-        value_name = "BYTES",
+        value_name = "SIZE",
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "65536",
@@ -108,12 +107,10 @@ pub(crate) struct PubArgs {
 }
 
 fn parse_frame(text: &str) -> Result<usize, String> {
-    const MAX: usize = 16 << 20;
-    let bytes: NonZeroUsize = text.parse().map_err(|error| format!("{error}"))?;
-    if bytes.get() > MAX {
-        Err(format!("at most {MAX}"))
-    } else {
-        Ok(bytes.get())
+    const MAX: u64 = 16 << 20;
+    match super::topic::parse::size(text)? {
+        bytes @ 1..=MAX => Ok(bytes as usize),
+        _ => Err(format!("at least 1 byte, and at most {MAX}")),
     }
 }
 

@@ -67,14 +67,14 @@ pub(crate) struct RelayArgs {
     /// Maximum number of concurrent connections from one IP address.
     #[arg(long, value_name = "N", default_value_t = Limits::default().connections_per_address, value_parser = at_least_one)]
     connections_per_address: usize,
-    /// Bytes per second that one client may send [default: unlimited]
-    #[arg(long, value_name = "BYTES")]
+    /// Bytes per second that one client may send, such as 5MB [default: unlimited]
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
     rate: Option<NonZeroU32>,
     /// Maximum number of concurrent clients of one network [default: no separate limit]
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     connections_per_network: Option<usize>,
     /// Bytes per second that the clients of one network may send together [default: unlimited]
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
     rate_per_network: Option<NonZeroU32>,
     /// The UDP port on which nodes discover their public address for NAT traversal. Used only with
     /// --cert.
@@ -83,6 +83,13 @@ pub(crate) struct RelayArgs {
     /// Serve metrics in Prometheus' format at this address, at /metrics.
     #[arg(long, value_name = "ADDRESS")]
     metrics: Option<SocketAddr>,
+}
+
+fn rate(text: &str) -> Result<NonZeroU32, &'static str> {
+    let bytes = u32::try_from(super::topic::parse::size(text)?).ok();
+    bytes
+        .and_then(NonZeroU32::new)
+        .ok_or("at least 1 byte, and less than 4GiB")
 }
 
 fn at_least_one(text: &str) -> Result<usize, String> {

@@ -2,8 +2,12 @@
 
 use {
     crate::{
-        args::parse_time, failure::Failure, inspection::text::sections, io::shown::escape_controls,
-        session::say, terminal::text::printable,
+        args::{parse_instant, parse_time},
+        failure::Failure,
+        inspection::text::sections,
+        io::shown::escape_controls,
+        session::say,
+        terminal::text::printable,
     },
     chrono::{DateTime, SecondsFormat, Utc},
     clap::Args,
@@ -49,10 +53,9 @@ fn parse_delay(text: &str) -> Result<Duration, &'static str> {
 }
 
 fn parse_due(text: &str) -> Result<SystemTime, &'static str> {
-    let time = DateTime::parse_from_rfc3339(text.trim()).map(SystemTime::from);
-    let time = time.map_err(|_| {
-        "expected a time with seconds and a zone, such as 2026-01-31T08:00:00Z or 2026-01-31T09:00:00+01:00"
-    })?;
+    let time = parse_instant(text).ok_or(
+        "expected a time with a zone, such as 2026-01-31T08:00:00Z or 2026-01-31T09:00:00+01:00",
+    )?;
     within_limit(time.duration_since(SystemTime::now()).unwrap_or_default()).map(|_| time)
 }
 

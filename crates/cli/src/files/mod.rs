@@ -6,6 +6,7 @@ pub(crate) use reload::{POLL_INTERVAL, Watched};
 use {
     crate::failure::Failure,
     core::fmt::Display,
+    mosaik::network::environment::shown_path,
     mosaik_toolkit::files,
     std::{
         fs::File,
@@ -23,7 +24,7 @@ pub(crate) fn create_secret_file(path: &Path, line: &str) -> Result<(), Failure>
 }
 
 pub(crate) fn in_file(path: &Path, why: impl Display) -> Failure {
-    Failure::new(format!("{}: {why}", path.display()))
+    Failure::new(format!("{}: {why}", shown_path(path)))
 }
 
 /// Reads a text file in UTF-8, or in UTF-16 with a byte-order mark.

@@ -33,6 +33,19 @@ fn machines_without_ipv4_find_each_other_by_name_alone() {
     meet(&machines);
 }
 
+#[test]
+fn machines_find_each_other_on_an_interface_without_the_default_route() {
+    let beside_a_vpn = "link add vpn type veth peer name beyond\naddr add 10.79.0.1/24 dev vpn\n\
+        link set vpn up\nlink set beyond up\nroute replace default dev vpn\n";
+    for routing in [beside_a_vpn, "route del default\n"] {
+        let Some(machines) = or_skip("network namespaces", machines()) else {
+            return;
+        };
+        machines[0].ip(routing).unwrap();
+        meet(&machines);
+    }
+}
+
 fn meet(machines: &[Namespace; 2]) {
     // Separate runtime directories rule out discovery through the file system.
     let places = [Place::new(), Place::new()];

@@ -230,8 +230,24 @@ fn explanation(catalog: &Catalog, need: Need) -> String {
     missing + &findings(catalog, need)
 }
 
+/// Explains a wait for something that only this node offers.
+fn only_here(catalog: &Catalog, need: Need) -> Option<&'static str> {
+    let is_only_here = |offers: &dyn Fn(&PeerEntry) -> bool| {
+        offers(catalog.local()) && !catalog.peers().any(offers)
+    };
+    match need {
+        Need::Producers(stream) => is_only_here(&|node| node.streams().contains(&stream))
+            .then_some("the only producer is on this node, and a stream connects only different nodes; "),
+        Need::Consumers(stream) => (catalog.local().consumers_of(&stream) > Some(0) && catalog.wanting(stream).count() == 0)
+            .then_some("the only consumer is on this node, and a stream connects only different nodes; "),
+        Need::Handlers(function) => is_only_here(&|node| node.functions().contains(&function))
+            .then_some("the only handler is on this node, and a caller uses it only with `include_local`, and if each admits the other; "),
+        Need::Members(_) => None,
+    }
+}
+
 fn findings(catalog: &Catalog, need: Need) -> String {
-    let mut text = String::new();
+    let mut text = only_here(catalog, need).unwrap_or_default().to_owned();
     if catalog.peers_count() == 0 {
         text += "no peers were found (do all nodes use the same network name, and can they reach \
          each other?)";

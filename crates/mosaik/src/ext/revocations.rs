@@ -5,7 +5,7 @@ use {
         collections::Set,
         network::Network,
         tickets::{Revocation, Revocations},
-        util::{BlockingCalls, warn_while_slow},
+        util::{BlockingCalls, paths::anchored, warn_while_slow},
     },
     mosaik_primitives::text::decode,
     std::{
@@ -50,7 +50,7 @@ pub fn revocations_from_file(
     unreadable: Unreadable,
 ) -> io::Result<Revocations> {
     let mut file = File {
-        path: path.into().into(),
+        path: anchored(path).into(),
         list: Revocations::new(),
         unreadable,
         reads: BlockingCalls::new(READ_TIMEOUT),

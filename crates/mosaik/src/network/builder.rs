@@ -20,7 +20,10 @@ use {
         streams,
         tickets::{Ticket, TicketValidator},
         transport::Preset,
-        util::{NetworkId, PeerId, impl_debug},
+        util::{
+            NetworkId, PeerId, impl_debug,
+            paths::{anchored, shown_path},
+        },
     },
     iroh::{RelayMode, SecretKey},
     mosaik_primitives::Limits,
@@ -155,9 +158,9 @@ impl NetworkBuilder {
             port: environment::port()?,
             location: environment::location()?,
             external: environment::external_addresses()?.into_iter().collect(),
-            data_dir: environment::path(environment::DATA_DIR),
+            data_dir: environment::path(environment::DATA_DIR).map(anchored),
             from_env: Admission::read()?,
-            credentials: environment::credentials_file()?,
+            credentials: environment::credentials_file()?.map(CredentialsFile::anchor),
             ..Self::default()
         };
         builder.keepers.role = environment::role()?;
@@ -328,7 +331,7 @@ impl NetworkBuilder {
     pub fn with_ticket_file(mut self, path: impl Into<PathBuf>) -> std::io::Result<Self> {
         let path = path.into();
         let file = TicketFile::read(&path)
-            .map_err(|why| std::io::Error::other(format!("{}: {why}", path.display())))?;
+            .map_err(|why| std::io::Error::other(format!("{}: {why}", shown_path(&path))))?;
         self.from_env.tickets.push(file);
         Ok(self)
     }
@@ -340,7 +343,7 @@ impl NetworkBuilder {
     ///
     /// Starting fails with [`Error::Credentials`] if the file is damaged or has expired.
     pub fn with_credentials_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.credentials = Some(path.into());
+        self.credentials = Some(CredentialsFile::anchor(path.into()));
         self
     }
 
@@ -401,7 +404,7 @@ impl NetworkBuilder {
     /// [`with_damaged_data`](Self::with_damaged_data). Default: no directory, everything is kept in
     /// memory.
     pub fn with_data_dir<VALUE: Into<PathBuf>>(mut self, value: VALUE) -> Self {
-        self.data_dir = Some(value.into());
+        self.data_dir = Some(anchored(value));
         self
     }
 

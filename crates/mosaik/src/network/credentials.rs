@@ -11,6 +11,7 @@ use {
             Probe, problem_kind,
             report::{Problem, Report, Subject},
         },
+        util::paths::{anchored, is_content, shown_path},
     },
     chrono::{DateTime, Utc},
     core::time::Duration,
@@ -65,19 +66,24 @@ async fn fetch_new_tickets(access: Arc<Access>, discovery: Discovery) {
 }
 
 impl CredentialsFile {
+    /// Fixes the file against later changes of the working directory. A secret stays recognisable, so that `open` hides it.
+    pub(super) fn anchor(path: PathBuf) -> PathBuf {
+        if is_content(&path) {
+            path
+        } else {
+            anchored(path)
+        }
+    }
+
     pub(super) fn open(path: PathBuf, network: NetworkId, role: Role) -> Result<Self, Error> {
-        // An error would print the secret.
-        if path.to_string_lossy().contains("certificate ey")
-            || path.to_string_lossy().contains('\n')
-            || path.as_os_str().is_empty()
-        {
+        if path.as_os_str().is_empty() {
             return Err(Error(
-                "expected the path of a credentials file, but got its content or nothing".into(),
+                "expected the path of a credentials file, but got nothing".into(),
             ));
         }
         let own = read(&path)
             .and_then(|own| check_start(&own, role).map(|()| own))
-            .map_err(|why| Error(format!("{}: {why}", path.display())))?;
+            .map_err(|why| Error(format!("{}: {why}", shown_path(&path))))?;
         let name = network
             .name()
             .map_or_else(|| network.to_string(), |it| it.to_string());

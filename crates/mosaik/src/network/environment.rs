@@ -2,7 +2,11 @@
 
 mod mistakes;
 
-pub use {super::ticket_file::bare_token, mistakes::Mistake};
+pub use {
+    super::ticket_file::bare_token,
+    crate::util::paths::{anchored, has_secret_label, shown_path},
+    mistakes::Mistake,
+};
 use {
     super::{
         Error, identity,
@@ -177,7 +181,7 @@ pub(super) struct Admission {
 impl Admission {
     pub(super) fn read() -> Result<Self, Error> {
         let in_file = |variable, file: &Path, why: String| {
-            invalid(variable, format_args!("{}: {why}", file.display()))
+            invalid(variable, format_args!("{}: {why}", shown_path(file)))
         };
         let read = |variable, text: &str| {
             parse_identity(text).map(|key| (key, Mistake::in_identity(text), variable))
@@ -225,7 +229,7 @@ impl Admission {
     pub(super) fn check_data_dir(&self, chosen: Option<&Path>) -> Result<(), Error> {
         self.data_dir
             .as_deref()
-            .filter(|it| chosen == Some(it))
+            .filter(|given| chosen == Some(anchored(*given).as_path()))
             .map_or(Ok(()), check_data_dir)
     }
 

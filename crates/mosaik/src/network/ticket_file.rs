@@ -4,6 +4,7 @@ use {
     crate::{
         discovery::Discovery,
         tickets::{Jwt, Ticket, Unproven},
+        util::paths::anchored,
     },
     core::time::Duration,
     mosaik_primitives::text,
@@ -28,7 +29,7 @@ impl TicketFile {
         let token = bare_token(&read_text(path)?);
         Unproven::read(token.as_bytes()).map_err(|why| format!("not a ticket: {why}"))?;
         Ok(Self {
-            path: path.to_owned(),
+            path: anchored(path),
             ticket: Ticket::new(Jwt::CLASS, token.into()),
         })
     }

@@ -12,6 +12,7 @@ pub(crate) mod late;
 pub(crate) mod leases;
 mod log_once;
 mod meter;
+pub(crate) mod paths;
 pub(crate) mod pinned;
 pub(crate) mod progress;
 mod quota;

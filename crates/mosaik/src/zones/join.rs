@@ -141,7 +141,7 @@ impl<'n> JoinBuilder<'n> {
     /// Keeps the member's groups and collections in a directory, encrypted and authenticated.
     /// Default: everything is kept in memory, and is lost when all members have stopped.
     pub fn with_data_dir(mut self, directory: impl Into<PathBuf>) -> Self {
-        self.directory = Some(directory.into());
+        self.directory = Some(crate::util::paths::anchored(directory));
         self
     }
 

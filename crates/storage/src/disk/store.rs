@@ -186,6 +186,9 @@ impl DiskStore {
         options: DiskOptions,
         through: impl FnOnce(Media) -> Media,
     ) -> Result<Self, OpenError> {
+        // The working directory may change while the store is open.
+        let absolute = std::path::absolute(directory);
+        let directory = absolute.as_deref().unwrap_or(directory);
         let directory_lock = DirectoryLock::take(directory)?;
         scrub::clear(directory)?;
         let opened = open_files(directory, |media| initialize(media, options)).and_then(|media| {

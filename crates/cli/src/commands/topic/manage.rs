@@ -4,6 +4,7 @@ use {
     super::{Client, FilterArgs, Target, parse},
     crate::{
         admission::TopicTickets,
+        args::Span,
         failure::Failure,
         inspection::text::sections,
         io::{confirm::confirm, shown::escape_controls, units},
@@ -12,12 +13,11 @@ use {
         terminal::text::{printable, safe},
     },
     clap::{Args, ValueEnum},
-    core::time::Duration,
     mosaik::{
         inspect::TopicReport,
         topics::{self, Config, Error, Start, WhenFull},
     },
-    std::io::{self, Write},
+    std::io::{self, IsTerminal, Write},
 };
 
 #[derive(Debug, Args)]
@@ -44,7 +44,7 @@ pub(crate) struct ConfigureArgs {
     max_bytes: Option<u64>,
     /// Remove items at this age, such as 7d. A new topic has `none`.
     #[arg(long, value_name = "AGE", value_parser = parse::age)]
-    max_age: Option<Duration>,
+    max_age: Option<Span>,
     /// Whether to keep unacknowledged items and refuse new ones, as a new topic does, or to remove them too.
     #[arg(long, value_name = "POLICY", ignore_case = true)]
     when_full: Option<Policy>,
@@ -148,7 +148,11 @@ pub(super) async fn configure(args: &ConfigureArgs) -> Result<(), Failure> {
         .max_bytes
         .into_iter()
         .fold(config, Config::with_max_bytes);
-    let config = args.max_age.into_iter().fold(config, Config::with_max_age);
+    let config = args
+        .max_age
+        .into_iter()
+        .map(|age| age.time)
+        .fold(config, Config::with_max_age);
     args.target
         .run(async |topic| {
             let has_limits = args.max_bytes.is_some() || args.max_age.is_some() || policy.is_some();
@@ -169,6 +173,19 @@ pub(super) async fn configure(args: &ConfigureArgs) -> Result<(), Failure> {
             }
             if let Err(error @ (Error::Unavailable(_) | Error::Closed)) = removed {
                 return Err(error.into());
+            }
+            if let Some(age) = args.max_age.filter(|age| age.is_ambiguous)
+                && io::stdin().is_terminal()
+                && !matches!(removed, Ok((0, _)))
+            {
+                let items = removed
+                    .as_ref()
+                    .map_or("items", |(_, items)| items.as_str());
+                let seconds = age.time.as_secs_f64();
+                confirm(&format!(
+                    "set a maximum age of {seconds} s and remove {items}"
+                ))
+                .await?;
             }
             topic.configure(config).await?;
             match removed {

@@ -1,14 +1,18 @@
 //! Parses positions, sizes and ages.
 
 use {
-    crate::args::parse_time, chrono::DateTime, core::time::Duration, mosaik::topics::Start,
+    crate::args::{Span, parse_instant, parse_span, parse_time},
+    core::time::Duration,
+    mosaik::topics::Start,
     std::time::SystemTime,
 };
 
 pub(super) fn start(text: &str) -> Result<Start, &'static str> {
-    let text = text.trim().to_ascii_lowercase();
+    let given = text.trim();
+    let text = given.to_ascii_lowercase();
     let ago = || {
-        let age = Some(text.trim_end_matches("ago").trim())
+        // The unit keeps its case, so that `M` gets its warning.
+        let age = Some(given[..text.trim_end_matches("ago").len()].trim())
             .filter(|it| it.ends_with(char::is_alphabetic))?;
         SystemTime::now().checked_sub(parse_time(age).ok()?)
     };
@@ -16,7 +20,7 @@ pub(super) fn start(text: &str) -> Result<Start, &'static str> {
         ("first", _) => Ok(Start::First),
         ("now", _) => Ok(Start::Now),
         (_, Ok(offset)) => Ok(Start::Offset(offset)),
-        _ => DateTime::parse_from_rfc3339(&text).ok().map(SystemTime::from).or_else(ago).map(Start::Time)
+        _ => parse_instant(given).or_else(ago).map(Start::Time)
             .ok_or("expected first, now, an offset, an age such as 2h, or a time such as 2026-01-31T08:00:00Z"),
     }
 }
@@ -57,14 +61,17 @@ pub(crate) fn size(text: &str) -> Result<u64, &'static str> {
     Ok((number * f64::powi(base, power)) as u64)
 }
 
-pub(super) fn age(text: &str) -> Result<Duration, &'static str> {
+pub(super) fn age(text: &str) -> Result<Span, &'static str> {
     match text.trim() {
-        none if none.eq_ignore_ascii_case("none") => Ok(Duration::MAX),
+        none if none.eq_ignore_ascii_case("none") => Ok(Span {
+            time: Duration::MAX,
+            is_ambiguous: false,
+        }),
         // Taking days for seconds would remove every item.
         bare if bare.parse::<f64>().is_ok() => {
             Err("an age needs a unit, as in 7d or 90s, or must be `none`")
         }
-        age => parse_time(age),
+        age => parse_span(age),
     }
 }
 
@@ -96,5 +103,9 @@ fn arguments_are_read_as_people_write_them() {
         assert_eq!(header(text), Ok(("a".to_owned(), "b=c:d".to_owned())));
     }
     assert!(header("a").is_err() && offset("1,2").is_err() && offset(" 17\r") == Ok(17));
-    assert!(age("7").is_err() && age("7d").is_ok() && age("None") == Ok(Duration::MAX));
+    assert!(
+        age("7").is_err()
+            && age("7d").is_ok()
+            && age("None").map(|age| age.time) == Ok(Duration::MAX)
+    );
 }

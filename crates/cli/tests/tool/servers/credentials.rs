@@ -17,7 +17,7 @@ pub(super) const ANY: &str = "read write work manage";
 pub(super) const WRITE: &str = "write manage";
 
 /// Each command with its arguments, in which `@` is the service's name, and the services that may run it.
-const ROWS: [(&str, &str, &str); 44] = [
+const ROWS: [(&str, &str, &str); 47] = [
     ("map get", "@/m a", READ),
     ("map ls", "@/m", READ),
     ("map watch", "@/m", READ),
@@ -41,6 +41,7 @@ const ROWS: [(&str, &str, &str); 44] = [
     ("queue delete", "@/q --yes", WRITE),
     ("queue migrate", "@/q --to-version 2 --yes", "manage"),
     ("lock", "@/l -- true", WRITE),
+    ("lock break", "@/held --yes", WRITE),
     ("topic pub", "@/t item", WRITE),
     ("topic sub", "@/t --from first --until-end", "read manage"),
     (
@@ -61,6 +62,8 @@ const ROWS: [(&str, &str, &str); 44] = [
     ("topic delete", "@/t --yes", "manage"),
     ("drop", "@/t --yes", "manage"),
     ("import", "all.export @/t", "manage"),
+    ("cluster status", "", ""),
+    ("cluster upgrade", "--yes", ""),
     ("purge", "--yes", ""),
     ("grant", "@ --read x", ""),
     ("revoke", "@ --all", ""),
@@ -91,7 +94,7 @@ pub(super) fn save(shell: &Shell, file: &str, line: &str) {
     fs::write(shell.0.file(file), shell.output(line).join("\n")).unwrap();
 }
 
-fn secured() -> (Shell, Process) {
+pub(super) fn secured() -> (Shell, Process) {
     let shell = Shell(Place::new());
     shell.output("credentials init root");
     save(&shell, "server", "credentials issue root --server");
@@ -118,7 +121,7 @@ fn commands(shell: &Shell, parent: &str) -> Vec<String> {
         .filter(|it| *it != "help");
     names
         .flat_map(|name| match name {
-            "map" | "queue" | "topic" | "credentials" => commands(shell, name),
+            "map" | "queue" | "topic" | "credentials" | "cluster" => commands(shell, name),
             _ => vec![format!("{parent} {name}").trim().to_owned()],
         })
         .collect()
@@ -169,6 +172,7 @@ fn run_rows(shell: &Shell, service: &str, program: &str, proof: Proof) -> Vec<St
             .iter()
             .any(|it| command.starts_with(it))
             || [
+                "break",
                 "migrate",
                 "loss",
                 "pending",
@@ -180,8 +184,14 @@ fn run_rows(shell: &Shell, service: &str, program: &str, proof: Proof) -> Vec<St
             .iter()
             .any(|it| command.ends_with(it))
     };
+    let lacks = |command: &str| {
+        program != TOOL && (command == "lock break" || command.starts_with("cluster"))
+    };
     let mut wrong = Vec::new();
-    for (command, arguments, rights) in ROWS.into_iter().filter(|row| !has_ticket || !is_new(row.0))
+    for (command, arguments, rights) in ROWS
+        .into_iter()
+        .filter(|row| !lacks(row.0))
+        .filter(|row| !has_ticket || !is_new(row.0))
     {
         let lacks_replica = has_ticket && REPLICATING.contains(&command);
         let (mut tool, is_allowed) = (
@@ -235,6 +245,11 @@ fn run_table(shell: &Shell, program: &str, proof: Proof) {
             shell
                 .start(&line.replace('%', ADMIN).replace('@', service))
                 .wait(seconds(60));
+        }
+        if proof == Proof::File {
+            super::surroundings::hold(shell, &format!("{ADMIN} {service}/held"))
+                .0
+                .kill();
         }
     }
     shell.output(&format!("export {ADMIN} all.export"));

@@ -18,7 +18,7 @@ use {
     iroh::{EndpointAddr, Watcher},
     mosaik_primitives::Digest,
     std::{
-        collections::HashSet,
+        collections::{BTreeSet, HashSet},
         net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
         time::Duration,
     },
@@ -39,14 +39,26 @@ const MAX_PEERS: usize = 256;
 const IDLE_CADENCE: Duration = Duration::from_secs(16);
 /// The answers per second among idle nodes: two for each query, as among other nodes.
 const IDLE_RESPONSE_RATE: f32 = 0.125;
+/// Each interface takes a socket, and a host of containers can have thousands.
+const MAX_INTERFACES: usize = 32;
+/// A DNS query without questions, which nobody answers.
+const EMPTY_QUERY: [u8; 12] = [0; 12];
 const RELAY_ATTRIBUTE: &str = "relay";
 
 /// The settings of a responder, which is replaced when they change.
 #[derive(PartialEq)]
 struct Responder {
     address: EndpointAddr,
-    families: IpClass,
+    reach: Reach,
     is_idle: bool,
+}
+
+/// Where a responder sends and listens.
+#[derive(Clone, PartialEq)]
+struct Reach {
+    families: IpClass,
+    /// Empty if the routing table's choice is the only one.
+    interfaces: Vec<Ipv4Addr>,
 }
 
 /// Announces this node on the local network and contacts the peers found there.
@@ -60,7 +72,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
     links.tasks().spawn(async move {
         let (sender, mut answers) = mpsc::channel::<EndpointAddr>(MAX_PEERS);
         let (mut settings, mut running, mut warned) = (None, None, false);
-        let (mut families, mut tried) = (None, HashSet::new());
+        let (mut reach, mut tried) = (None::<Reach>, HashSet::new());
         let mut ticks = tokio::time::interval(RETRY_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -73,13 +85,13 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
                     }
                     continue;
                 }
-                Some(new) = addresses.next() => (address, families) = (new, None),
+                Some(new) = addresses.next() => (address, reach) = (new, None),
                 _ = ticks.tick() => tried.clear(),
             }
-            families = families.or_else(|| usable_families(&address));
-            let wanted = families.map(|families| Responder {
+            reach = reach.or_else(|| Reach::of(&address));
+            let wanted = reach.clone().map(|reach| Responder {
                 address: address.clone(),
-                families,
+                reach,
                 is_idle: introducer.state.is_idle(),
             });
             if wanted == settings {
@@ -112,7 +124,8 @@ impl Responder {
             .encode(self.address.id.as_bytes())
             .to_ascii_lowercase();
         let mut discoverer = Discoverer::new_interactive(service.to_owned(), id)
-            .with_ip_class(self.families)
+            .with_ip_class(self.reach.families)
+            .with_multicast_interfaces_v4(self.reach.interfaces.clone())
             .with_callback(move |id, peer| {
                 if let Some(address) = address_of(id, peer) {
                     // If the queue is full, the peer answers again later.
@@ -153,23 +166,59 @@ fn address_of(id: &str, peer: &Peer) -> Option<EndpointAddr> {
     )
 }
 
-/// Checks for a multicast route without sending packets. A host can have an address but no route.
-fn usable_families(own: &EndpointAddr) -> Option<IpClass> {
-    let mut outside = own
-        .ip_addrs()
-        .filter(|it| !it.ip().is_loopback())
-        .peekable();
-    outside.peek()?;
-    if UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
-        .and_then(|it| it.connect(GROUP_V4))
-        .is_ok()
-    {
-        // This queries over IPv4, and answers over both families.
-        return Some(IpClass::Auto);
+impl Reach {
+    fn of(own: &EndpointAddr) -> Option<Self> {
+        let outside = || own.ip_addrs().filter(|address| !address.ip().is_loopback());
+        outside().next()?;
+        let routed = routed_interface();
+        let others: BTreeSet<_> = outside()
+            .filter_map(ipv4)
+            .filter(|ip| Some(*ip) != routed)
+            .collect();
+        let others = others.into_iter().filter(|ip| can_send(*ip, GROUP_V4));
+        let mut interfaces: Vec<_> = others.take(MAX_INTERFACES - 1).collect();
+        let families = if !interfaces.is_empty() {
+            interfaces.extend(routed.filter(|ip| can_send(*ip, GROUP_V4)));
+            // With a list of interfaces, queries also go out over IPv6, and each failure is logged.
+            if can_send(Ipv6Addr::UNSPECIFIED, (GROUP_V6, GROUP_V4.port()).into()) {
+                IpClass::Auto
+            } else {
+                IpClass::V4Only
+            }
+        } else if routed.is_some() {
+            // This queries over IPv4, and answers over both families.
+            IpClass::Auto
+        } else {
+            let joined = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))
+                .and_then(|socket| socket.join_multicast_v6(&GROUP_V6, 0));
+            (outside().any(SocketAddr::is_ipv6) && joined.is_ok()).then_some(IpClass::V6Only)?
+        };
+        Some(Self {
+            families,
+            interfaces,
+        })
     }
-    let joined = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))
-        .and_then(|it| it.join_multicast_v6(&GROUP_V6, 0));
-    (outside.any(SocketAddr::is_ipv6) && joined.is_ok()).then_some(IpClass::V6Only)
+}
+
+const fn ipv4(address: &SocketAddr) -> Option<Ipv4Addr> {
+    match address {
+        SocketAddr::V4(address) => Some(*address.ip()),
+        SocketAddr::V6(_) => None,
+    }
+}
+
+/// Returns the address of the interface with the route for multicast. A host can have an address but no route.
+fn routed_interface() -> Option<Ipv4Addr> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    socket.connect(GROUP_V4).ok()?;
+    ipv4(&socket.local_addr().ok()?)
+}
+
+/// Rules out external addresses, and tunnels that refuse multicast only when it is sent.
+fn can_send(from: impl Into<IpAddr>, group: SocketAddr) -> bool {
+    UdpSocket::bind(SocketAddr::new(from.into(), 0))
+        .and_then(|socket| socket.send_to(&EMPTY_QUERY, group))
+        .is_ok()
 }
 
 /// Delays the end of startup discovery until mDNS peers have had time to respond. The wait ends

@@ -120,8 +120,10 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     }
 
     /// Calls the handler on `peer`, without waiting for it to appear. A refusal is not retried.
+    ///
+    /// The library's own calls go through here. They inherit no deadline, because a handler may outlive its own.
     pub(crate) async fn call_peer(&self, peer: &PeerId, req: Req) -> Result<Res, CallError<E>> {
-        let encoded_call = self.request(req).encode(false)?;
+        let encoded_call = self.request(req).independent().encode(false)?;
         let candidate = self.pool.candidates.borrow().get(peer).cloned();
         let candidate = candidate.ok_or(CallError::Unavailable)?;
         decode_unary(self.pool.call_once(&candidate, &encoded_call).await?)

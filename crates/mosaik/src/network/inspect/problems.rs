@@ -260,7 +260,7 @@ pub(super) fn of_activity(report: &mut Report) {
             .iter()
             .any(|problem| problem.subject == wait.subject);
         if is_unusual && !is_explained && wait.for_ms >= WAITING_MS {
-            let remedy = "Start one, or check the name and the required tickets.";
+            let remedy = "Start one on another node, or check the name and the required tickets.";
             let problem = warning(kind, &wait.subject, wait.detail.clone(), remedy);
             report.problems.push(problem);
         }

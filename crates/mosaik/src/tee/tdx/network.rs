@@ -105,7 +105,7 @@ impl NetworkTdxOps<'_> {
         store: &CollateralStore,
         file: impl Into<PathBuf>,
     ) -> io::Result<()> {
-        let file = file.into();
+        let file = crate::util::paths::anchored(file);
         collateral::restore(store, &file)?;
         let task = collateral::keep(store.clone(), file);
         self.network.discovery().tasks().spawn(task);

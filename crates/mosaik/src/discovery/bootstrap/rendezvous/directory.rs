@@ -5,8 +5,9 @@
 
 use {
     super::note::{EXPIRY, Note},
-    crate::util::{NetworkId, PeerId},
+    crate::util::{NetworkId, PeerId, paths::anchored},
     mosaik_primitives::Digest,
+    parking_lot::Mutex,
     rustix::{
         fd::{AsFd, BorrowedFd, OwnedFd},
         fs::{self, AtFlags, Dir, FileType, Mode, OFlags},
@@ -49,6 +50,16 @@ pub(super) struct Location {
 #[derive(Debug)]
 pub(super) struct Directory(pub(super) OwnedFd);
 
+/// The variables are read at every use, but a relative one must not follow the working directory.
+fn as_first_resolved(base: PathBuf) -> PathBuf {
+    static RESOLVED: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::new(BTreeMap::new());
+    let mut resolved = RESOLVED.lock();
+    resolved
+        .entry(base)
+        .or_insert_with_key(|base| anchored(base))
+        .clone()
+}
+
 impl Location {
     /// Returns all directories in which this user's nodes advertise their addresses for `network`.
     pub(super) fn all(network: &NetworkId) -> Vec<Self> {
@@ -65,7 +76,9 @@ impl Location {
         };
         let bases = bases(user, from_env, std::env::temp_dir(), is_own);
         let bases = bases.into_iter();
-        bases.map(|base| Self::under(base, network)).collect()
+        bases
+            .map(|base| Self::under(as_first_resolved(base), network))
+            .collect()
     }
 
     /// Opens the directories called `name`, which all networks share. Skips unusable ones silently,

@@ -32,7 +32,7 @@ pub(super) struct Files {
 impl Files {
     pub(super) fn from_env() -> Option<Self> {
         Some(Self {
-            path: variable(COLLATERAL_ENV)?.into(),
+            path: crate::util::paths::anchored(variable(COLLATERAL_ENV)?),
             read: BTreeMap::new(),
             reported: BTreeSet::new(),
         })
