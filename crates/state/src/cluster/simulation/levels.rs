@@ -42,7 +42,7 @@ fn history(dice: &mut Dice) -> Verdict {
             0 if has_slot && topics.contains(&group) => drop(published.insert(group)),
             1 => drop([topics.remove(&group), published.remove(&group)]),
             16.. if has_slot && topics.len() - published.len() < MIN_UNWRITTEN => {
-                drop(topics.insert(group))
+                topics.insert(group);
             }
             _ => {}
         }
