@@ -48,6 +48,7 @@ ROWS: dict[str, tuple[str, Callable[[Any], object]]] = {
     "Topic.reader": ("read manage", lambda it: it.reader("first").recv(TIMEOUT)),
     "Topic.worker": (WORK, lambda it: it.worker("work").recv(TIMEOUT).done()),
     "Topic.publish": (WRITE, lambda it: it.publish(1)),
+    "Topic.publish_with_receipt": (WRITE, lambda topic: topic.publish_with_receipt(1)),
     "Topic.publish_many": (WRITE, lambda it: it.publish_many([1])),
     "Topic.dead_letters": (WRITE, lambda it: it.dead_letters().publish(1)),
     "Topic.batch": (WRITE, lambda it: it.batch().publish(1).commit()),

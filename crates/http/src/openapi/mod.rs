@@ -11,7 +11,7 @@ use {
         objects::{self, Shapes},
         problem::{Kind, Problem},
         request::{ESCAPE, Request},
-        routes::{ACCESS_TOKEN, NAMES, ROUTES},
+        routes::{ACCESS_TOKEN, NAMES, REQUIRE_SERVICE, ROUTES},
         services::Services,
     },
     futures::{StreamExt, TryStreamExt, future::BoxFuture, stream},
@@ -231,6 +231,14 @@ fn build(objects: &[Described], needs_tokens: bool) -> Value {
             let path = route.path.replace("{name}", &object.segment());
             let operation = types.operation(route, &path, &identifier, &mut components);
             paths[path][route.method.as_str().to_ascii_lowercase()] = operation;
+        }
+    }
+    // Without credentials, a gateway recognizes no service, and refuses the parameter.
+    if !needs_tokens {
+        for (_, item) in paths.as_object_mut().into_iter().flatten() {
+            if let Some(Value::Array(parameters)) = item.pointer_mut("/post/parameters") {
+                parameters.retain(|parameter| parameter["name"] != REQUIRE_SERVICE.name);
+            }
         }
     }
     let mut document = json!({
