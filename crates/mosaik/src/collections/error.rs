@@ -100,7 +100,7 @@ pub enum Error<T> {
     MigrationFailed(T, String),
     /// The servers have reached their [limit](crate::keepers::Server::with_max_bytes) on data.
     #[error(
-        "The servers are full: remove entries, or raise their --max-bytes or the prefix's `mosaik limit`. A write must also fit into the room that its prefix has left"
+        "The servers are full: remove entries, or raise their --max-bytes or the prefix's `mosaik limit`"
     )]
     Full(T),
     /// This node's [credentials](crate::credentials) lack a grant, have expired or have been revoked. The text has the reason and the remedy.

@@ -17,15 +17,12 @@ fn peer(server: &Process) -> String {
     format!("--peer {}", line.rsplit(' ').next().unwrap())
 }
 
-/// Checks that no command creates a collection called `kept`, or recommends that.
+/// Checks that only `keep` creates a collection called `kept`, with a warning, and that no command recommends `keep`.
 fn assert_no_private_copy(shell: &Shell, why: &str) {
     let lines = [
         "lock -n shop kept --timeout 5 -- true",
         "map set -n shop kept tea 2 --timeout 5",
         "queue push -n shop kept job --timeout 5",
-        "lock keep -n shop kept",
-        "map keep -n shop kept",
-        "queue keep -n shop kept",
     ];
     for (line, mut tool) in lines.map(|line| (line, shell.start(line))) {
         assert!(!tool.wait(seconds(60)).success(), "{line}");
@@ -34,6 +31,13 @@ fn assert_no_private_copy(shell: &Shell, why: &str) {
             said.contains(why) && said.contains(FORGET) && !said.contains(" keep`"),
             "{line}: {said}"
         );
+    }
+    for keeper in
+        ["lock", "map", "queue"].map(|kind| shell.start(&format!("{kind} keep -n shop kept")))
+    {
+        assert!(says(&keeper, "is a private copy").contains(why));
+        says(&keeper, "can be used");
+        stop(keeper);
     }
 }
 
