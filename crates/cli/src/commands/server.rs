@@ -7,7 +7,7 @@ use {
     },
     crate::{
         admission::{RoleArgs, Rule},
-        args::{ListenArgs, NetworkArgs},
+        args::{ListenArgs, NetworkArgs, parse_time},
         environment,
         failure::Failure,
         session::{self, say},
@@ -24,7 +24,7 @@ use {
     mosaik::{
         Network,
         keepers::{Role, RoleError, Server},
-        network::http::HttpServer,
+        network::{NetworkBuilder, http::HttpServer},
     },
     std::{collections::BTreeSet, io, net::SocketAddr, path::PathBuf},
     tokio::{net::TcpListener, sync::watch, time::sleep},
@@ -33,8 +33,8 @@ use {
 pub(crate) const HELP: &str = "\
 Without --role, this is a single server:
   mosaik server -n shop --data-dir data
-Or start three, each with its own directory. Any one of them may then fail:
-  mosaik server -n shop --role keeper:3 --data-dir a --node-name a
+Or start three, each with its own directory. Any one of them may then fail, and a new one replaces it:
+  mosaik server -n shop --role server:3 --preset local --data-dir a --node-name a
 Programs and commands use them in the role of a client:
   mosaik map set -n shop --role client prices tea 250";
 
@@ -56,6 +56,15 @@ pub(crate) struct ServerArgs {
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     listen: ListenArgs,
+    /// Under server:N, run beyond this machine without a rule for keepers, so that any node of the network can gain a vote.
+    #[arg(long)]
+    open: bool,
+    /// Under server:N, replace a server that has been missing for this long, or for 10s beside a new server without data [default: 60s]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    replace_after: Option<Duration>,
+    /// Have the servers whose --location is nearest to this one lead the busy topics and collections.
+    #[arg(long, value_name = "PATH")]
+    leader_location: Option<mosaik::discovery::Location>,
     /// Serve /livez and /readyz over HTTP.
     #[arg(long, value_name = "ADDRESS:PORT")]
     health: Option<SocketAddr>,
@@ -101,7 +110,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let role = args.role.role()?.unwrap_or(Role::Keeper { of: 1 });
     if role == Role::Client {
         return Err(Failure::usage(
-            "a server needs --role keeper:N, where N is the number of servers",
+            "a server needs --role keeper:N or server:N, where N is the number of servers",
         ));
     }
     let directory = args
@@ -117,8 +126,17 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     }
     let addresses = BTreeSet::from_iter(args.listen.listen);
     let node = args.role.apply(args.network.builder(Vec::new())?)?;
-    let node = node.with(|it| {
-        it.with_addresses(addresses)
+    let node = node.with(|mut builder| {
+        if let Some(location) = args.leader_location {
+            builder = builder.with_leader_location(location);
+        }
+        if args.open {
+            builder = builder.allow_any_server();
+        }
+        args.replace_after
+            .into_iter()
+            .fold(builder, NetworkBuilder::with_replace_after)
+            .with_addresses(addresses)
             .with_role(role)
             .with_prometheus_addr(args.metrics)
     });
@@ -146,10 +164,15 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
         .into_iter()
         .fold(server, Server::with_max_bytes);
     let health = watch::Sender::new(Health::of(&network));
+    let hand_over = async {
+        session::interrupted().await;
+        Server::hand_over(&network).await;
+    };
+    let stop = async { tokio::join!(gateway::serve(&network, gateway), hand_over) };
     let outcome = tokio::select! {
         biased;
         Err(error) = server.run(&network) => Err(Failure::new(error.to_string())),
-        () = gateway::serve(&network, gateway) => Ok(()),
+        ((), ()) = stop => Ok(()),
         never = watch_health(&network, &health) => match never {},
         never = serve_health(listener, health.subscribe()) => match never {},
     };

@@ -1,12 +1,15 @@
 //! Tests `mosaik server` and `mosaik keeper`.
 
+mod churn;
 mod credentials;
 mod http;
 mod levels;
 mod many;
 mod objects;
+mod offsite;
 mod one_truth;
 mod oversight;
+mod steering;
 mod surroundings;
 
 use {

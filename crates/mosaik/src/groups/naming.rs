@@ -17,6 +17,10 @@ pub(crate) const BUNDLES: &str = "mosaik.clients.topics.bundles";
 pub(crate) const DISKS: &str = "mosaik.servers.disks";
 /// The function through which servers ask each other about their clusters.
 pub(crate) const CLUSTER: &str = "mosaik.servers.cluster";
+/// The function through which servers ask each other for the reports from which they plan repairs.
+pub(crate) const SURVEY: &str = "mosaik.servers.survey";
+/// The function through which servers offer each other the leadership of groups.
+pub(crate) const LEADERS: &str = "mosaik.servers.leaders";
 /// The functions through which objects are listed, dropped, imported and exported.
 pub(crate) const ADMIN: &str = "mosaik.servers.admin";
 pub(crate) const EXPORT: &str = "mosaik.servers.export";

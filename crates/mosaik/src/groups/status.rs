@@ -120,6 +120,8 @@ pub struct GroupStatus {
     pub problems: Vec<Problem>,
     /// Whether the entry that set this membership is committed.
     pub(crate) is_membership_committed: bool,
+    /// Whether a voter is being replaced, so that the earlier voters still need a majority too.
+    pub(crate) is_joint: bool,
     /// Index of the log entry that set this membership.
     pub(crate) membership_index: u64,
     /// The last log entries that are committed, and that this member has stored.

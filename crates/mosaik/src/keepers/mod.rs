@@ -31,6 +31,7 @@ use {
 };
 pub use {
     crate::network::keepers::{ClusterId, FeatureLevel, Role, RoleError, ServerLevel},
+    crate::util::inspection::plan::{Plan, PlanState, PlannedServer, PlannedStep},
     admin::{
         Cluster, Erasure, Error, Grants, Limit, Listing, Object, ObjectState, Selection,
         export_backup,

@@ -105,8 +105,21 @@ impl Server {
 
     /// Succeeds if the node is one of the keepers, is an up-to-date voter in all of its groups, and has no
     /// fault of its own. In a rolling restart, wait for this before you stop the next keeper.
+    ///
+    /// Under [`Role::Server`](super::Role::Server), a spare can be ready too. The node is first ready when its own copies are complete and every group has all its
+    /// copies and votes. After that, other servers' failures count only if they leave a group without a leader for 10 s.
     pub fn check_ready(network: &Network) -> Result<(), RoleError> {
         keeper(network)?.check_ready().map_err(RoleError)
+    }
+
+    /// Under [`Role::Server`](super::Role::Server), announces that the node is about to close, and waits up to 20 s while a complete spare takes its votes.
+    /// Returns at once if there is no such spare. The node stays unready from then on.
+    ///
+    /// [`Network::close`] does this too. Call it earlier, while [`run`](Self::run) is still polled and your groups are open, so that they never lack a copy.
+    pub async fn hand_over(network: &Network) {
+        if let Some(keeper) = network.keeper() {
+            keeper.hand_over().await;
+        }
     }
 
     /// Fails if the process needs a restart, because a group has stopped in a way that only a restart ends,
@@ -117,7 +130,7 @@ impl Server {
 }
 
 pub(crate) fn keeper(network: &Network) -> Result<&Arc<Keeper>, RoleError> {
-    network
-        .keeper()
-        .ok_or_else(|| RoleError("a server needs the role of a keeper, such as keeper:3".into()))
+    network.keeper().ok_or_else(|| {
+        RoleError("a server needs the role of a keeper, such as server:3 or keeper:3".into())
+    })
 }

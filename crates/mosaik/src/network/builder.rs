@@ -269,6 +269,16 @@ impl NetworkBuilder {
         self
     }
 
+    /// Implements `mosaik server --backup-to`.
+    #[doc(hidden)]
+    pub fn with_offsite(
+        mut self,
+        offsite: tokio::sync::watch::Receiver<keepers::offsite::Offsite>,
+    ) -> Self {
+        self.keepers.offsite = Some(offsite);
+        self
+    }
+
     /// Lets a keeper form its cluster at once, on a network whose name no other process can know yet.
     pub(crate) const fn first_of_its_network(mut self) -> Self {
         self.keepers.is_first = true;
@@ -288,6 +298,20 @@ impl NetworkBuilder {
     /// [rule for keepers](Self::require_keeper_ticket) guards against a node that lies.
     pub const fn with_cluster(mut self, cluster: keepers::ClusterId) -> Self {
         self.keepers.cluster = Some(cluster);
+        self
+    }
+
+    /// Lets a node with [`Role::Server`](keepers::Role::Server) start without a [rule for keepers](Self::require_keeper_ticket), although other machines
+    /// can reach it. Any node of the network can then gain a vote. A rule that is set still applies.
+    pub const fn allow_any_server(mut self) -> Self {
+        self.keepers.allows_any_server = true;
+        self
+    }
+
+    /// Sets how long a [server](keepers::Role::Server) must be missing before a spare replaces it: at least 1 s, and 60 s by default.
+    /// Beside a new server without data, at most 10 s apply. Give all servers the same time.
+    pub const fn with_replace_after(mut self, time: core::time::Duration) -> Self {
+        self.keepers.replace_after = Some(time);
         self
     }
 
@@ -433,6 +457,27 @@ impl NetworkBuilder {
         self
     }
 
+    /// Has the servers whose [locations](Self::with_location) are nearest to this one lead the busy groups and the program's own groups,
+    /// while they are fit to. Give all servers the same location. By default, those leaders spread over all servers.
+    pub fn with_leader_location(mut self, location: Location) -> Self {
+        self.keepers.leader_location = Some(location);
+        self
+    }
+
+    /// Returns whether nodes on other machines may reach this one.
+    fn is_exposed(&self, preset: Preset) -> bool {
+        let mut addresses = self.addresses.iter().chain(&self.external);
+        let uses_relays = self
+            .relay_mode
+            .as_ref()
+            .map_or(preset == Preset::Internet, |mode| {
+                !matches!(mode, RelayMode::Disabled)
+            });
+        uses_relays
+            || addresses.any(|address| !address.ip().is_loopback())
+            || self.addresses.is_empty() && !matches!(preset, Preset::Isolated | Preset::Local)
+    }
+
     pub(super) fn config(mut self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
         let credentials = self.open_credentials()?;
@@ -458,6 +503,7 @@ impl NetworkBuilder {
             .extend(self.location.take().map(Location::into_ticket));
         let network_id = self.network_id.ok_or(Error::MissingNetworkId)?;
         let preset = self.preset.map_or_else(Preset::from_env, Ok)?;
+        self.keepers.validate_repairs(self.is_exposed(preset))?;
         Ok(NetworkConfig {
             network_id,
             preset,

@@ -450,6 +450,7 @@ impl Network {
     /// Leaves the network. To do so on SIGTERM, SIGINT and SIGHUP, wait for
     /// [`shutdown_signal`](crate::shutdown_signal) first.
     ///
+    /// A server first [hands its votes over](crate::keepers::Server::hand_over).
     /// Handlers refuse new calls, and running calls get 3 s to finish before they are cancelled
     /// (use [`Handler::drain`](crate::functions::Handler::drain) to wait longer). Then consumers
     /// stop. Producers, even dropped ones, deliver their accepted items to every consumer that
@@ -467,7 +468,13 @@ impl Network {
         // Drop this handle's endpoint first, or the socket would stay open.
         drop(self);
         let runtime = running.runtime.clone();
-        match runtime.spawn(async move { running.close().await }).await {
+        let closing = async move {
+            if let Some(keeper) = &running.keeper {
+                keeper.hand_over().await;
+            }
+            running.close().await
+        };
+        match runtime.spawn(closing).await {
             Ok(sockets) => released(&sockets).await,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             // The network's runtime has shut down, which has ended its tasks.

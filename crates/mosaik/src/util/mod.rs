@@ -18,6 +18,7 @@ pub(crate) mod progress;
 mod quota;
 mod short;
 pub(crate) mod slots;
+pub(crate) mod space;
 mod threads;
 mod timeouts;
 

@@ -2,6 +2,7 @@
 
 mod aliases;
 mod backups;
+mod churn;
 mod clients;
 mod clusters;
 mod credentials;
@@ -16,10 +17,13 @@ mod names;
 mod one_truth;
 mod problems;
 mod refusals;
+mod repairing;
 mod repairs;
 mod servers;
 mod shares;
 mod signatures;
+mod spreading;
+mod steering;
 mod surroundings;
 mod topics;
 mod workers;

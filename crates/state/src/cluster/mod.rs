@@ -2,6 +2,7 @@
 //!
 //! `identity` says which servers are the same cluster, and `locator` chooses one of them. The `registry` lists the objects,
 //! `names` decides which of them has a name, and `shares` divides a server among its clients. The `level` says which formats are in use.
+//! The `planner` replaces servers, from their roles in the `roster`, and `spreading` moves leaders.
 
 pub mod grants;
 mod identity;
@@ -9,10 +10,13 @@ mod level;
 mod locator;
 pub mod names;
 pub mod namesakes;
+pub mod planner;
 pub mod registry;
+pub mod roster;
 mod shares;
 #[cfg(all(test, feature = "planted"))]
 mod simulation;
+pub mod spreading;
 
 pub use {
     identity::{Distrust, Epoch, Generation, History, Identity, Relation, Stamp, Trust},

@@ -4,6 +4,7 @@ use {
     super::{
         Epoch, Generation, Level,
         grants::{Change, Grants, Target},
+        roster::{Amendment, Roster},
     },
     crate::{collections::planted::planted, topics::DEAD},
     mosaik_primitives::Digest,
@@ -117,6 +118,7 @@ pub enum Command {
     },
     /// Like `Grants`, but the warning after a restore stays.
     AmendGrants(Change),
+    Roster(Amendment),
 }
 
 /// How far a keeper has erased its files.
@@ -206,6 +208,8 @@ pub struct State {
     pub grants: Grants,
     #[serde(skip)]
     pub level: Level,
+    #[serde(skip)]
+    pub roster: Roster,
 }
 
 /// Returns what stands for the kind and name in a description.
@@ -360,6 +364,7 @@ impl State {
                 &self.directory,
                 &self.directory.tentative,
                 &self.grants,
+                &self.roster,
             );
             postcard::to_extend(&parts, RAISED.to_vec())
         } else if self.is_upgraded() {
@@ -377,8 +382,14 @@ impl State {
 
     pub fn decode(bytes: &[u8]) -> postcard::Result<Self> {
         if let Some(bytes) = bytes.strip_prefix(RAISED) {
-            let (level, state, directory, tentative, grants): (_, Self, Directory, _, _) =
-                postcard::from_bytes(bytes)?;
+            let (level, state, directory, tentative, grants, roster): (
+                _,
+                Self,
+                Directory,
+                _,
+                _,
+                _,
+            ) = postcard::from_bytes(bytes)?;
             return Ok(Self {
                 directory: Directory {
                     tentative,
@@ -386,6 +397,7 @@ impl State {
                 },
                 grants,
                 level,
+                roster,
                 ..state
             });
         }
@@ -556,11 +568,8 @@ impl State {
                 description,
                 limit,
             } => self.describe(group, description, limit as usize, now),
-            Command::Change { from, to } => {
-                if self.keepers == from && (1..=MAX_KEEPERS as usize).contains(&to.len()) {
-                    self.keepers = to;
-                }
-            }
+            Command::Change { from, to } => self.change(&from, to)?,
+            Command::Roster(amendment) => self.amend(amendment, now)?,
             Command::Begin {
                 id,
                 after,
@@ -669,6 +678,11 @@ impl State {
             }
         }
         Some(())
+    }
+
+    pub(super) fn change(&mut self, from: &[Digest], to: Vec<Digest>) -> Option<()> {
+        let is_valid = self.keepers == from && (1..=MAX_KEEPERS as usize).contains(&to.len());
+        is_valid.then(|| self.keepers = to)
     }
 
     fn enrol(&mut self, node: Digest, name: String, of: u32) {

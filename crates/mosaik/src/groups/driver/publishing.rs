@@ -180,6 +180,7 @@ impl Member {
             can_lose: status.strength.map(|strength| strength.spare),
             membership_index: status.membership_index.0,
             is_membership_committed: status.membership_index <= status.commit,
+            is_joint: status.membership.replacement().is_some(),
             commit_index: status.commit.0,
             durable_index: status.durable.0,
             base_index: status.base.0,

@@ -207,19 +207,6 @@ impl Files {
             .map_or(Ok(()), |why| Err(io::Error::other(why)))
     }
 
-    fn free_bytes(&self) -> Option<u64> {
-        #[cfg(unix)]
-        if let Some(space) = self
-            .directory
-            .ancestors()
-            .find_map(|it| rustix::fs::statvfs(it).ok())
-        {
-            // Some file systems, such as ramfs and many under FUSE, report no size.
-            return (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize));
-        }
-        None
-    }
-
     /// Writes the queued records. After a failure, they stay queued and `trouble` has the cause.
     pub(super) fn flush(&self) {
         let failure = self
@@ -231,7 +218,8 @@ impl Files {
     }
 
     fn low_space(&self) -> Option<String> {
-        (self.free_bytes()? < HEADROOM_BYTES).then(|| LOW_SPACE.to_owned())
+        (crate::util::space::free_bytes(&self.directory)? < HEADROOM_BYTES)
+            .then(|| LOW_SPACE.to_owned())
     }
 
     /// Updates `trouble` from the free space, unless it has another cause. Does not wait for a running write.

@@ -90,7 +90,9 @@ impl Inspector {
             naming::TOPICS.into(),
             naming::BUNDLES.into(),
             naming::DISKS.into(),
+            naming::LEADERS.into(),
             naming::CLUSTER.into(),
+            naming::SURVEY.into(),
             naming::ADMIN.into(),
             naming::EXPORT.into(),
         ];

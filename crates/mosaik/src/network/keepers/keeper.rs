@@ -4,6 +4,7 @@ use {
     super::{
         ClusterId, Copies, Host, INTERVAL, Locator, Obstacle, Role, Settings, kept_of,
         objects::wall_clock,
+        planning::Planning,
         registry::{Command, Registry, State},
         rivals::Rivals,
         wire::MAX_BATCH,
@@ -59,6 +60,7 @@ pub(crate) struct Keeper {
     /// The id of the epoch in which `state` has caught up.
     pub(super) confirmed: AtomicU64,
     pub(super) pinned: Option<ClusterId>,
+    pub(super) offsite: Option<watch::Receiver<super::offsite::Offsite>>,
     pub(super) locator: Arc<Locator>,
     pub(super) rivals: Mutex<Rivals>,
     pub(super) copies: Copies,
@@ -71,6 +73,10 @@ pub(crate) struct Keeper {
     pub(super) started_at: u64,
     pub(super) readiness: Mutex<Patrol>,
     pub(super) liveness: Mutex<Patrol>,
+    /// When a check last found no cause of unreadiness.
+    pub(super) ready_at: Mutex<Option<Instant>>,
+    pub(super) started_blank: bool,
+    pub(super) planning: Planning,
 }
 
 impl_debug! { Keeper { role, .. } }
@@ -107,6 +113,7 @@ impl Keeper {
             })
             .with_consensus_config(consensus)
             .join_gated(rules);
+        let started_blank = copies.stored.lock().is_empty();
         let keeper = Arc::new(Self {
             node: Arc::clone(local),
             id: node(&registry.local_id()),
@@ -120,6 +127,7 @@ impl Keeper {
             is_current: AtomicBool::new(false),
             confirmed: AtomicU64::new(0),
             pinned: settings.cluster,
+            offsite: settings.offsite.clone(),
             locator: Arc::clone(locator),
             rivals: Mutex::default(),
             copies,
@@ -130,14 +138,21 @@ impl Keeper {
             started_at: wall_clock(),
             readiness: Mutex::default(),
             liveness: Mutex::default(),
+            ready_at: Mutex::default(),
+            started_blank,
+            planning: Planning::new(settings),
         });
+        local.discovery.links().probes().add(&keeper);
         let (this, handler) = (Arc::clone(&keeper), keeper.serve());
+        let leader_location = settings.leader_location.clone();
         local.discovery.tasks().spawn(async move {
             let _handler = handler;
             tokio::join!(
                 this.steer(),
                 this.write(of),
                 this.watch_rivals(),
+                this.spread_leaders(leader_location),
+                this.repair(),
                 this.follow_grants(),
                 this.save_levels(&raised),
                 this.follow_objects(),
@@ -315,13 +330,17 @@ impl Keeper {
             }
         };
         if group == self.registry.id() {
-            return open_if(self.pinned.is_none() && self.miscount().is_none());
+            return open_if(
+                self.pinned.is_none()
+                    && self.miscount().is_none()
+                    && self.location_forbids_founding().is_none(),
+            );
         }
         match self.state.borrow().origins.get(group) {
             _ if keepers.is_empty() => Founding::Forbidden,
             Some(Some(genesis)) => Founding::Recorded(genesis.clone().into()),
             Some(None) => Founding::Adopted,
-            None => open_if(matches!(self.role, Role::Keeper { .. })),
+            None => open_if(!matches!(self.role, Role::Adopting { .. })),
         }
     }
 
@@ -397,6 +416,8 @@ impl Keeper {
             self.adopt(&existing).await?;
             futures::future::try_join_all(commands.into_iter().map(|it| self.execute(it))).await?;
         }
+        // A first server that died after enrolling without its role would never be replaced.
+        self.declare_role().await?;
         if !self.is_current.load(Ordering::Acquire) || !self.state.borrow().is_enrolled(&self.id) {
             let name = self.node.name.chars().take(MAX_NAME_CHARS).collect();
             self.execute(Command::Enrol {

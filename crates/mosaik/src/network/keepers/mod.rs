@@ -2,6 +2,7 @@
 //!
 //! The keepers replicate the `registry`, and each `keeper` steers its groups by that state. A `client`
 //! is no member of the registry, and reaches it through one function (`wire`, `requests`). Every node finds servers through its `locator`.
+//! Under the role `server:N`, `planning` repairs the cluster from each server's `survey`.
 //! The servers themselves are in the top-level folder `keepers`, because they build on collections and topics.
 
 mod client;
@@ -15,7 +16,11 @@ mod level;
 mod locator;
 mod noting;
 mod objects;
+pub(super) mod offsite;
 mod operator;
+pub(crate) mod orders;
+mod plan;
+mod planning;
 mod problems;
 mod readiness;
 mod recoveries;
@@ -23,6 +28,8 @@ mod registry;
 mod requests;
 mod rivals;
 mod role;
+mod spreading;
+mod survey;
 mod wire;
 
 use {
@@ -35,7 +42,6 @@ use {
 pub(crate) use {
     client::Client,
     keeper::Keeper,
-    level::{LevelRequest, ask_level},
     locator::{Located, Locator},
     registry::stored_registry,
     requests::Host,
@@ -65,7 +71,9 @@ pub(super) fn start(
     let Some(role) = settings.role else {
         return (None, None);
     };
-    node.discovery.add_ticket(role.advert());
+    for advert in role.adverts() {
+        node.discovery.add_ticket(advert);
+    }
     if role == Role::Client {
         return (None, Some(client::start(node, locator, stored)));
     }

@@ -1,15 +1,17 @@
 //! What operators ask of a keeper: its view, and changes to the list of keepers.
 
 use {
-    super::{Keeper, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
+    super::{Keeper, Obstacle, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
     crate::{
         groups::Overview,
         util::{
             PeerId,
-            inspection::{node, problem_kind, report::Subject},
+            inspection::{millis, node, plan::Plan, problem_kind, report::Subject},
         },
     },
+    core::time::Duration,
     mosaik_primitives::Digest,
+    mosaik_state::cluster::{Level, roster::Amendment},
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };
@@ -35,6 +37,9 @@ pub struct KeepersOverview {
     /// The registry's own group.
     #[serde(default)]
     pub registry: Option<Digest>,
+    /// How the servers are repairing themselves, if this one has the role `server:N`.
+    #[serde(default)]
+    pub plan: Option<Plan>,
 }
 
 /// A node that has the role of a keeper.
@@ -80,6 +85,7 @@ impl Keeper {
         let fork = problems.find(|problem| problem.kind == problem_kind::FORKED_GROUP);
         let fork =
             fork.map(|problem| format!("the keepers' registry exists twice: {}", problem.detail));
+        let plan = self.role.copies().map(|_| self.plan());
         let open = kept(&self.node.groups);
         let catalog = self.node.discovery.catalog();
         let state = self.state.borrow();
@@ -111,6 +117,7 @@ impl Keeper {
             let status = shared.status.lock();
             let is_settled = has_items
                 && status.is_membership_committed
+                && !status.is_joint
                 && status.lost_voters.is_empty()
                 && status.voters().count() == state.keepers.len()
                 && status
@@ -151,6 +158,7 @@ impl Keeper {
             cluster: identity.map(|it| super::ClusterId(it.cluster).to_string()),
             is_superseded,
             registry: Some(*self.registry.id()),
+            plan,
         }
     }
 
@@ -159,15 +167,44 @@ impl Keeper {
         self.registry.bonds().all_peers()
     }
 
+    /// Suspends the planner for `time`. Zero resumes it.
+    pub(crate) async fn pause(&self, time: Duration) -> Result<(), Obstacle> {
+        self.refresh().await?;
+        if self.level() < Level::SECOND {
+            return Err(Obstacle::refusal(
+                "pausing needs feature level 2",
+                "Run `mosaik cluster upgrade` first.",
+            ));
+        }
+        self.execute(Command::Roster(Amendment::Pause(millis(time))))
+            .await
+    }
+
+    /// In an automatic cluster, the number of servers changes only towards the one in their roles. Otherwise, a retired server waits for its replacement.
     pub(crate) async fn change(
         &self,
         added: Option<Digest>,
         retired: Option<Digest>,
-    ) -> Result<(), String> {
-        self.check_registry().map_err(|it| it.to_string())?;
+    ) -> Result<(), Obstacle> {
+        self.check_registry()?;
         let (from, running) = (self.keepers(), self.running());
         let staying = from.iter().copied().filter(|id| Some(*id) != retired);
         let to: Vec<_> = staying.chain(added).collect();
+        let is_automatic = self.state.borrow().is_automatic();
+        let copies = |id: &Digest| {
+            self.state
+                .borrow()
+                .roster
+                .copies
+                .get(id)
+                .map(|copies| *copies as usize)
+        };
+        if let Some(old) = retired
+            .filter(|id| is_automatic && added.is_none() && self.state.borrow().is_enrolled(id))
+            && (to == from || to.is_empty() || to.iter().any(|id| copies(id) > Some(to.len())))
+        {
+            return self.execute(Command::Roster(Amendment::Retire(old))).await;
+        }
         let objection = if added.is_some_and(|id| from.contains(&id)) {
             "the node to add is a keeper already"
         } else if retired.is_some_and(|id| !from.contains(&id)) {
@@ -176,6 +213,11 @@ impl Keeper {
             .is_some_and(|id| !running.contains(&id) || !self.state.borrow().is_enrolled(&id))
         {
             "the node to add must be running with the role of a keeper"
+        } else if is_automatic && added.is_some_and(|id| copies(&id) < Some(to.len())) {
+            &format!(
+                "the node to add needs the role server:N with an N of at least {}; spares need no command",
+                to.len()
+            )
         } else if !(1..=MAX_KEEPERS as usize).contains(&to.len()) {
             &format!("there must be 1 to {MAX_KEEPERS} keepers")
         } else if retired.is_some_and(|id| running.contains(&id))
@@ -183,18 +225,23 @@ impl Keeper {
         {
             "the running keepers would have no majority: start or replace the missing ones first"
         } else {
-            let change = self
-                .execute(Command::Change {
+            let command = if is_automatic {
+                Command::Roster(Amendment::List {
                     from,
                     to: to.clone(),
                 })
-                .await;
-            change.map_err(|it| format!("{}; the change may still happen", it.detail))?;
+            } else {
+                Command::Change {
+                    from,
+                    to: to.clone(),
+                }
+            };
+            self.execute(command).await?;
             if self.keepers() == to {
                 return Ok(());
             }
             "another command has changed the keepers meanwhile"
         };
-        Err(format!("{objection}. Nothing was changed"))
+        Err(Obstacle::refusal(objection, "Nothing was changed"))
     }
 }

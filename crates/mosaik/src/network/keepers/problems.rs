@@ -64,9 +64,11 @@ impl Keeper {
     pub(super) fn report(&self, groups: &[Overview], keepers: &[Digest]) {
         let registry = self.check_registry().err();
         let running = self.running();
+        let is_repairing = self.planning.outlook.borrow().has_newcomer;
         for group in groups {
             let is_registry = group.config.group_id() == self.registry.id();
             if is_registry {
+                self.report_plan(group);
                 // Existing groups keep working while their voters become keepers one at a time.
                 let is_error = registry.is_some()
                     && (!super::kept(&self.node.groups).iter().any(has_leader)
@@ -90,6 +92,12 @@ impl Keeper {
                     self.other_number(keepers),
                 );
                 show(group, problem_kind::NOT_KEPT, true, self.host_failure());
+                show(
+                    group,
+                    problem_kind::OVERDUE_BACKUP,
+                    false,
+                    self.overdue_backup(),
+                );
                 show(
                     group,
                     problem_kind::FULL_PREFIX,
@@ -140,10 +148,10 @@ impl Keeper {
                     self.without_role(group),
                 );
             }
-            // A keeper that is down is reported once, for the registry.
+            // A keeper that is down is reported once, for the registry. The plan shows a new server's progress.
             let expected = keepers
                 .iter()
-                .filter(|id| is_registry || running.contains(id));
+                .filter(|id| is_registry || !is_repairing && running.contains(id));
             show(
                 group,
                 problem_kind::MISSING_KEEPER,
@@ -231,7 +239,11 @@ impl Keeper {
         };
         Some(Obstacle::waiting(
             detail,
-            "Start exactly N keepers, each with the role keeper:N.",
+            if self.role.copies().is_some() {
+                "Start exactly N servers, each with the role server:N. Add spares once they are ready."
+            } else {
+                "Start exactly N keepers, each with the role keeper:N."
+            },
         ))
     }
 
@@ -284,6 +296,11 @@ impl Keeper {
         let status = self.registry.status();
         if status.leader.is_some() && !self.keepers().is_empty() {
             return Ok(());
+        }
+        if status.lineage.is_none()
+            && let Some(obstacle) = self.location_forbids_founding()
+        {
+            return Err(obstacle);
         }
         if let Some(cluster) = self.pinned.filter(|_| status.lineage.is_none()) {
             return Err(Obstacle::waiting(
@@ -343,7 +360,7 @@ impl Keeper {
     }
 
     pub(super) fn check_listed(&self, keepers: &[Digest]) -> Result<(), Obstacle> {
-        if keepers.is_empty() || keepers.contains(&self.id) {
+        if keepers.is_empty() || keepers.contains(&self.id) || self.is_automatic() {
             return Ok(());
         }
         let id = self.id.short();
@@ -369,7 +386,7 @@ impl Keeper {
     }
 
     /// Only the leader reports members, because only the leader is connected to all of them.
-    fn leads(&self, group: &Overview) -> bool {
+    pub(super) fn leads(&self, group: &Overview) -> bool {
         group.shared.leadership.borrow().leader.as_ref().map(node) == Some(self.id)
     }
 
@@ -401,8 +418,12 @@ impl Keeper {
         let names = names(expected.copied().filter(|id| !voters.contains(id)))?;
         Some(Obstacle::waiting(
             format!("the group lacks the vote of {names}"),
-            "Start or reconnect that keeper, and stop no other. If it is gone for good, or was left out \
-             of a recovery, use `mosaik keeper replace`.",
+            if self.is_automatic() {
+                "Start that server or a new one, and stop no other."
+            } else {
+                "Start or reconnect that keeper, and stop no other. If it is gone for good, or was left out \
+             of a recovery, use `mosaik keeper replace`."
+            },
         ))
     }
 

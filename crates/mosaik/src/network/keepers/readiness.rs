@@ -17,12 +17,14 @@ use {
     mosaik_state::cluster::{Fate, registry::Standing},
     parking_lot::Mutex,
     std::collections::BTreeMap,
+    tokio::time::Instant,
 };
 
 /// A cause is logged if two checks in a row find it, which leaves out most elections.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// About the most causes in groups that are logged at one time.
 const MAX_LOGGED: usize = 64;
+const ELECTION_GRACE: Duration = Duration::from_secs(10);
 const START_CHECKS: u32 = 10;
 /// How long a running server has to open and found a new object.
 const FOUNDING_MS: u64 = 10_000;
@@ -46,9 +48,46 @@ const NOT_THE_SERVERS: [&str; 13] = [
 impl Keeper {
     /// Succeeds if this node is an up-to-date voter of all its groups, and has no fault of its own.
     pub(crate) fn check_ready(&self) -> Result<(), String> {
-        self.causes(1)
-            .next()
-            .map_or(Ok(()), |(place, why)| Err(place + &why))
+        let Some((place, why)) = self.causes(1).next() else {
+            *self.ready_at.lock() = Some(Instant::now());
+            return Ok(());
+        };
+        if self.rides_out() {
+            Ok(())
+        } else {
+            Err(place + &why)
+        }
+    }
+
+    /// Returns whether the server stays ready for now, because it may only be waiting for the elections after another one's failure.
+    fn rides_out(&self) -> bool {
+        let ready_at = *self.ready_at.lock();
+        self.is_automatic()
+            && ready_at.is_some_and(|at| at.elapsed() < ELECTION_GRACE)
+            && !self.is_stopping()
+            && self
+                .check_rule()
+                .and_then(|()| self.check_undisputed())
+                .and_then(|()| self.check_oldest())
+                .is_ok()
+            && self.check_alive().is_ok()
+    }
+
+    pub(super) fn is_newcomer(&self) -> bool {
+        self.started_blank && self.ready_at.lock().is_none()
+    }
+
+    /// Platforms stop the next machine when this one is ready, so the cluster must have been whole once since this process started.
+    fn cause_in_cluster(&self) -> Option<String> {
+        if self.is_stopping() {
+            return Some("the server is stopping".to_owned());
+        }
+        if self.ready_at.lock().is_some() {
+            return None;
+        }
+        self.is_automatic()
+            .then(|| self.planning.outlook.borrow().first_readiness.clone())?
+            .err()
     }
 
     /// Fails if the disk or a group has failed in a way that only a restart ends.
@@ -80,6 +119,9 @@ impl Keeper {
         let mut is_logged = BTreeMap::<String, bool>::new();
         loop {
             tokio::time::sleep(LOG_INTERVAL).await;
+            if self.is_stopping() || is_logged.is_empty() && self.rides_out() {
+                continue;
+            }
             let causes: BTreeMap<_, _> = self
                 .causes(MAX_LOGGED)
                 .map(|(place, why)| (why, place))
@@ -126,7 +168,7 @@ impl Keeper {
     }
 
     /// Returns the node's own causes, and about `limit` of its groups.
-    fn causes(&self, limit: usize) -> impl Iterator<Item = (String, String)> {
+    pub(super) fn causes(&self, limit: usize) -> impl Iterator<Item = (String, String)> {
         let listed = self
             .check_rule()
             .and_then(|()| self.check_registry())
@@ -141,6 +183,7 @@ impl Keeper {
         });
         own.map(|it| (String::new(), it.to_string()))
             .chain(of_groups.flatten())
+            .chain(self.cause_in_cluster().map(|why| (String::new(), why)))
     }
 
     /// Returns whether an object has no data yet, or a client has only just created it.
@@ -150,14 +193,18 @@ impl Keeper {
             || self.is_founding(state, group)
     }
 
-    fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
+    pub(super) fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
         state.directory.objects.get(group).is_some_and(|it| {
             it.created_at > self.started_at && wall_clock() < it.created_at + FOUNDING_MS
         })
     }
 
     /// Returns whether a group waits for the client that has brought it.
-    fn waits_for_client(&self, id: &GroupId, status: &crate::groups::GroupStatus) -> bool {
+    pub(super) fn waits_for_client(
+        &self,
+        id: &GroupId,
+        status: &crate::groups::GroupStatus,
+    ) -> bool {
         let state = self.state.borrow();
         let is_brought = status.voters().next().is_none() && status.leader.is_none()
             || status
@@ -206,6 +253,7 @@ impl Keeper {
         }
         let is_due = !self.is_new(&self.state.borrow(), id);
         let is_online = group.shared.leadership.borrow().online;
+        let is_online = is_online || group.shared.is_changing_leader();
         let topic = group.shared.topic();
         let errors = status
             .problems
@@ -219,8 +267,11 @@ impl Keeper {
             .into_iter()
             .chain(errors.map(|problem| problem.detail))
             .collect();
-        if is_due
-            && (!is_online || !group.is_observer && !self.live_voters(group).contains(&self.id))
+        // The planner's reports show whether the right servers vote.
+        let must_vote = !group.is_observer && !self.is_automatic();
+        if is_due && !is_online && self.is_automatic() {
+            causes.push("this node has no up-to-date copy yet".to_owned());
+        } else if is_due && (!is_online || must_vote && !self.live_voters(group).contains(&self.id))
         {
             causes.push("this node is not an up-to-date voter yet".to_owned());
         }

@@ -27,10 +27,13 @@ fn decode(snapshot: &[u8]) -> io::Result<State> {
     State::decode(snapshot).map_err(io::Error::other)
 }
 
+pub(super) fn id() -> crate::util::GroupId {
+    *GroupConfig::new(NAME.into(), consensus(), &Registry::default(), Vec::new()).group_id()
+}
+
 /// Reads the registry from a backup. It is empty if the node was no keeper. May block.
 pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
-    let config = GroupConfig::new(NAME.into(), consensus(), &Registry::default(), Vec::new());
-    let stored = replay::<Registry>(store, *config.group_id())?;
+    let stored = replay::<Registry>(store, id())?;
     let saved = stored.snapshot.map(|snapshot| decode(&snapshot));
     let mut state = saved.transpose()?.unwrap_or_default();
     for (command, cx) in stored.commands {

@@ -7,14 +7,14 @@ use {
         tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
         util::PeerId,
     },
-    core::{fmt, str::FromStr},
+    core::{fmt, str::FromStr, time::Duration},
     mosaik_primitives::Digest,
     std::{collections::BTreeSet, sync::Arc},
 };
 
 pub(super) use mosaik_state::cluster::registry::MAX_KEEPERS;
 
-/// A node's part in all of its groups and collections. Parses from `client`, `keeper:3` and `adopting:3`.
+/// A node's part in all of its groups and collections. Parses from `client`, `server:3`, `keeper:3` and `adopting:3`.
 ///
 /// Under a role, `min_voters` and `max_voters` have no effect, although they remain part of ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -23,7 +23,7 @@ pub enum Role {
     /// Reads and writes, but founds no group and gains no vote. A vote from before the node took this
     /// role lasts until all keepers vote.
     Client,
-    /// Votes in every group that the node opens. Needs a data directory.
+    /// Votes in every group that the node opens. Needs a data directory. Only an operator replaces such a node.
     Keeper {
         /// The number of keepers, from 1 to 15. All of them must be present at the first start.
         of: u32,
@@ -33,6 +33,14 @@ pub enum Role {
     Adopting {
         /// The number of keepers.
         of: u32,
+    },
+    /// A keeper in a cluster that repairs itself. Servers beyond `copies` are spares, and take the votes of those that are missing, stopping or retired.
+    ///
+    /// Beyond one machine, the node needs a [rule for keepers](crate::network::NetworkBuilder::require_keeper_ticket), or
+    /// [`allow_any_server`](crate::network::NetworkBuilder::allow_any_server).
+    Server {
+        /// The number of servers that vote, from 1 to 15. The first start needs exactly that many.
+        copies: u32,
     },
 }
 
@@ -45,12 +53,24 @@ fn advert_class() -> Digest {
     Digest::hash(b"mosaik.role")
 }
 
+fn server_advert_class() -> Digest {
+    Digest::hash(b"mosaik.role.server")
+}
+
 impl Role {
+    /// Returns the N of `server:N`.
+    pub(super) const fn copies(self) -> Option<u32> {
+        match self {
+            Self::Server { copies } => Some(copies),
+            _ => None,
+        }
+    }
+
     /// Returns the declared number of keepers, or `None` for a client.
     pub(super) const fn keepers(self) -> Option<u32> {
         match self {
             Self::Client => None,
-            Self::Keeper { of } | Self::Adopting { of } => Some(of),
+            Self::Keeper { of } | Self::Adopting { of } | Self::Server { copies: of } => Some(of),
         }
     }
 
@@ -63,16 +83,23 @@ impl Role {
         }
     }
 
-    /// Returns the ticket that shows this role to peers. It proves nothing.
-    pub(super) fn advert(self) -> Ticket {
-        Ticket::new(advert_class(), self.to_string().into())
+    /// Returns the tickets that show this role to peers, and prove nothing. To 0.7.0, `server:N` looks like `keeper:N`.
+    pub(super) fn adverts(self) -> Vec<Ticket> {
+        let advert = |class, role: Self| Ticket::new(class, role.to_string().into());
+        match self.copies() {
+            Some(of) => vec![
+                advert(advert_class(), Self::Keeper { of }),
+                advert(server_advert_class(), self),
+            ],
+            None => vec![advert(advert_class(), self)],
+        }
     }
 
     pub(super) fn advertised_by(peer: &PeerEntry) -> Option<Self> {
-        str::from_utf8(peer.tickets_of(advert_class()).next()?.data())
-            .ok()?
-            .parse()
-            .ok()
+        let mut adverts = peer
+            .tickets_of(server_advert_class())
+            .chain(peer.tickets_of(advert_class()));
+        str::from_utf8(adverts.next()?.data()).ok()?.parse().ok()
     }
 }
 
@@ -82,6 +109,7 @@ impl fmt::Display for Role {
             Self::Client => f.write_str("client"),
             Self::Keeper { of } => write!(f, "keeper:{of}"),
             Self::Adopting { of } => write!(f, "adopting:{of}"),
+            Self::Server { copies } => write!(f, "server:{copies}"),
         }
     }
 }
@@ -96,10 +124,11 @@ impl FromStr for Role {
             .map(|(name, of)| (name.trim(), of.trim().parse()))
         {
             None if text == "client" => Ok(Self::Client),
+            Some(("server", Ok(copies))) => Self::Server { copies }.validate(),
             Some(("keeper", Ok(of))) => Self::Keeper { of }.validate(),
             Some(("adopting", Ok(of))) => Self::Adopting { of }.validate(),
             _ => Err(RoleError(
-                "expected client, keeper:N or adopting:N, where N is the number of keepers".into(),
+                "expected client, keeper:N or adopting:N, where N is the number of keepers, or server:N for servers that replace each other".into(),
             )),
         }
     }
@@ -114,6 +143,10 @@ pub(crate) struct Settings {
     pub(crate) access: Option<Arc<Access>>,
     /// Whether this process has made up the network's name, so that there are no other keepers to wait for.
     pub(crate) is_first: bool,
+    pub(crate) offsite: Option<tokio::sync::watch::Receiver<super::offsite::Offsite>>,
+    pub(crate) allows_any_server: bool,
+    pub(crate) leader_location: Option<crate::discovery::Location>,
+    pub(crate) replace_after: Option<Duration>,
 }
 
 impl Settings {
@@ -130,6 +163,28 @@ impl Settings {
             Some(_) if is_gated && !has_rule => {
                 "the network requires tickets, so say which nodes may be keepers \
                  (`require_keeper_ticket` or `with_keeper_ids`; --require-keeper-ticket or --keeper-id)"
+            }
+            None | Some(Role::Client) if self.leader_location.is_some() => {
+                "`with_leader_location` has no effect without the role server:N or keeper:N"
+            }
+            _ => return Ok(()),
+        };
+        Err(RoleError(why.to_owned()))
+    }
+
+    /// `is_exposed` means that nodes on other machines can reach this one.
+    pub(crate) fn validate_repairs(&self, is_exposed: bool) -> Result<(), RoleError> {
+        let why = match (self.role.and_then(Role::copies), self.replace_after) {
+            (None, Some(_)) => {
+                "`with_replace_after` (--replace-after) has no effect without the role server:N"
+            }
+            (_, Some(time)) if time < Duration::from_secs(1) => {
+                "`with_replace_after` (--replace-after) must be at least one second"
+            }
+            (Some(_), _) if is_exposed && !self.has_rule() && !self.allows_any_server => {
+                "under server:N, any node that reaches this one could gain a vote. Say which nodes may be servers \
+                 (--credentials that are enforced, --require-keeper-ticket or --keeper-id), stay on this machine (--preset local), \
+                 or trust the whole network (--open, `allow_any_server`)"
             }
             _ => return Ok(()),
         };

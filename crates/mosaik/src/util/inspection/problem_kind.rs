@@ -319,6 +319,16 @@ kinds! {
             meaning: "The server fails its own or the other servers' rule for servers.",
             remedy: "Follow the message; see [servers and roles](keepers.md).",
         }
+        UNFIT_SPARE = "unfit spare" {
+            severity: "error",
+            meaning: "The spare cannot replace a server, for example because it states another number of copies, or lacks room.",
+            remedy: "Follow the message; see [servers and roles](keepers.md).",
+        }
+        REPAIR_WAITS = "repair waits" {
+            severity: "warning",
+            meaning: "A server needs replacing and cannot be replaced yet, or the servers have the role `server:N` but do not repair themselves.",
+            remedy: "Follow the message. `mosaik keeper list` shows the plan.",
+        }
         FURTHER_KEEPER = "further keeper" {
             severity: "error",
             meaning: "The node has the role of a server, but the registry does not list it.",
@@ -417,6 +427,11 @@ kinds! {
             severity: "warning",
             meaning: "A node that only reports has allowed something in the last ten minutes that it would otherwise refuse.",
             remedy: "Run the command in the message, or give the named node credentials.",
+        }
+        OVERDUE_BACKUP = "overdue backup" {
+            severity: "warning",
+            meaning: "A [scheduled backup](backups.md#problems) is late or has failed, or its location is unreachable, read-only, damaged or another cluster's.",
+            remedy: "Remove the cause that the message names. The servers keep serving and trying.",
         }
         RESTORED_GRANTS = "restored grants" {
             severity: "warning",

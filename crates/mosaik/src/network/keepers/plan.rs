@@ -1,0 +1,174 @@
+//! [`Outlook`]: the planner's latest result, as views, problems and readiness need it.
+
+use {
+    super::{Keeper, Obstacle, problems::show},
+    crate::{
+        groups::Overview,
+        util::inspection::{
+            Probe,
+            plan::{Plan, PlanState, PlannedServer, PlannedStep},
+            problem_kind, report,
+        },
+    },
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::planner::{Decision, Report, View},
+};
+
+const STARTING: &str = "the server is starting";
+
+pub(super) struct Outlook {
+    plan: Plan,
+    /// Whether this server may become ready for the first time.
+    pub(super) first_readiness: Result<(), String>,
+    pub(super) is_handing_over: bool,
+    /// Whether a listed server is making its first copy.
+    pub(super) has_newcomer: bool,
+}
+
+impl Default for Outlook {
+    fn default() -> Self {
+        Self {
+            plan: Plan {
+                summary: STARTING.to_owned(),
+                ..Plan::default()
+            },
+            first_readiness: Err(STARTING.to_owned()),
+            is_handing_over: false,
+            has_newcomer: false,
+        }
+    }
+}
+
+impl Outlook {
+    pub(super) fn new(view: &View<'_>, decision: Decision, local: &Digest) -> Self {
+        let (state, summary) = match decision {
+            Decision::Manual(why) => (PlanState::Manual, why),
+            Decision::Paused(why) => (PlanState::Paused, why),
+            Decision::Steady => (
+                PlanState::Steady,
+                "every group has all its copies".to_owned(),
+            ),
+            Decision::Take(_, why) | Decision::Moving(why) => (PlanState::Moving, why),
+            Decision::Waiting(why) => (PlanState::Waiting, why),
+        };
+        let servers = view
+            .state
+            .nodes
+            .iter()
+            .map(|(id, name)| describe(view, *id, name));
+        let answering = view
+            .voters
+            .iter()
+            .filter(|id| view.reports.contains_key(*id));
+        Self {
+            plan: Plan {
+                state,
+                summary,
+                servers: servers
+                    .filter(|server| server.is_listed || server.is_running)
+                    .collect(),
+                steps: Vec::new(),
+            },
+            first_readiness: check_first_readiness(view, local),
+            has_newcomer: view
+                .reports
+                .iter()
+                .any(|(id, report)| report.is_newcomer && view.state.keepers.contains(id)),
+            // No vote moves without a majority.
+            is_handing_over: view.is_handing_over(local)
+                && (view.has_leader || 2 * answering.count() > view.voters.len()),
+        }
+    }
+}
+
+fn describe(view: &View<'_>, id: Digest, name: &str) -> PlannedServer {
+    let is_listed = view.state.keepers.contains(&id);
+    PlannedServer {
+        id,
+        name: name.to_owned(),
+        is_listed,
+        is_retired: view.state.roster.retired.contains(&id),
+        is_running: view.is_running(&id),
+        may_stop: view.may_stop(&id),
+        groups: view.groups(),
+        copied: view
+            .reports
+            .get(&id)
+            .map_or(0, |report| report.copied.min(view.groups())),
+        note: view
+            .check_fit(&id)
+            .err()
+            .filter(|_| !is_listed && view.state.is_automatic()),
+    }
+}
+
+fn check_first_readiness(view: &View<'_>, local: &Digest) -> Result<(), String> {
+    if !view.state.keepers.contains(local) {
+        view.check_fit(local)
+            .map_err(|why| format!("this spare {why}"))?;
+    }
+    if !view.reports.get(local).is_some_and(Report::is_complete) {
+        return Err("this server is copying the data".to_owned());
+    }
+    view.check_whole()
+        .map_err(|why| format!("the cluster lacks a copy or a vote: {why}"))
+}
+
+impl Probe for Keeper {
+    fn report(&self, report: &mut report::Report) {
+        report.plan = self.role.copies().map(|_| self.plan());
+    }
+}
+
+impl Keeper {
+    pub(crate) fn plan(&self) -> Plan {
+        let steps = self.state.borrow().roster.steps.clone();
+        let steps = steps
+            .into_iter()
+            .map(|(at_ms, text)| PlannedStep { at_ms, text })
+            .collect();
+        if self.role.copies().is_some() {
+            return Plan {
+                steps,
+                ..self.planning.outlook.borrow().plan.clone()
+            };
+        }
+        Plan {
+            state: PlanState::Manual,
+            summary: format!(
+                "this server has the role {}, under which only an operator changes the servers",
+                self.role
+            ),
+            servers: Vec::new(),
+            steps,
+        }
+    }
+
+    pub(super) fn report_plan(&self, registry: &Overview) {
+        if self.role.copies().is_none() {
+            return;
+        }
+        let plan = self.plan();
+        let own = plan
+            .servers
+            .into_iter()
+            .find(|server| server.id == self.id && !server.is_retired);
+        let unfit = own.and_then(|own| own.note).map(|why| {
+            Obstacle::waiting(format!("this spare {why}"), "Start it like the other servers, with as much room. To raise the number of copies, run `mosaik keeper add`.")
+        });
+        show(registry, problem_kind::UNFIT_SPARE, true, unfit);
+        let remedy = match plan.state {
+            PlanState::Waiting => Some(
+                "Start that server or a new one, and stop no other. `mosaik keeper list` shows the plan.",
+            ),
+            PlanState::Manual => Some(
+                "Restart each server with the role server:N, and run `mosaik cluster upgrade`.",
+            ),
+            PlanState::Steady | PlanState::Moving | PlanState::Paused => None,
+        };
+        let wait = remedy
+            .filter(|_| self.leads(registry))
+            .map(|remedy| Obstacle::waiting(plan.summary, remedy));
+        show(registry, problem_kind::REPAIR_WAITS, false, wait);
+    }
+}

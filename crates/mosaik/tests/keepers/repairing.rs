@@ -1,0 +1,141 @@
+//! Programs with the role `server:N`. The simulator has the planner's variations.
+
+use {
+    super::{Site, problem, ready},
+    crate::support::{start_node, succeeds, until, within},
+    core::time::Duration,
+    mosaik::{
+        Network,
+        collections::Map,
+        futures::future::join_all,
+        keepers::{Role, Server},
+        network::{NetworkBuilder, Preset},
+    },
+};
+
+fn server(site: &Site, name: &str, copies: u32) -> NetworkBuilder {
+    site.durable(name)
+        .with_name(name)
+        .with_role(Role::Server { copies })
+}
+
+/// A server that keeps one map, which no client has described.
+struct Program {
+    node: Network,
+    orders: Map<u64, u64>,
+}
+
+impl Program {
+    async fn start(builder: NetworkBuilder) -> Self {
+        let node = start_node(builder).await;
+        let orders = Map::writer(&node, "orders");
+        within("online", orders.when().online()).await;
+        ready(&node).await;
+        Self { node, orders }
+    }
+
+    fn votes(&self) -> bool {
+        self.orders
+            .status()
+            .voters()
+            .any(|voter| voter.peer == self.node.local().id())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_spare_like_the_servers_replaces_one() {
+    let site = Site::new().await;
+    let hasty = |name| server(&site, name, 3).with_replace_after(Duration::from_secs(1));
+    let mut servers = join_all(["a", "b", "c"].map(|name| Program::start(hasty(name)))).await;
+    succeeds("a write", servers[0].orders.insert(1, 1)).await;
+    servers.remove(0).node.close().await;
+
+    let strays = [
+        (
+            server(&site, "five", 5),
+            "has the role server:5, but the cluster keeps 3 copies",
+        ),
+        (server(&site, "plain", 3), "has not opened group"),
+        (site.keeper("keeper", 3), "not one of the 3 keepers"),
+    ];
+    let _strays = join_all(strays.map(async |(builder, cause)| {
+        let stray = start_node(builder).await;
+        assert!(problem(&stray, cause).await.is_error);
+        assert!(Server::check_ready(&stray).is_err());
+        stray
+    }))
+    .await;
+    until("the leader says why it waits", || {
+        let mut problems = servers
+            .iter()
+            .flat_map(|server| server.node.inspect().problems);
+        problems.any(|problem| {
+            problem.kind == "repair waits"
+                && problem.detail.contains("does not have the role server:3")
+        })
+    })
+    .await;
+    for server in &servers {
+        assert_eq!(Server::check_ready(&server.node), Ok(()));
+    }
+
+    let new = Program::start(hasty("d")).await;
+    assert!(new.votes(), "a server is ready only after the repair");
+    servers.remove(0).node.close().await;
+    succeeds("a write", new.orders.insert(2, 2)).await;
+    assert_eq!(new.orders.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_voters_close_at_once_beside_as_many_spares() {
+    for copies in [1, 3] {
+        let site = Site::new().await;
+        let start = |number: u32| Program::start(server(&site, &number.to_string(), copies));
+        let voters = join_all((0..copies).map(start)).await;
+        succeeds("a write", voters[0].orders.insert(1, 1)).await;
+        let spares = join_all((copies..2 * copies).map(start)).await;
+        assert!(!spares.iter().any(Program::votes));
+
+        join_all(voters.into_iter().map(async |Program { node, orders }| {
+            node.close().await;
+            drop(orders);
+        }))
+        .await;
+        assert!(spares.iter().all(Program::votes));
+        succeeds("a write", spares[0].orders.insert(2, 2)).await;
+        assert_eq!(spares[0].orders.len(), 2);
+    }
+}
+
+#[tokio::test]
+async fn settings_that_would_be_unsafe_or_ignored_are_refused() {
+    let site = Site::new().await;
+    assert_eq!(" Server : 3\r\n".parse(), Ok(Role::Server { copies: 3 }));
+    let plain = || server(&site, "a", 3);
+    // None of these nodes binds a socket.
+    for (builder, cause) in [
+        (plain().with_preset(Preset::Lan), "--open"),
+        (plain().with_preset(Preset::Internet), "--open"),
+        (
+            plain().with_addresses(["0.0.0.0:0".parse().unwrap()]),
+            "--open",
+        ),
+        (
+            plain().with_external_address("192.0.2.1:1".parse().unwrap()),
+            "--open",
+        ),
+        (
+            plain().with_replace_after(Duration::ZERO),
+            "at least one second",
+        ),
+        (
+            site.keeper("a", 3)
+                .with_replace_after(Duration::from_secs(5)),
+            "no effect",
+        ),
+        (server(&site, "a", 16), "1 to 15"),
+    ] {
+        let error = Box::pin(builder.build()).await.unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}

@@ -1,0 +1,348 @@
+//! Decides which server replaces which, when a new server is ready, and when an old one may stop (ADR 59).
+//!
+//! Every server evaluates a [`View`], and the registry's leader commits the step. A step only changes the list of servers.
+//! Quorums come from each group's log, so a wrong step or clock cannot lose a write.
+
+mod candidates;
+mod report;
+mod timers;
+
+use {
+    super::{Level, registry::State, roster::Step},
+    crate::collections::planted::planted,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::collections::BTreeMap,
+    timers::Trouble,
+};
+pub use {report::Report, timers::Timers};
+
+/// How many milliseconds a server must be missing by default, and beside a blank newcomer.
+pub const REPLACE_AFTER: u64 = 60_000;
+pub const BESIDE_NEWCOMER: u64 = 10_000;
+const FORGET_AFTER: u64 = 60_000;
+
+/// What one server knows at one time.
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    pub state: &'a State,
+    /// The voters of the registry's own group, and whether that has a leader.
+    pub voters: &'a [Digest],
+    pub has_leader: bool,
+    /// The answers to this server's latest round of questions, including its own.
+    pub reports: &'a BTreeMap<Digest, Report>,
+    /// The milliseconds since 1970.
+    pub now: u64,
+    pub replace_after: u64,
+}
+
+/// The planner's result. Each text gives the reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// Only an operator changes the servers.
+    Manual(String),
+    Paused(String),
+    Steady,
+    Take(Step, String),
+    /// Copies or votes are on their way.
+    Moving(String),
+    /// A server is in trouble, and nothing can be done yet.
+    Waiting(String),
+}
+
+impl View<'_> {
+    /// Returns a server's name and the start of its id.
+    pub fn name(&self, server: &Digest) -> String {
+        match self.state.nodes.iter().find(|(id, _)| id == server) {
+            Some((_, name)) if !name.is_empty() => {
+                format!("{} ({})", name.escape_debug(), server.short())
+            }
+            _ => server.short().to_string(),
+        }
+    }
+
+    pub fn is_running(&self, server: &Digest) -> bool {
+        self.reports
+            .values()
+            .any(|report| report.reaches.contains(server))
+    }
+
+    /// Returns the number of groups, as far as the servers have opened them.
+    pub fn groups(&self) -> u32 {
+        let counts = self
+            .listed()
+            .map(|(_, report)| report.copied.saturating_add(report.behind));
+        counts.max().unwrap_or(0)
+    }
+
+    /// Returns the listed servers that have answered.
+    fn listed(&self) -> impl Iterator<Item = (&Digest, &Report)> {
+        self.state
+            .keepers
+            .iter()
+            .filter_map(|id| self.reports.get_key_value(id))
+    }
+
+    /// Returns why a server is to leave although it works.
+    fn departure(&self, server: &Digest) -> Option<&'static str> {
+        if self
+            .reports
+            .get(server)
+            .is_some_and(|report| report.is_stopping)
+        {
+            return Some("is stopping");
+        }
+        self.state
+            .roster
+            .retired
+            .contains(server)
+            .then_some("is retired")
+    }
+
+    /// Fails while the latest step is unfinished, as far as the listed servers that answer and store can tell.
+    fn check_moved(&self) -> Result<(), String> {
+        for (id, report) in self
+            .listed()
+            .filter(|(_, report)| !report.is_broken && !report.is_full)
+        {
+            // A program may close its groups before its node.
+            if report.behind > 0 && !report.is_stopping {
+                return Err(format!(
+                    "{} has copied {} of {} groups",
+                    self.name(id),
+                    report.copied,
+                    self.groups()
+                ));
+            }
+            if report.keepers != self.state.keepers {
+                return Err(format!(
+                    "{} is catching up with the registry",
+                    self.name(id)
+                ));
+            }
+            if report.moving > 0 {
+                return Err(format!(
+                    "votes are moving in {} of {} groups",
+                    report.moving,
+                    self.groups()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless every listed server answers, stores, and is to stay.
+    fn check_present(&self) -> Result<(), String> {
+        for id in &self.state.keepers {
+            let why = match self.reports.get(id) {
+                None if !planted("ready-before-missed") => "does not answer",
+                Some(report) if report.is_broken || report.is_full => "cannot store",
+                Some(report) if report.is_stopping => "is stopping",
+                _ => continue,
+            };
+            return Err(format!("{} {why}", self.name(id)));
+        }
+        Ok(())
+    }
+
+    /// Succeeds if all groups have all their copies and votes. A server is not ready before it has seen this once.
+    pub fn check_whole(&self) -> Result<(), String> {
+        self.check_present()?;
+        if !planted("ready-while-moving") {
+            self.check_moved()?;
+        }
+        match self.listed().find(|(_, report)| report.weak > 0) {
+            Some((id, report)) => Err(format!(
+                "{} waits for a voter in {} of the groups that it leads",
+                self.name(id),
+                report.weak
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether no group needs the vote or the items of `server`.
+    pub fn may_stop(&self, server: &Digest) -> bool {
+        let complete = self
+            .listed()
+            .filter(|(_, report)| report.is_complete() && !report.is_broken && !report.is_full);
+        let is_relieved =
+            2 * complete.count() > self.state.keepers.len() && self.check_moved().is_ok();
+        !self.state.keepers.contains(server) && (is_relieved || planted("stops-early"))
+    }
+
+    /// Returns whether a stopping server should wait, because its votes are moving or are about to.
+    pub fn is_handing_over(&self, server: &Digest) -> bool {
+        if !self.state.keepers.contains(server) {
+            return self.state.is_automatic() && !self.may_stop(server);
+        }
+        // While votes move, a complete spare may briefly lack a leader.
+        let is_complete =
+            |report: &Report| !report.is_stopping && (report.is_complete() || !report.is_newcomer);
+        self.suspension().is_none()
+            && self
+                .spares()
+                .any(|id| self.check_fit(id).is_ok_and(is_complete))
+    }
+
+    /// Returns why the planner takes no step, whatever happens to the servers.
+    fn suspension(&self) -> Option<Decision> {
+        let state = self.state;
+        if state.level < Level::SECOND {
+            return Some(Decision::Manual(
+                "the servers repair themselves only after `mosaik cluster upgrade`".to_owned(),
+            ));
+        }
+        let manual = state
+            .keepers
+            .iter()
+            .find(|id| !state.roster.copies.contains_key(*id));
+        if let Some(id) = manual.filter(|_| !planted("plans-for-keepers")) {
+            return Some(Decision::Manual(format!(
+                "only an operator changes the servers, because {} does not have the role server:{}",
+                self.name(id),
+                state.keepers.len()
+            )));
+        }
+        if self.reports.values().any(|report| report.is_disputed) && !planted("ignores-rivals") {
+            return Some(Decision::Waiting(
+                "the cluster has been continued elsewhere, after a recovery or restore".to_owned(),
+            ));
+        }
+        let left = state.roster.paused_until.saturating_sub(self.now);
+        (left > 0 && !planted("ignores-pause")).then(|| {
+            Decision::Paused(format!(
+                "repairs are paused for another {} min",
+                left.div_ceil(60_000)
+            ))
+        })
+    }
+
+    /// Returns the next step, or why there is none.
+    pub fn decide(&self, timers: &Timers) -> Decision {
+        if !self.has_leader || self.state.keepers.is_empty() {
+            return Decision::Waiting("the registry has no leader".to_owned());
+        }
+        if let Some(suspension) = self.suspension() {
+            return suspension;
+        }
+        // The missing servers get the spares first.
+        let mut keepers = self.state.keepers.clone();
+        keepers.sort_by_key(|id| {
+            timers
+                .of(id)
+                .is_none_or(|(trouble, _)| trouble == Trouble::Full)
+        });
+        let mut waits = Vec::new();
+        for old in keepers {
+            let trouble = timers.of(&old);
+            let cause = match (trouble, self.departure(&old)) {
+                (Some((Trouble::Unreachable, _)), _) => "cannot be reached",
+                (Some((Trouble::Broken, _)), _) => "has a disk that hangs or has failed",
+                (Some((Trouble::Full, _)), _) => "has a full disk",
+                (None, Some(departure)) => departure,
+                (None, None) => continue,
+            };
+            let cause = format!("{} {cause}", self.name(&old));
+            match self.replacement(&old, trouble) {
+                Ok(new) => {
+                    return Decision::Take(
+                        Step::Replace { old, new },
+                        format!("{cause}, so {} replaces it", self.name(&new)),
+                    );
+                }
+                Err(why) => waits.push(format!("{cause}, but {why}")),
+            }
+        }
+        if !waits.is_empty() {
+            return Decision::Waiting(waits.join("; "));
+        }
+        if let Err(why) = self.check_present() {
+            return Decision::Waiting(why);
+        }
+        self.check_whole()
+            .map_or_else(Decision::Moving, |()| self.forget(timers))
+    }
+
+    fn replacement(&self, old: &Digest, trouble: Option<(Trouble, u64)>) -> Result<Digest, String> {
+        let is_missing = trouble.is_some_and(|(trouble, _)| trouble != Trouble::Full);
+        let new = self.choose(old, is_missing)?;
+        self.check_dispensable(old, &new)?;
+        if !is_missing && !planted("moves-all-at-once") {
+            self.check_moved()?;
+        }
+        let limit = if is_missing && self.has_newcomer() {
+            self.replace_after.min(BESIDE_NEWCOMER)
+        } else {
+            self.replace_after
+        };
+        if trouble.is_some_and(|(_, lasted)| lasted < limit)
+            && self.departure(old).is_none()
+            && !planted("replaces-at-once")
+        {
+            return Err(format!(
+                "is replaced only once that has lasted {} s",
+                limit.div_ceil(1_000)
+            ));
+        }
+        Ok(new)
+    }
+
+    /// A blank server suggests that a platform has destroyed another one. During a copy, silence may only mean overload.
+    fn has_newcomer(&self) -> bool {
+        let is_copying = self
+            .listed()
+            .any(|(_, report)| report.is_newcomer && !report.is_complete());
+        (!is_copying || planted("hurries-while-copying"))
+            && self
+                .spares()
+                .any(|id| self.check_fit(id).is_ok_and(|report| report.is_newcomer))
+    }
+
+    /// Fails if `old` may hold acknowledged writes that no other server has. Only an operator gives those up.
+    fn check_dispensable(&self, old: &Digest, new: &Digest) -> Result<(), String> {
+        let mut others: Vec<_> = self
+            .listed()
+            .filter(|(id, _)| *id != old)
+            .map(|(_, report)| report)
+            .collect();
+        if others.iter().any(|report| report.awaited.contains(old)) && !planted("replaces-awaited")
+        {
+            return Err("a group has no majority without it".to_owned());
+        }
+        if others.is_empty() {
+            others.extend(self.reports.get(new));
+        }
+        let has_recovered = self
+            .state
+            .directory
+            .recoveries
+            .values()
+            .any(|(keeper, _)| keeper == old);
+        let is_alone = others
+            .iter()
+            .any(|report| report.keepers.is_empty() || report.unrecovered > 0);
+        if has_recovered && is_alone && !planted("gives-up-recoveries") {
+            return Err("it holds a group's latest recovery, which other servers lack".to_owned());
+        }
+        Ok(())
+    }
+
+    fn forget(&self, timers: &Timers) -> Decision {
+        let is_gone = |id: &&Digest| {
+            !self.is_running(id)
+                && timers
+                    .of(id)
+                    .is_some_and(|(_, lasted)| lasted >= FORGET_AFTER)
+        };
+        match self.state.nodes.iter().map(|(id, _)| id).find(is_gone) {
+            Some(id) if !planted("never-forgets") => Decision::Take(
+                Step::Forget(*id),
+                format!(
+                    "{} is gone and has no vote, so it is forgotten",
+                    self.name(id)
+                ),
+            ),
+            _ => Decision::Steady,
+        }
+    }
+}

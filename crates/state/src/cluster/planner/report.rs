@@ -1,0 +1,51 @@
+//! [`Report`]: what a server tells the others about itself.
+
+use {
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+    std::collections::BTreeSet,
+};
+
+/// Other releases decode this by name, so a new field needs a default that is safe.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
+pub struct Report {
+    /// The list to which the counts refer. Empty until the server has caught up with the registry.
+    pub keepers: Vec<Digest>,
+    /// The servers to which this one is connected, and itself.
+    pub reaches: Vec<Digest>,
+    /// The open groups that only a program can open.
+    pub programs: BTreeSet<Digest>,
+    /// Whether the server opens its clients' collections and topics.
+    pub keeps_objects: bool,
+    /// Why the server must not gain votes.
+    pub objection: Option<String>,
+    /// Whether a rival epoch is in contact, or has superseded this one.
+    pub is_disputed: bool,
+    /// Whether the server has started without data, and has not been ready yet.
+    pub is_newcomer: bool,
+    pub is_stopping: bool,
+    /// Whether the disk hangs or has failed.
+    pub is_broken: bool,
+    pub is_full: bool,
+    pub used_bytes: u64,
+    pub free_bytes: Option<u64>,
+    /// The number of groups of which the server has an up-to-date copy with all items, and the number of the others.
+    pub copied: u32,
+    pub behind: u32,
+    /// The number of groups whose committed voters are not exactly `keepers`.
+    pub moving: u32,
+    /// The number of groups that the server leads, and in which a voter does not answer or store.
+    pub weak: u32,
+    /// The number of groups whose latest recovery the server lacks.
+    pub unrecovered: u32,
+    /// The voters for which groups without a majority wait.
+    pub awaited: BTreeSet<Digest>,
+}
+
+impl Report {
+    pub const fn is_complete(&self) -> bool {
+        !self.keepers.is_empty() && self.behind == 0
+    }
+}
