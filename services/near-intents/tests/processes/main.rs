@@ -23,3 +23,4 @@ mod neighbours;
 mod outages;
 mod relayers;
 mod released;
+mod replacement;

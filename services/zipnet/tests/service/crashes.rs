@@ -3,8 +3,9 @@
 use {
     crate::tool::Tool,
     core::time::Duration,
+    mosaik::network::control,
     std::collections::BTreeSet,
-    testkit::{Process, seconds},
+    testkit::{Process, seconds, until},
 };
 
 #[test]
@@ -119,6 +120,54 @@ fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
             .iter()
             .all(|message| distinct.contains(message))
     );
+}
+
+/// Waits for the status that the README requires before a replacement.
+fn wait_for_vote(tool: &Tool, number: usize, server: &Process) {
+    server.wait_said("readiness", |line| (line == "ready").then_some(()));
+    let mut logs = tool
+        .path(&format!("server-{number}.data"))
+        .read_dir()
+        .unwrap();
+    let directory = logs.next().unwrap().unwrap().path();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    until("the server votes", || {
+        let node = runtime.block_on(control::status(&directory)).unwrap();
+        let group = &node.groups[0];
+        let mut voters = group
+            .members
+            .iter()
+            .filter(|member| member.standing == "voter");
+        group.can_lose == Some(1) && voters.any(|voter| voter.is_self && !voter.is_lost)
+    });
+}
+
+#[test]
+fn the_history_survives_the_replacement_of_every_machine_if_the_keys_are_kept() {
+    let tool = Tool::init("");
+    let start = |number| tool.start(&format!("server --key server-{number}.key"));
+    let mut servers = [1, 2, 3].map(start);
+    let _others =
+        ["aggregator --key aggregator.key", "cover", "cover"].map(|role| tool.start(role));
+    let mut client = Client(tool.start("submit"), Vec::new());
+    let mut publish = |message: String| {
+        assert!(client.0.write(&format!("{message}\n")));
+        client.1.push(message);
+        client.0.wait_lines(client.1.len());
+        assert_eq!(client.landed(), client.1);
+    };
+    publish("before".to_owned());
+    for (number, server) in (1..).zip(&servers) {
+        wait_for_vote(&tool, number, server);
+    }
+    for (number, server) in (1..).zip(&mut servers) {
+        server.kill();
+        std::fs::remove_dir_all(tool.path(&format!("server-{number}.data"))).unwrap();
+        *server = start(number);
+        wait_for_vote(&tool, number, server);
+        publish(format!("after {number}"));
+    }
+    assert_eq!(tool.start("read --from 0").wait_lines(4), client.1);
 }
 
 #[test]
