@@ -317,7 +317,16 @@ impl<M: StateMachine> Group<M> {
 
     /// Hands leadership over to `peer`, or to the most suitable member. Does nothing if this node
     /// does not lead. [`When::leader_changed`] tells when there is a new leader.
+    ///
+    /// After a call on a [server](crate::keepers), even one that does not lead, the servers no longer move this group's
+    /// leader to spread their load. That lasts until this node closes the group.
     pub fn transfer_leadership(&self, peer: Option<PeerId>) {
+        // A topic calls this only to escape a bad disk.
+        if self.0.shared.topic.get().is_none() {
+            self.0
+                .shared
+                .with_leading(|leading| leading.is_pinned = true);
+        }
         self.send_action(Action::Transfer(peer));
     }
 

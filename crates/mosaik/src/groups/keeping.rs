@@ -5,6 +5,7 @@ use {
         GroupConfig,
         driver::{peer_key, setup::Shared},
         grants::Grants,
+        leading::Leading,
         terms::{Intent, Terms},
     },
     crate::{credentials::Access, util::PeerId},
@@ -68,6 +69,7 @@ pub(crate) struct Kept {
     pub(crate) terms: Mutex<Option<Terms>>,
     /// What peers want beyond the terms.
     pub(crate) requests: Mutex<BTreeMap<PeerId, Intent>>,
+    pub(crate) leading: Mutex<Leading>,
     pub(crate) is_dropped: AtomicBool,
     /// On a client, whether the keepers have had the group while this member was running.
     pub(crate) was_listed: AtomicBool,
@@ -98,6 +100,7 @@ impl Kept {
             troubled: Mutex::default(),
             terms: Mutex::default(),
             requests: Mutex::default(),
+            leading: Mutex::default(),
             is_dropped: false.into(),
             was_listed: false.into(),
             close_files: OnceLock::new(),

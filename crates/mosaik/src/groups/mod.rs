@@ -31,6 +31,7 @@ pub(crate) mod keeping;
 mod key;
 pub(crate) mod known_servers;
 mod lanes;
+pub(crate) mod leading;
 mod link;
 mod log_store;
 mod machine;

@@ -53,6 +53,11 @@ impl Location {
         Ticket::new(CLASS, self.0.into())
     }
 
+    /// Returns how many leading parts the two paths share.
+    pub(crate) fn shared_parts(&self, other: &Self) -> u32 {
+        self.distance(None) - self.distance(Some(other))
+    }
+
     /// Returns how many parts of this path `other` does not share.
     fn distance(&self, other: Option<&Self>) -> u32 {
         let mut theirs = other.into_iter().flat_map(|it| it.0.split('/'));

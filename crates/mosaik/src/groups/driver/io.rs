@@ -3,6 +3,7 @@
 use {
     super::{
         inbox::{Action, Command, Inbox, Slot},
+        log::throttle::Throttle,
         membership::{holders::Holders, peers::Peers},
         timers::{Timer, Timers},
     },
@@ -40,6 +41,7 @@ pub(super) struct Io {
     /// How far `now` is behind real time. See [`Io::discount_overload`].
     pub(super) discounted: Duration,
     pub(super) peers: Peers,
+    pub(super) throttle: Throttle,
     /// The node's store. `None` without a data directory.
     pub(super) disk: Option<Disk>,
     /// The disk space that the store lacked at the start of this iteration.
@@ -87,6 +89,7 @@ impl Io {
             expiries: Timers::default(),
             discounted: Duration::ZERO,
             peers,
+            throttle: Throttle::default(),
             disk,
             shortage: None,
             space_timer: None,

@@ -137,6 +137,7 @@ impl Member {
             over: None,
         };
         member.shared.metrics.active.increment(1.0);
+        member.note_preference(preference);
         member.restore_state(chunks, io);
         member.execute_outputs(&mut outputs, io);
         member.review_servers(io);
@@ -197,11 +198,19 @@ impl Member {
             Action::Compact(upto) => self.compact_whole(consensus::LogIndex(upto)),
             Action::Vote(_) if self.core.must_observe() => {}
             Action::Vote(preference) => {
+                self.note_preference(preference.into());
                 self.handle(Input::Vote(preference.into()), io);
                 self.bond_as_voter(io);
             }
             Action::Leave { permanently } => self.leave(permanently, io),
             Action::CloseBond { peer, code } => self.close_bond(peer_key(&peer), code, io),
+        }
+    }
+
+    fn note_preference(&self, preference: consensus::Preference) {
+        if matches!(preference, consensus::Preference::Reluctant { .. }) {
+            self.shared
+                .with_leading(|leading| leading.is_reluctant = true);
         }
     }
 
@@ -254,6 +263,7 @@ impl Member {
                 break;
             }
         }
+        self.review_copying(io);
         if self.touched {
             self.touched = false;
             self.check_left();
@@ -268,6 +278,7 @@ impl Member {
             held,
             self.health.deadline(),
             self.hand_over_due(),
+            self.log.copying.deadline(),
         ];
         let next = next.into_iter().flatten().min();
         self.set_timer(next, io);

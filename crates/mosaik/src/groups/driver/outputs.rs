@@ -19,7 +19,7 @@ impl Member {
             match output {
                 Output::Send(mut message) => {
                     if !self.is_cut_off() && self.prepare(&mut message, io) {
-                        self.send(message, io.now);
+                        self.send_in_turn(message, io.now);
                     }
                 }
                 Output::Persist { token, writes } => {
@@ -27,6 +27,7 @@ impl Member {
                 }
                 Output::Apply(entries) => {
                     let awaited = awaited_in(&entries, &committed);
+                    self.note_load(&entries, io);
                     self.apply(entries, awaited, io.now);
                 }
                 Output::Fetch {
@@ -34,7 +35,7 @@ impl Member {
                     upto,
                     max_bytes,
                 } => {
-                    self.fetch((from, upto), max_bytes, io);
+                    self.fetch_in_turn((from, upto), max_bytes, io);
                 }
                 Output::FetchSnapshot { meta, source } => {
                     self.log.compaction.want(meta.clone());

@@ -208,6 +208,7 @@ impl Driver {
             self.fire();
             self.work_off_backlog();
             self.finish_round();
+            self.copy_in_turn();
             self.watch_space();
             self.io.flush();
             if self.members.len() > WAKING {
@@ -256,7 +257,10 @@ impl Driver {
                 slot,
                 from,
                 entries,
-            } => self.with(slot, |member, _| member.on_fetched(from, entries)),
+            } => self.with(slot, |member, io| {
+                member.charge_read(entries.as_deref().unwrap_or_default(), io);
+                member.on_fetched(from, entries);
+            }),
             Command::SetAside { slot, result } => {
                 self.with(slot, |member, _| member.on_set_aside(result));
             }
@@ -268,7 +272,9 @@ impl Driver {
                 slot,
                 peer,
                 message,
-            } => self.with(slot, |member, io| member.send_sync(peer, message, io)),
+            } => self.with(slot, |member, io| {
+                member.send_sync_in_turn(peer, message, io)
+            }),
             Command::Synced {
                 slot,
                 position,
@@ -535,10 +541,26 @@ impl Driver {
                 Timer::Pacing(slot) => self.with(slot, Member::on_pacing_timer),
                 Timer::Lane(peer) => self.io.peers.on_timer(peer),
                 // Each round ends with these duties.
-                Timer::Flush | Timer::Backlog => {}
+                Timer::Flush | Timer::Backlog | Timer::Throttle => {}
                 Timer::Space => self.on_space_timer(),
             }
         }
+    }
+
+    fn copy_in_turn(&mut self) {
+        self.io.throttle.refill(self.io.now);
+        while let Some(slot) = self.io.throttle.next() {
+            self.with(slot, Member::copy_next);
+            self.finish_round();
+        }
+        let Io {
+            throttle,
+            timers,
+            now,
+            ..
+        } = &mut self.io;
+        let due = throttle.wake_at(*now);
+        timers.set(Timer::Throttle, &mut throttle.timer, due);
     }
 
     fn finish_round(&mut self) {

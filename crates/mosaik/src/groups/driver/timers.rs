@@ -23,6 +23,8 @@ pub(super) enum Timer {
     Flush,
     /// When more groups may learn of a change.
     Backlog,
+    /// When more may be sent to servers that are copying.
+    Throttle,
     /// The next review of the store's disk space.
     Space,
 }

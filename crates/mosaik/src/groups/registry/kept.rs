@@ -56,6 +56,11 @@ impl Overview {
         self.act(Action::Allow(peer, intent));
     }
 
+    /// Hands the leadership to `peer`, if this member has it.
+    pub(crate) fn transfer_to(&self, peer: PeerId) {
+        self.act(Action::Transfer(Some(peer)));
+    }
+
     /// Empties this member, which stays open.
     pub(crate) fn forget(&self) {
         self.act(Action::Forget);

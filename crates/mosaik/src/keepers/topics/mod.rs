@@ -25,6 +25,7 @@ mod resting;
 mod scanning;
 mod shares;
 pub(crate) mod stored;
+mod turns;
 mod upkeep;
 
 use {
@@ -84,6 +85,7 @@ struct Node {
     /// Whether the server has reached its limit on data in memory.
     is_full: AtomicBool,
     scrubbing: tokio::sync::Mutex<()>,
+    fetching: turns::Turns,
 }
 
 /// A topic with its background task.
@@ -168,6 +170,7 @@ pub(super) fn host(
         reads: Semaphore::new(MAX_DISK_READS),
         is_full: false.into(),
         scrubbing: tokio::sync::Mutex::new(()),
+        fetching: turns::Turns::default(),
     });
     Ok(Arc::new_cyclic(|this| Host {
         this: this.clone(),

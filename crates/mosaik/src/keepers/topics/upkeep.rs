@@ -14,6 +14,7 @@ use {
         util::inspection::{node, problem_kind},
     },
     core::{pin::pin, time::Duration},
+    mosaik_primitives::Digest,
     std::{io, sync::Arc},
     tokio::time::{sleep, timeout},
 };
@@ -26,6 +27,8 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
 const WRITE_DELAY: Duration = Duration::from_secs(1);
 /// How long writing may take before other servers get the items.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Beyond this many holders, those that have left are removed. At its own limit, the state would forget the oldest, which may still run.
+const MANY_HOLDERS: usize = 32;
 const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
 
 /// Names the first segment, and sums up the others, because `accept-loss` gives up all of them.
@@ -42,6 +45,12 @@ fn describe_loss(lost: &[(Error, Segment)]) -> Option<String> {
         ),
         None => first.to_string(),
     })
+}
+
+/// Returns the holder to remove before another is added. If it returns, it announces itself again.
+fn departed(holders: &[(Digest, u64)], members: &[Digest]) -> Option<Digest> {
+    let mut ids = holders.iter().map(|(id, _)| *id);
+    ids.find(|id| holders.len() >= MANY_HOLDERS && !members.contains(id))
 }
 
 impl Store {
@@ -274,24 +283,54 @@ impl Replica {
         }
     }
 
+    /// Returns this member as the topic's holders list it.
+    fn as_holder(&self) -> (Digest, u64) {
+        let incarnation = self.group.shared().status.lock().incarnation;
+        (node(&self.group.local_id()), incarnation)
+    }
+
+    /// Returns whether at most a bare majority of the voters is connected and has all items.
+    fn is_endangered(&self) -> bool {
+        let (status, bonds) = (self.group.status(), self.group.bonds());
+        let holders = self.store.state.read().holders.clone();
+        let complete = status.voters().filter(|voter| {
+            bonds.contains_peer(&voter.peer)
+                && holders.contains(&(node(&voter.peer), voter.incarnation))
+        });
+        complete.count() <= status.voters().count() / 2 + 1
+    }
+
     async fn repair(&self) {
+        let mut was_complete = false;
         let (mut had_failed, mut rest) = (false, Rest::new(&self.store));
         loop {
             self.caught_up().await;
             let missing = self.store.doubted(true);
             let mut lost = Vec::new();
+            let own = self.as_holder();
+            was_complete |= self.store.state.read().holders.contains(&own);
             if !missing.is_empty() {
                 // The server is not ready meanwhile.
                 self.group.shared().note_change();
             }
             if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
-                tracing::warn!(
-                    topic = self.name,
-                    segments = missing.len(),
-                    "fetching missing or damaged items from other keepers"
-                );
+                let (topic, segments) = (&self.name, missing.len());
+                if was_complete {
+                    tracing::warn!(
+                        topic,
+                        segments,
+                        "fetching missing or damaged items from other keepers"
+                    );
+                } else {
+                    tracing::info!(topic, segments, "copying items from other keepers");
+                }
             }
+            let (turns, mut precedence) = (&self.node.fetching, None);
             for segment in missing {
+                // Items that may be lost for good must not hold up the other topics.
+                precedence = (!had_failed && lost.is_empty() && self.is_endangered())
+                    .then(|| turns.precedence());
+                let _turn = turns.take(precedence.as_ref()).await;
                 if self.store.files.trouble.lock().is_some() {
                     break;
                 }
@@ -301,6 +340,7 @@ impl Replica {
                     Err(error) => lost.push((error, segment)),
                 }
             }
+            drop(precedence);
             let failure = describe_loss(&lost);
             // The first attempt may precede the connections to the other keepers.
             let has_lasted = core::mem::replace(&mut had_failed, failure.is_some());
@@ -332,10 +372,7 @@ impl Replica {
         loop {
             self.created().await;
             self.caught_up().await;
-            let own = (
-                node(&self.group.local_id()),
-                self.group.shared().status.lock().incarnation,
-            );
+            let own = self.as_holder();
             let is_listed = self.store.state.read().holders.contains(&own);
             let has_changed = {
                 let doubts = self.store.doubts.lock();
@@ -346,14 +383,38 @@ impl Replica {
                 }
             };
             let is_due = has_changed && self.group.leader().is_some();
-            if is_due
-                && let Err(fault) = self
-                    .commit(Operation::Holds(own.0, (!is_listed).then_some(own.1)))
-                    .await
-            {
-                tracing::debug!(?fault, "cannot tell the keepers about this copy");
+            if is_due {
+                let members = self.group.status().members;
+                let members: Vec<_> = members.iter().map(|member| node(&member.peer)).collect();
+                let departed = departed(&self.store.state.read().holders, &members);
+                let operation = match departed {
+                    Some(holder) if !is_listed => Operation::Holds(holder, None),
+                    _ => Operation::Holds(own.0, (!is_listed).then_some(own.1)),
+                };
+                if let Err(fault) = self.commit(operation).await {
+                    tracing::debug!(?fault, "cannot tell the keepers about this copy");
+                }
             }
             rest.pause(INTERVAL, is_due).await;
         }
+    }
+}
+
+#[test]
+fn a_server_stays_a_holder_while_hundreds_of_others_are_replaced() {
+    use crate::topics::state::{Command, State};
+    let (mut state, veteran) = (State::default(), Digest::zero());
+    let holds = |state: &mut State, server, incarnation| {
+        let command = Command(None, Operation::Holds(server, incarnation));
+        state.apply_entry(command.into(), 0, &mut Vec::new());
+    };
+    state.exists = true;
+    holds(&mut state, veteran, Some(1));
+    for newcomer in (0..500u32).map(|number| Digest::hash(&number.to_le_bytes())) {
+        while let Some(holder) = departed(&state.holders, &[veteran, newcomer]) {
+            holds(&mut state, holder, None);
+        }
+        holds(&mut state, newcomer, Some(1));
+        assert!(state.holders.contains(&(veteran, 1)) && state.holders.len() <= MANY_HOLDERS);
     }
 }

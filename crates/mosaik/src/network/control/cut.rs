@@ -47,7 +47,8 @@ async fn lead(group: &Overview, local: PeerId) -> Option<(Digest, Term)> {
 }
 
 impl Cut {
-    /// Takes over the leadership of as many groups as possible.
+    /// Takes over the leadership of as many groups as possible. On a server, hold `Keeper::item_files` for writing
+    /// until [`Cut::end`]: it keeps the leaders from spreading (ADR 61).
     pub(super) async fn begin(groups: &Groups, local: PeerId) -> Self {
         let led = groups.overview().into_iter().map(|group| async move {
             Some((

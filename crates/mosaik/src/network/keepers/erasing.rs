@@ -33,6 +33,8 @@ use {
 const COMPACT_TIMEOUT: Duration = Duration::from_mins(2);
 const CONCURRENT: usize = 8;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How long a starting server postpones a purge while it copies its objects.
+const MAX_COPYING: Duration = Duration::from_mins(10);
 const MAX_SET_ASIDE: usize = 16;
 
 fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
@@ -329,8 +331,62 @@ impl Keeper {
         })
     }
 
+    /// Returns how many objects have not caught up on this node, and whether a leader is supplying any of them.
+    fn behind(&self) -> (usize, bool) {
+        let (groups, mut is_supplied) = (&self.node.groups, false);
+        let mut behind = BTreeSet::new();
+        if self.host().is_some() {
+            behind.extend(self.state.borrow().descriptions.keys().copied());
+        }
+        for Overview { config, shared, .. } in kept(groups) {
+            let is_complete = shared
+                .topic()
+                .is_none_or(|topic| !topic.incomplete.contains(&self.id));
+            let is_sound = shared.status.lock().obstacle().is_none();
+            let leadership = shared.leadership.borrow();
+            if leadership.online && is_complete {
+                behind.remove(config.group_id());
+            } else {
+                behind.insert(*config.group_id());
+                is_supplied |= is_sound && leadership.leader.is_some();
+            }
+        }
+        (behind.len(), is_supplied)
+    }
+
+    /// Waits for as long as objects are catching up, because they cannot be purged meanwhile.
+    async fn await_copies(&self) {
+        let started = Instant::now();
+        let (mut fewest, mut progressed) = (usize::MAX, started);
+        while let (behind @ 1.., is_supplied) = self.behind()
+            && progressed.elapsed() < RETRY_DELAY
+            && started.elapsed() < MAX_COPYING
+        {
+            if behind < fewest || is_supplied {
+                (fewest, progressed) = (behind, Instant::now());
+            }
+            sleep(INTERVAL + self.node.groups.pause_after_pass()).await;
+        }
+    }
+
+    fn owes_purge(&self) -> bool {
+        let directory = &self.state.borrow().directory;
+        directory
+            .erased
+            .get(&self.id)
+            .map_or(0, |erased| erased.upto)
+            < directory.purge_upto
+    }
+
     pub(super) async fn follow_erasures(&self) {
         let (mut state, mut thread) = (self.state.clone(), None);
+        while !self.is_caught_up() {
+            sleep(INTERVAL / 5).await;
+        }
+        // Even a blank server owes the earlier purges: it may copy from one that has not finished them.
+        if self.owes_purge() {
+            self.await_copies().await;
+        }
         loop {
             let (done, erase_upto, purge_upto) = {
                 let directory = &state.borrow_and_update().directory;

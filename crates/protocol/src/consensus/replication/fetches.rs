@@ -7,7 +7,8 @@
 use {
     crate::consensus::{
         config::{Config, limits},
-        ids::{LogIndex, Member, Position},
+        core::Core,
+        ids::{LogIndex, Member, PeerKey, Position},
         input::{Output, Outputs},
         replication::log::Log,
     },
@@ -106,6 +107,21 @@ impl Fetches {
         });
         let current = !wanted.contains(&Purpose::Left);
         (wanted, current)
+    }
+}
+
+impl Core {
+    /// Returns whether `peer` is catching up or on standby, so that no commit waits for it.
+    pub fn is_learner(&self, peer: &PeerKey) -> bool {
+        let learners = self.log.membership().learners();
+        learners.iter().any(|learner| learner.peer == *peer)
+    }
+
+    /// Returns whether only learners wait for the [`Output::Fetch`] that starts at `from`. Any input can change that.
+    pub fn fetches_for_learners(&self, from: LogIndex) -> bool {
+        let mut waiting = self.fetches.asked.iter().filter(|(at, _)| *at == from);
+        self.is_leader()
+            && waiting.all(|(_, purpose)| matches!(purpose, Purpose::Peer(member) if self.is_learner(&member.peer)))
     }
 }
 

@@ -10,6 +10,9 @@ use {
 /// The delays between a leader's attempts to hand over. They grow because the other voters may be
 /// no better, and each attempt delays commands.
 const DELAY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+/// How long spreading gives a server no groups after it was unfit, and after it had to hand over (ADR 61).
+const AFTER_UNFIT: Duration = Duration::from_secs(30);
+const AFTER_HANDOVER: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Fitness {
@@ -48,6 +51,10 @@ impl Member {
         if unfit_from.is_none() {
             (fitness.attempts, fitness.retry_at) = (0, now);
         }
+        if unfit_from.is_some_and(|from| from <= now) {
+            self.shared
+                .with_leading(|leading| leading.note_unfit(AFTER_UNFIT));
+        }
         let leads = status.role == RoleName::Leader && self.leaving.is_none();
         fitness.due = unfit_from
             .filter(|_| leads)
@@ -74,6 +81,8 @@ impl Member {
             voters.filter(|it| self.membership.up(&it.peer).is_some() && !stuck.contains(it));
         let to = *others.cycle().nth(fitness.attempts as usize % 1_024)?;
         fitness.attempts = fitness.attempts.saturating_add(1);
+        self.shared
+            .with_leading(|leading| leading.note_unfit(AFTER_HANDOVER));
         Some(Input::Transfer(Some(to)))
     }
 }

@@ -3,11 +3,13 @@
 pub(super) mod carrying;
 pub(super) mod compaction;
 mod continuity;
+mod copying;
 mod damage;
 mod fitness;
 mod marks;
 mod pacing;
 pub(super) mod space;
+pub(super) mod throttle;
 
 use {
     super::{
@@ -21,6 +23,7 @@ use {
     },
     carrying::Carrying,
     compaction::Compaction,
+    copying::Copying,
     fitness::Fitness,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{
@@ -44,6 +47,7 @@ pub(super) struct Log {
     /// Guards its own fields. The other parts ask it whether the core takes input.
     pub(super) compaction: Compaction,
     carrying: Carrying,
+    pub(super) copying: Copying,
     /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
     pacing: Pacing,
@@ -73,6 +77,7 @@ impl Log {
             epoch: 0,
             compaction: Compaction::start(status.applied, commands, status.base),
             carrying: Carrying::default(),
+            copying: Copying::default(),
             stateless: false,
             pacing: Pacing::new(now),
             paced_as: None,
@@ -117,6 +122,7 @@ impl Log {
 
     pub(super) fn forget_peer(&mut self, peer: &PeerKey) {
         self.pacing.forget(peer);
+        self.copying.forget(peer);
     }
 
     pub(super) fn erase(&self, io: &mut Io) {

@@ -10,6 +10,7 @@ use {
             },
             event::Event,
             lanes::Frame,
+            leading::Leading,
         },
         transport::close::ProtocolViolation,
         util::PeerId,
@@ -94,6 +95,12 @@ impl Member {
             return Ok(());
         }
         if let Some(message) = self.screen(peer, message, bytes, io) {
+            if matches!(
+                message.body,
+                Body::TimeoutNow | Body::Vote { transfer: true, .. }
+            ) {
+                self.shared.note_handover();
+            }
             self.note_urgency(&message, io.now);
             self.receive_paced(message, bytes, io);
         }
@@ -167,6 +174,7 @@ impl Member {
             .membership
             .up(&peer_key(&peer))
             .is_some_and(|up| up.state.may_write())
+            && self.shared.with_leading(Leading::take_request)
         {
             self.on_action(Action::Transfer(Some(peer)), io);
         }
