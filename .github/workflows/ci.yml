@@ -57,6 +57,8 @@ jobs:
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends iproute2 nftables tmux
           sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
+      - uses: mamba-org/setup-micromamba@v2
+        if: contains(matrix.steps, 'test')
       - run: .ci/run ${{ matrix.steps }}
 
   # The third-party data is not in the repository. Without the variable, as in a fork, this job

@@ -5,8 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each program with its Debian package.
-const PACKAGES: [(&str, &str); 12] = [
+/// Each program with its package, which is Debian's unless it says otherwise.
+const PACKAGES: [(&str, &str); 13] = [
     ("apt-get", "apt"),
     ("bash", "bash"),
     ("chromium", "chromium"),
@@ -19,6 +19,7 @@ const PACKAGES: [(&str, &str); 12] = [
     ("script", "bsdutils"),
     ("tmux", "tmux"),
     ("unshare", "util-linux"),
+    ("weed", "seaweedfs from conda-forge"),
 ];
 /// Starts the line with which a test names a program that it needs. `cargo xtask test` reads these lines.
 pub const NEEDS: &str = "NEEDS: ";
