@@ -136,3 +136,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, kind: stalled_consumer_group }
             exp_annotations: { summary: "A consumer group finishes no items. Run `mosaik topic list`." }
+
+  - name: an unfinished repair fires once for all servers, and a short or paused one does not
+    interval: 1m
+    input_series:
+      - { series: 'mosaik_servers_plan{instance="a",network="stuck",state="waiting"}', values: 1x7 0x7 }
+      - { series: 'mosaik_servers_plan{instance="b",network="stuck",state="moving"}', values: 0x7 1x7 }
+      - { series: 'mosaik_servers_plan{instance="c",network="short",state="moving"}', values: 0x12 1x2 }
+      - { series: 'mosaik_servers_plan{instance="d",network="paused",state="paused"}', values: 1x15 }
+    alert_rule_test:
+      - alertname: MosaikRepairStuck
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, network: stuck }
+            exp_annotations: { summary: "The servers have not finished a repair. `mosaik keeper list` says why." }

@@ -76,6 +76,15 @@ groups:
         annotations:
           summary: "A consumer group finishes no items. Run `mosaik topic list`."
 
+      # A plan that alternates between the two states is stuck too.
+      - alert: MosaikRepairStuck
+        expr: max without (instance, pod, state) (mosaik_servers_plan{state=~"waiting|moving"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The servers have not finished a repair. `mosaik keeper list` says why."
+
       # `Renewal` replaces a ticket when a third of its lifetime is left. Keep the threshold below that.
       - alert: MosaikTicketExpiring
         expr: (mosaik_tickets_expiry - time() > 0) < 3600

@@ -8,6 +8,7 @@ mod granting;
 mod grants;
 mod level;
 mod object;
+mod servers;
 mod transfer;
 mod wire;
 
@@ -56,7 +57,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Administers the objects of the servers that a node uses. The node needs no role.
+/// Administers the servers that a node uses, and their objects. The node needs no role.
 ///
 /// ```
 #[doc = crate::util::example!(server)]

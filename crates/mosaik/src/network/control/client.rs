@@ -74,6 +74,13 @@ impl Target {
         self.change(asked).await
     }
 
+    /// Keeps the servers from replacing each other for `duration`. Zero ends the pause.
+    pub async fn pause(&self, duration: Duration) -> Result<super::KeepersOverview, Refused> {
+        let mut asked = request(message::PAUSE, None, None);
+        asked.duration_ms = crate::util::inspection::millis(duration);
+        self.change(asked).await
+    }
+
     /// Has a keeper serve again although a later epoch has superseded its own.
     pub async fn resume(&self) -> Result<super::KeepersOverview, Refused> {
         self.change(request(message::RESUME, None, None)).await
@@ -201,6 +208,7 @@ fn request(ask: &str, group: Option<GroupId>, path: Option<&Path>) -> Request {
         group,
         member: None,
         added: None,
+        duration_ms: 0,
         path: path.map_or_else(Vec::new, |path| {
             path.as_os_str().as_encoded_bytes().to_vec()
         }),

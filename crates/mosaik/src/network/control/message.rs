@@ -31,6 +31,9 @@ pub(super) struct Request {
     /// The node to add to the keepers. `member` is then the keeper to retire.
     #[serde(default)]
     pub(super) added: Option<Digest>,
+    /// The length of a pause.
+    #[serde(default)]
+    pub(super) duration_ms: u64,
 }
 
 pub(super) const STATUS: &str = "status";
@@ -38,6 +41,7 @@ pub(super) const INSPECT: &str = "inspect";
 pub(super) const BACK_UP: &str = "backup";
 pub(super) const RECOVER: &str = "recover";
 pub(super) const KEEPERS: &str = "keepers";
+pub(super) const PAUSE: &str = "pause";
 pub(super) const RESUME: &str = "resume";
 pub(super) const REMOVE_MEMBER: &str = "remove-member";
 
@@ -140,6 +144,7 @@ mod tests {
             path: b"/a path".to_vec(),
             member: None,
             added: None,
+            duration_ms: 0,
         };
         write(&mut wire, Kind::Done, &request)
             .await

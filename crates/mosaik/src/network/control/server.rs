@@ -18,7 +18,7 @@ use {
         groups::{Groups, Overview},
         network::{
             inspect::Inspector,
-            keepers::{Keeper, KeepersOverview},
+            keepers::{Keeper, KeepersOverview, Obstacle},
             store::Opened,
         },
         primitives::Datum,
@@ -161,7 +161,9 @@ impl Control {
             message::INSPECT => reply(&mut stream, async { Ok(self.inspector.report()) }).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
             message::REMOVE_MEMBER => reply(&mut stream, self.remove_member(&request)).await,
-            message::KEEPERS | message::RESUME => reply(&mut stream, self.keepers(&request)).await,
+            message::KEEPERS | message::PAUSE | message::RESUME => {
+                reply(&mut stream, self.keepers(&request)).await
+            }
             message::BACK_UP => reply(&mut stream, self.back_up(&request.path, tasks)).await,
             other => {
                 let version = env!("CARGO_PKG_VERSION");
@@ -293,11 +295,22 @@ impl Control {
             .keeper
             .as_ref()
             .ok_or_else(|| Refused::new("the node is no keeper"))?;
+        let failed = |obstacle: Obstacle| {
+            if obstacle.is_refusal {
+                Refused::new(obstacle)
+            } else {
+                Refused(format!("{}; the change may still happen", obstacle.detail))
+            }
+        };
         if request.added.or(request.member).is_some() {
             keeper
                 .change(request.added, request.member)
                 .await
-                .map_err(Refused)?;
+                .map_err(failed)?;
+        }
+        if request.ask == message::PAUSE {
+            let duration = Duration::from_millis(request.duration_ms);
+            keeper.pause(duration).await.map_err(failed)?;
         }
         if request.ask == message::RESUME {
             keeper.resume().await.map_err(Refused::new)?;

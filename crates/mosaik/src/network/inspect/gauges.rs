@@ -5,7 +5,7 @@
 
 use {
     super::{Inspector, Report},
-    crate::util::{late, meter},
+    crate::util::{inspection::plan::Plan, late, meter},
     chrono::Utc,
     core::time::Duration,
     metrics::Label,
@@ -26,6 +26,10 @@ const TOPIC_LAG: &str = "mosaik.topics.lag";
 const DEAD_LETTERS: &str = "mosaik.topics.dead_letters";
 const MISSED: &str = "mosaik.topics.missed";
 const EXPIRY: &str = "mosaik.tickets.expiry";
+const PLAN: &str = "mosaik.servers.plan";
+const SPARES: &str = "mosaik.servers.spares";
+const MISSING: &str = "mosaik.servers.missing";
+const UNCOPIED: &str = "mosaik.servers.uncopied_groups";
 
 pub(crate) fn describe() {
     meter! {
@@ -41,6 +45,10 @@ pub(crate) fn describe() {
         Gauge(DEAD_LETTERS, "Items that a consumer group has given up"),
         Gauge(MISSED, "Unacknowledged items of a consumer group that retention has removed"),
         Gauge(EXPIRY, "When a ticket of this node expires, in Unix seconds"),
+        Gauge(PLAN, "1 for the state of the servers' plan"),
+        Gauge(SPARES, "Running spares that are not retired"),
+        Gauge(MISSING, "Listed servers that are not running"),
+        Gauge(UNCOPIED, "Groups that the running servers have yet to copy"),
     }
 }
 
@@ -143,5 +151,26 @@ pub(super) fn values(report: &Report) -> Values {
         key.1.push(Label::new("severity", severity));
         *values.entry(key).or_default() += 1.0;
     }
+    if let Some(plan) = &report.plan {
+        values.insert(key(PLAN, "state", plan.state.to_string()), 1.0);
+        values.extend(progress(plan).map(|(name, value)| ((name, vec![network.clone()]), value)));
+    }
     values
+}
+
+fn progress(plan: &Plan) -> [(&'static str, f64); 3] {
+    let (running, absent): (Vec<_>, Vec<_>) =
+        plan.servers.iter().partition(|server| server.is_running);
+    let spares = running
+        .iter()
+        .filter(|server| !server.is_listed && !server.is_retired);
+    let missing = absent.iter().filter(|server| server.is_listed);
+    let uncopied = running
+        .iter()
+        .map(|server| f64::from(server.groups.saturating_sub(server.copied)));
+    [
+        (SPARES, spares.count() as f64),
+        (MISSING, missing.count() as f64),
+        (UNCOPIED, uncopied.sum()),
+    ]
 }

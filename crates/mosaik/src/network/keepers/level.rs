@@ -1,40 +1,17 @@
 //! Shows and raises the cluster's feature level (ADR 58).
 
 use {
-    super::{
-        INTERVAL, Keeper, Located, Locator, Obstacle, kept_of,
-        registry::Command,
-        wire::{Reply, Request, function},
-    },
-    crate::{
-        functions::{Caller, Functions},
-        groups::patrol::Scope,
-        peer::PeerInfo,
-        util::inspection::node,
-    },
-    core::time::Duration,
+    super::{INTERVAL, Keeper, Obstacle, kept_of, registry::Command},
+    crate::{groups::patrol::Scope, peer::PeerInfo, util::inspection::node},
     mosaik_primitives::{Digest, ShortFmtExt},
-    mosaik_state::cluster::{
-        Level, Rank, Timing,
-        grants::{Need, Target},
-    },
+    mosaik_state::cluster::Level,
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
-    tokio::{
-        sync::Notify,
-        time::{Instant, sleep},
-    },
+    tokio::{sync::Notify, time::sleep},
 };
 
 /// The revision of the group protocol by which a server shows that it supports each level, in ascending order.
 const REVISIONS: [(Level, u8); 2] = [(Level::FIRST, 0), (Level::SECOND, 6)];
-const TIMING: Timing = Timing {
-    stagger: Duration::from_millis(500),
-    head_start: Duration::ZERO,
-};
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long only servers without levels answer before a client concludes that there are no others.
-const GRACE: Duration = Duration::from_secs(3);
 
 /// Which formats and commands the servers use, from [`Cluster::feature_level`](crate::keepers::Cluster::feature_level).
 ///
@@ -77,12 +54,6 @@ impl FeatureLevel {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum LevelRequest {
-    Show,
-    Raise,
-}
-
 /// Returns the revision that a server needs at `level`.
 pub(super) fn revision_for(level: Level) -> u8 {
     let reached = REVISIONS.iter().rfind(|(known, _)| *known <= level);
@@ -96,7 +67,7 @@ impl Keeper {
     }
 
     /// Only a live connection counts, because a stopped server may return with another release.
-    fn feature_level(&self) -> FeatureLevel {
+    pub(super) fn feature_level(&self) -> FeatureLevel {
         let (status, revisions) = (self.registry.status(), self.registry.bonds().revisions());
         let state = self.state.borrow();
         let members = status.members.iter().map(|member| node(&member.peer));
@@ -148,15 +119,8 @@ impl Keeper {
         }
     }
 
-    pub(super) async fn answer_level(
-        &self,
-        request: LevelRequest,
-        client: &PeerInfo,
-    ) -> Result<FeatureLevel, Obstacle> {
-        self.refresh().await?;
-        self.permit(client, Need::Administer, &Target::nameless(&Digest::zero()))
-            .await?;
-        if request == LevelRequest::Raise && self.level() < Level::NEWEST {
+    pub(super) async fn raise_level(&self, client: &PeerInfo) -> Result<(), Obstacle> {
+        if self.level() < Level::NEWEST {
             let holdouts = self.feature_level().holdouts();
             if !holdouts.is_empty() {
                 return Err(Obstacle::refusal(
@@ -176,7 +140,7 @@ impl Keeper {
                 format_args!("raised the feature level to {}", Level::NEWEST),
             );
         }
-        Ok(self.feature_level())
+        Ok(())
     }
 
     /// Takes a snapshot after each raise. An older release that replayed the log would open objects before it came to the raise.
@@ -193,74 +157,5 @@ impl Keeper {
                 registry.compact().await;
             }
         }
-    }
-}
-
-/// Asks the servers until one answers or refuses, or `timeout` has passed. Those of 0.7.0 ignore the request.
-pub(crate) async fn ask_level(
-    functions: &Functions,
-    locator: &Locator,
-    request: LevelRequest,
-    timeout: Duration,
-) -> Result<FeatureLevel, Obstacle> {
-    let caller = functions
-        .caller()
-        .with_function_id(function())
-        .include_local(true);
-    let caller: &Caller<Request, Reply, ()> = &caller
-        .with_call_timeout(CALL_TIMEOUT)
-        .online_when(|when| when.minimum_of(0))
-        .build();
-    let silence = || {
-        Obstacle::waiting(
-            "no server answers",
-            "Start `mosaik server`, or see `mosaik doctor`.",
-        )
-    };
-    let ask = |server| async move {
-        locator.check(server).await?;
-        let request = Request {
-            level: Some(request),
-            stamp: locator.greeting(None),
-            ..Request::default()
-        };
-        let reply = caller
-            .call_peer(&server, request)
-            .await
-            .map_err(|error| Obstacle::of_call(&error).unwrap_or_else(silence))?;
-        reply.obstacle.map_or(Ok(()), Err)?;
-        locator.accept(reply.stamp)?;
-        Ok::<_, Obstacle>(reply.level)
-    };
-    let started = Instant::now();
-    loop {
-        let servers = caller.candidates().borrow().keys().copied().collect();
-        let located = locator.find(TIMING, servers, false, |server, _| async move {
-            let answer = ask(server).await;
-            let rank = match &answer {
-                Ok(Some(_)) => Rank::Preferred,
-                Err(obstacle) if obstacle.is_refusal => Rank::Refused,
-                Ok(None) => Rank::Unavailable,
-                Err(_) => Rank::Silent,
-            };
-            (rank, answer)
-        });
-        let Located { answers, foreign } = located.await;
-        let obstacle = match answers.into_iter().next().map(|(_, answer)| answer) {
-            Some(Ok(Some(level))) => return Ok(level),
-            Some(Ok(None)) => Obstacle {
-                is_refusal: started.elapsed() >= GRACE.min(timeout),
-                ..Obstacle::waiting(
-                    "only servers of mosaik 0.7.0 or earlier answer, so the cluster has feature level 1",
-                    "Upgrade the servers one at a time.",
-                )
-            },
-            Some(Err(obstacle)) => obstacle,
-            None => foreign.unwrap_or_else(silence),
-        };
-        if obstacle.is_refusal || started.elapsed() >= timeout {
-            return Err(obstacle);
-        }
-        sleep(INTERVAL / 5).await;
     }
 }

@@ -76,8 +76,8 @@ impl Keeper {
             keepers: self.keepers(),
             ..Reply::default()
         };
-        if let Some(asked) = request.level {
-            reply.level = Some(self.answer_level(asked, client).await?);
+        if let Some(order) = request.order {
+            reply.outcome = Some(Box::new(self.obey(order, client).await?));
             return Ok(reply);
         }
         if let Some((store, host)) = request.lookup.zip(self.host()) {

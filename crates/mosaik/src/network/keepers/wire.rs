@@ -1,7 +1,7 @@
 //! The function through which clients reach the keepers.
 
 use {
-    super::{FeatureLevel, LevelRequest},
+    super::orders::{Order, Outcome},
     crate::{
         credentials::{DENIED, Refused},
         functions::CallError,
@@ -41,7 +41,7 @@ pub(super) struct Request {
     #[serde(default)]
     pub(super) has_replica: bool,
     #[serde(default)]
-    pub(super) level: Option<LevelRequest>,
+    pub(super) order: Option<Order>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ pub(crate) struct Reply {
     #[serde(default)]
     pub(crate) room: Option<u64>,
     #[serde(default)]
-    pub(super) level: Option<FeatureLevel>,
+    pub(super) outcome: Option<Box<Outcome>>,
 }
 
 /// A collection that a lookup has found.

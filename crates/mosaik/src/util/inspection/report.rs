@@ -5,6 +5,7 @@
 //! the difference between two reports.
 
 use {
+    super::plan::Plan,
     mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},
 };
@@ -64,6 +65,8 @@ reports! {
         pub location: String,
         /// Up to 64 servers that the node has discovered. Empty in 0.7.0 and earlier.
         pub servers: Vec<Digest>,
+        /// What the servers are doing to repair their cluster, if this node has the role `server:N`.
+        pub plan: Option<Plan>,
     }
 
     /// Something that has an id and a name, such as a stream.

@@ -420,6 +420,10 @@ impl Table<'_> {
                 revoke_token(&"f".repeat(64)), confirm_grants();
         );
         rows!(self, "keepers/admin/level", cluster; "admin" => feature_level(), upgrade(););
+        let server = Digest::zero();
+        rows!(self, "keepers/admin/servers", cluster;
+            "admin" => plan(), add_server(server), retire_server(server), replace_server(server, server), pause_repairs(LEASE);
+        );
         assert!(
             cluster
                 .grants()

@@ -1,0 +1,89 @@
+//! The methods of [`Cluster`] that show and change its servers.
+
+use {
+    super::{Cluster, Error, answers::unknown, unexpected},
+    crate::{
+        network::keepers::{
+            Obstacle,
+            orders::{Courier, Order},
+        },
+        util::inspection::{millis, plan::Plan},
+    },
+    core::time::Duration,
+    mosaik_primitives::Digest,
+};
+
+pub(super) fn refused_or_unknown(obstacle: Obstacle) -> Error {
+    if obstacle.is_refusal {
+        obstacle.into()
+    } else {
+        unknown(&obstacle)
+    }
+}
+
+/// With credentials, these methods take an admin's. [`Self::feature_level`] lists the servers' ids, and under `server:N`, so does the plan.
+///
+/// A change returns once it is recorded, and the votes move afterwards. It fails with [`Error::Invalid`] if the servers refuse it.
+/// After [`Error::Unknown`], look at the plan before you try again.
+impl Cluster {
+    /// Returns the servers, what they are doing to repair the cluster, and why they wait. It may take a moment to show a change.
+    #[mosaik_macros::precompiled]
+    pub async fn plan(&self) -> Result<Plan, Error> {
+        let (_, outcome) = self.courier().ask_any(Order::Show, self.timeout).await?;
+        Ok(outcome.plan)
+    }
+
+    /// Gives a running spare a vote in all groups, which raises the number of copies by one. Under `server:N`, its role must have the new number.
+    pub async fn add_server(&self, new: Digest) -> Result<(), Error> {
+        self.order_once(Order::Change {
+            added: Some(new),
+            retired: None,
+        })
+        .await
+    }
+
+    /// Takes a server's votes away.
+    ///
+    /// If the servers have the role `server:N`, it keeps them until a spare can replace it. Keep it running until
+    /// [`may_stop`](crate::keepers::PlannedServer::may_stop) is set. Under `keeper:N`, or if the others have been restarted with a lower N, the number of copies falls by one.
+    pub async fn retire_server(&self, old: Digest) -> Result<(), Error> {
+        self.order_once(Order::Change {
+            added: None,
+            retired: Some(old),
+        })
+        .await
+    }
+
+    /// Moves the votes of `old`, whether or not it runs, to the running spare `new`.
+    pub async fn replace_server(&self, old: Digest, new: Digest) -> Result<(), Error> {
+        self.order_once(Order::Change {
+            added: Some(new),
+            retired: Some(old),
+        })
+        .await
+    }
+
+    /// Keeps the servers from replacing each other for `duration` from now, instead of any earlier pause. Zero ends the pause.
+    pub async fn pause_repairs(&self, duration: Duration) -> Result<(), Error> {
+        self.order_once(Order::Pause {
+            duration_ms: millis(duration),
+        })
+        .await
+    }
+
+    pub(super) fn courier(&self) -> Courier<'_> {
+        Courier::new(&self.functions, &self.locator)
+    }
+
+    /// Only the search asks several servers. A second server would refuse a change that the first has made, or undo a later one.
+    #[mosaik_macros::precompiled]
+    async fn order_once(&self, order: Order) -> Result<(), Error> {
+        let courier = self.courier();
+        let (server, _) = courier.ask_any(Order::Show, self.timeout).await?;
+        let outcome = courier
+            .ask(server, order)
+            .await
+            .map_err(refused_or_unknown)?;
+        outcome.map(drop).ok_or_else(unexpected)
+    }
+}
