@@ -1,5 +1,7 @@
 //! A client's task: asks the keepers to keep the node's groups, and reports why they do not.
 
+mod redialing;
+
 use {
     super::{
         ClusterId, Copies, INTERVAL, Locator, Obstacle,
@@ -58,6 +60,9 @@ pub(super) fn start(node: &Inspector, locator: &Arc<Locator>, copies: Copies) ->
     node.discovery.tasks().spawn(async move {
         tokio::join!(this.greet_groups(), this.run());
     });
+    node.discovery
+        .tasks()
+        .spawn(redialing::run(node.discovery.clone()));
     client
 }
 
