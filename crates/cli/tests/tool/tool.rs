@@ -47,6 +47,7 @@ impl Place {
             .env_remove("MOSAIK_PORT")
             .env_remove("MOSAIK_EXTERNAL_ADDRESS")
             .env_remove("MOSAIK_DATA_DIR")
+            .env_remove("MOSAIK_BACKUP_TO")
             .env_remove("RUST_LOG");
         piped(without_proxies(&mut command));
         command
@@ -67,17 +68,29 @@ pub(crate) fn has_version(program: &str, version: &str) -> bool {
 
 /// Starts `tool` through a `launcher` such as `env`, which takes a command as its last arguments.
 pub(crate) fn launch(launcher: &mut Command, tool: &Command) -> Process {
-    launcher.arg(tool.get_program()).args(tool.get_args());
+    Process::start(imitate(launcher.arg(tool.get_program()), tool))
+}
+
+/// Returns the same command for another build of the tool.
+pub(crate) fn with_program(program: &str, tool: &Command) -> Command {
+    let mut command = Command::new(program);
+    imitate(&mut command, tool);
+    command
+}
+
+/// Gives `command` the arguments, the environment and the directory of `tool`.
+fn imitate<'c>(command: &'c mut Command, tool: &Command) -> &'c mut Command {
+    command.args(tool.get_args());
     for (name, value) in tool.get_envs() {
         match value {
-            Some(value) => launcher.env(name, value),
-            None => launcher.env_remove(name),
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
         };
     }
     if let Some(directory) = tool.get_current_dir() {
-        launcher.current_dir(directory);
+        command.current_dir(directory);
     }
-    Process::start(piped(launcher))
+    piped(command)
 }
 
 /// Waits until `mosaik pub` or `mosaik sub` has printed its peer id, and returns the id.

@@ -1,17 +1,20 @@
-//! The feature level of new clusters, and of one that 0.7.0 has founded. `lifecycles` runs that release itself.
+//! The feature level of new clusters, and of one that 0.7.0 has founded.
 
 use {
-    super::{CLIENT, program, server, succeeds, wait_kept},
+    super::{CLIENT, churn::wait_ready, program, server, succeeds, wait_kept},
     crate::{
         backups::sh,
         map::{Shell, says},
-        tool::Place,
+        tool::{Place, with_program},
     },
     mosaik::collections::Map,
     serde::{Deserialize, Serialize},
-    testkit::{seconds, until},
+    std::process::Stdio,
+    testkit::{Process, seconds, until},
     tokio::runtime::Runtime,
 };
+
+const TOOL: &str = env!("CARGO_BIN_EXE_mosaik");
 
 /// The keys of `fixtures/write-keys.rs`.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -89,4 +92,62 @@ fn only_the_operator_raises_the_level_after_which_servers_keep_corrected_keys() 
     let _servers = ["b", "c"].map(|name| server(&shell, name, 3));
     assert_eq!(level(&shell), "feature level 2 of 2");
     assert_eq!(first_floor(), ["1"]);
+}
+
+#[test]
+fn keepers_are_upgraded_to_servers_that_repair_themselves_beside_released_clients() {
+    let (shell, old) = (Shell(Place::new()), testkit::released(TOOL));
+    let start_old =
+        |line: &str| Process::start(with_program(&old, &shell.command(line)).stdin(Stdio::piped()));
+    let run_old = |line: &str| {
+        let mut tool = start_old(line);
+        tool.succeed(seconds(60));
+        tool.lines()
+    };
+    let line = |name: &str, role: &str| {
+        format!("server -n shop --data-dir {name} --health 127.0.0.1:0 --role {role}")
+    };
+    let start_new = |name: &str| shell.start(&line(name, "server:3 --replace-after 2s"));
+    let mut servers = ["a", "b", "c"].map(|name| start_old(&line(name, "keeper:3")));
+    servers.iter().for_each(wait_ready);
+    run_old(&format!("map set {CLIENT} prices tea 1"));
+    run_old(&format!("topic pub {CLIENT} log first"));
+    let mut publisher = start_old(&format!("topic pub {CLIENT} log"));
+    let reader = start_old(&format!("topic sub {CLIENT} log"));
+    let mut items = vec!["first"];
+    let mut publish = |item: &'static str| {
+        assert!(publisher.write(&format!("{item}\n")));
+        items.push(item);
+        assert_eq!(reader.wait_lines(items.len()), items);
+    };
+    publish("second");
+
+    for (server, name) in servers.iter_mut().zip(["a", "b", "c"]) {
+        server.terminate();
+        server.succeed(seconds(60));
+        *server = start_new(name);
+        wait_ready(server);
+        publish(name);
+    }
+    shell.output("cluster upgrade -n shop");
+    until("the planner has taken over", || {
+        shell
+            .output("keeper list")
+            .concat()
+            .contains("every group has all its copies")
+    });
+    for (server, name) in servers.iter_mut().zip(["d", "e"]) {
+        server.kill();
+        *server = start_new(name);
+        wait_ready(server);
+        publish(name);
+    }
+    servers[2].kill();
+    publish("last");
+    assert_eq!(
+        run_old(&format!("topic sub {CLIENT} log --until-end")),
+        items
+    );
+    assert_eq!(run_old(&format!("map get {CLIENT} prices tea")), ["1"]);
+    run_old(&format!("lock {CLIENT} report -- true"));
 }
