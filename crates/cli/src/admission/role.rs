@@ -13,7 +13,8 @@ use {
 
 #[derive(Debug, Args)]
 pub(crate) struct RoleArgs {
-    /// `client` to have `mosaik server` keep the data, `keeper:N` for one of N keepers, or `adopting:N`
+    /// `client` to have `mosaik server` keep the data, `server:N` for a server of a cluster that keeps N copies and repairs itself,
+    /// `keeper:N` for one of N servers that only an operator changes, or `adopting:N`
     /// while keepers take over an existing installation [default: `MOSAIK_ROLE` if set]
     #[arg(long, value_name = "ROLE")]
     role: Option<Role>,

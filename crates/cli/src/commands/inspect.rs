@@ -7,7 +7,7 @@ use {
             Overview, SourceArgs, Watcher,
             expected::{self, Expected},
             overview::{NodeState, Severity},
-            text::{Section, Table, problems, sections, summary},
+            text::{Section, Table, plans, problems, sections, summary},
         },
         io::{output, shown::escape_controls, units},
         session::{interrupted, say},
@@ -190,6 +190,8 @@ fn everything(overview: &Overview, columns: Option<usize>) -> Vec<Line<'static>>
         problem_list(overview, columns),
         table(Section::Nodes),
         links,
+        plans::summaries(overview, limit),
+        table(Section::Servers),
         table(Section::Streams),
         table_lines(&lagging, limit),
         table(Section::Functions),
@@ -209,6 +211,13 @@ fn in_full(overview: &Overview, section: Section, columns: Option<usize>) -> Vec
         Section::Problems => return problem_list(overview, columns),
         Section::Streams => sections::flows(&overview.streams, |_| true),
         Section::Groups => sections::members(&overview.groups),
+        Section::Servers => {
+            return paragraphs([
+                plans::summaries(overview, columns.unwrap_or(usize::MAX)),
+                table_lines(&table.with_details(), usize::MAX),
+                table_lines(&plans::steps(overview), usize::MAX),
+            ]);
+        }
         _ => Table::default(),
     };
     paragraphs([table.with_details(), parts].map(|table| table_lines(&table, usize::MAX)))

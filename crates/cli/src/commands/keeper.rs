@@ -1,10 +1,12 @@
 //! `mosaik keeper`: shows and changes the keepers of all groups at once.
 
+mod plan;
+
 use {
     super::group::{NodeArgs, parse_id},
     crate::{
         failure::Failure,
-        io::confirm::confirm,
+        io::{confirm::confirm, shown::escape_controls},
         session::{meanwhile, say, unless_interrupted},
         terminal::text::safe,
     },
@@ -15,6 +17,7 @@ use {
         network::control::{KeepersOverview, KeptGroup, NodeOverview, Target},
         primitives::ShortFmtExt,
     },
+    serde_json::json,
     std::{
         io::{self, Write},
         path::PathBuf,
@@ -22,11 +25,13 @@ use {
     tokio::time::sleep,
 };
 
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub(crate) const HELP: &str = "\
 Run this on a keeper's machine, as the same user. A node is given by its --node-name or by the first
-digits of its id. Start a new keeper before you add it:
+digits of its id. Servers with the role server:N replace each other without these commands.
+Under keeper:N, start a new keeper before you add it:
   mosaik server -n shop --role keeper:3 --data-dir d --node-name d
   mosaik keeper replace -n shop c d";
 
@@ -44,8 +49,12 @@ pub(crate) struct KeeperArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the keepers and their groups.
-    List,
+    /// List the keepers and their groups, and show the plan of servers that repair themselves.
+    List {
+        /// Print one line of JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Give a running node a vote in all groups.
     Add {
         /// The new keeper.
@@ -58,11 +67,19 @@ enum Command {
         /// The new keeper.
         new: String,
     },
-    /// Take a keeper's votes away.
+    /// Take a keeper's votes away. Under `server:N`, wait until a spare has them and the server may be stopped.
     Retire {
         /// The keeper to retire, running or not.
         old: String,
     },
+    /// Keep the servers from replacing each other, as during maintenance.
+    Pause {
+        /// For how long from now, such as 30m or 2h.
+        #[arg(value_name = "TIME", value_parser = crate::args::parse_time)]
+        duration: Duration,
+    },
+    /// End a pause.
+    Resume,
     /// Continue all stalled groups from one keeper, after a majority is gone for good, or resume superseded servers.
     Recover {
         /// Do not ask for confirmation.
@@ -84,7 +101,10 @@ pub(crate) async fn run(args: KeeperArgs) -> Result<(), Failure> {
     unless_interrupted(async {
         let asked = Asked::find(&args, None);
         match &args.command {
-            Command::List => asked.await?.list(),
+            Command::List { json: false } => asked.await?.list(),
+            Command::List { json: true } => asked.await?.list_as_json(),
+            Command::Pause { duration } => asked.await?.pause(*duration).await,
+            Command::Resume => asked.await?.pause(Duration::ZERO).await,
             Command::Add { new } => asked.await?.change(Some(new), None).await,
             Command::Replace { old, new } => asked.await?.change(Some(new), Some(old)).await,
             Command::Retire { old } => asked.await?.change(None, Some(old)).await,
@@ -223,6 +243,9 @@ impl Asked {
                 safe(label.as_deref().unwrap_or("-"))
             )?;
         }
+        if let Some(plan) = self.plan() {
+            plan::print(&plan, &mut out)?;
+        }
         let listed = self.registry.nodes.iter().filter(|keeper| keeper.is_listed);
         for missing in listed.filter(|keeper| !keeper.is_running) {
             say!(
@@ -231,6 +254,21 @@ impl Asked {
                 missing.node.id.short()
             );
         }
+        self.check()
+    }
+
+    fn list_as_json(&self) -> Result<(), Failure> {
+        let registry = &self.registry;
+        let nodes = registry.nodes.iter().map(|server| json!({"id": server.node.id.to_string(), "name": server.node.name, "is_listed": server.is_listed, "is_running": server.is_running}));
+        let groups = registry.groups.iter().map(|kept| json!({"id": kept.group.id.to_string(), "name": kept.group.name, "kind": kept.kind, "state": state(kept)}));
+        let all = json!({
+            "cluster": registry.cluster,
+            "problem": registry.problem,
+            "nodes": nodes.collect::<Vec<_>>(),
+            "groups": groups.collect::<Vec<_>>(),
+            "plan": self.plan(),
+        });
+        writeln!(io::stdout(), "{}", escape_controls(&all.to_string()))?;
         self.check()
     }
 
@@ -267,13 +305,16 @@ impl Asked {
         let added = new.map(|text| self.resolve(text, false)).transpose()?;
         let retired = old.map(|text| self.resolve(text, true)).transpose()?;
         let mut now = self.target.keepers(added, retired).await?;
+        if let Some(retired) = retired.filter(|_| self.is_automatic()) {
+            return self.await_relief(retired).await;
+        }
         let moved = async {
             while now
                 .groups
                 .iter()
                 .any(|it| it.exists && it.kind.is_some() && !it.is_settled)
             {
-                sleep(Duration::from_millis(200)).await;
+                sleep(POLL_INTERVAL).await;
                 now = self.target.keepers(None, None).await?;
                 if now.nodes.iter().any(|it| it.is_listed && !it.is_running) {
                     return Ok(false);
@@ -298,7 +339,12 @@ impl Asked {
             );
         }
         let count = now.nodes.iter().filter(|it| it.is_listed).count();
-        say!("the keepers have changed; from its next start, each needs the role keeper:{count}");
+        let role = if now.plan.is_some() {
+            "server"
+        } else {
+            "keeper"
+        };
+        say!("the keepers have changed; from its next start, each needs the role {role}:{count}");
         Ok(())
     }
 
@@ -307,7 +353,7 @@ impl Asked {
         let stored = self.node.groups.iter().map(|it| it.id);
         let mut pending: Vec<_> = stored.filter(|id| !self.is_kept(*id)).collect();
         while !pending.is_empty() {
-            sleep(Duration::from_millis(200)).await;
+            sleep(POLL_INTERVAL).await;
             let now = Self::find(args, self.node.node).await?;
             if now.registry.problem.is_some() {
                 continue;
@@ -396,9 +442,12 @@ impl Asked {
         }
         let newest = tokio::time::timeout(RECOVERY_TIMEOUT, self.recover_newest(args)).await;
         newest.map_err(|_| Failure::new("some stored groups have not recovered; see `mosaik group status`, and run this again"))??;
-        say!(
-            "the groups continue from this keeper. Replace those that have lost their identity with `mosaik keeper replace`"
-        );
+        let advice = if self.is_automatic() {
+            "Start blank servers, which replace the lost ones"
+        } else {
+            "Replace those that have lost their identity with `mosaik keeper replace`"
+        };
+        say!("the groups continue from this keeper. {advice}");
         Ok(())
     }
 }

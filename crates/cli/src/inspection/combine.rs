@@ -6,6 +6,7 @@ use {
     super::{
         activity::{self, Latencies},
         overview::{Link, Node, NodeState, Overview, Problem, Refusal, Severity, Ticket, Wait},
+        plans,
         roster::{Roster, clean_name, short},
     },
     mosaik::{
@@ -87,6 +88,7 @@ impl Combiner {
             streams: activity::streams(&pairs, &roster),
             functions: activity::functions(&pairs, &roster, &mut self.latencies),
             groups: activity::groups(&pairs, &roster),
+            plans: plans::combine(&reports, &roster),
             ..Overview::default()
         };
         for report in reports {

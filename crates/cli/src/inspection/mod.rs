@@ -1,13 +1,14 @@
 //! Collects the nodes' reports and combines them into the [`Overview`] that `mosaik inspect`,
 //! `mosaik top` and `mosaik dashboard` show.
 //!
-//! `source` and `watcher` choose and ask the nodes. `combine`, `roster` and `activity` merge their
+//! `source` and `watcher` choose and ask the nodes. `combine`, `roster`, `plans` and `activity` merge their
 //! reports, without I/O.
 
 mod activity;
 mod combine;
 pub(crate) mod expected;
 pub(crate) mod overview;
+pub(crate) mod plans;
 mod roster;
 mod servers;
 mod source;

@@ -32,6 +32,44 @@ pub(crate) struct Overview {
     /// The most recent first.
     pub(crate) refusals: Vec<Refusal>,
     pub(crate) waits: Vec<Wait>,
+    /// One for each network in which a server with the role `server:N` has answered.
+    pub(crate) plans: Vec<Plan>,
+}
+
+/// What the servers are doing to repair their cluster.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct Plan {
+    pub(crate) network: String,
+    /// `manual`, `steady`, `moving`, `waiting` or `paused`.
+    pub(crate) state: String,
+    /// What is happening, or why nothing is.
+    pub(crate) summary: String,
+    pub(crate) servers: Vec<Server>,
+    /// The most recent first.
+    pub(crate) steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct Server {
+    pub(crate) node: String,
+    /// The peer id.
+    pub(crate) id: String,
+    /// `keeper`, `retiring`, `retired` or `spare`.
+    pub(crate) standing: &'static str,
+    pub(crate) is_running: bool,
+    pub(crate) may_stop: bool,
+    /// The number of groups, and of those that the server has in full.
+    pub(crate) groups: u32,
+    pub(crate) copied: u32,
+    pub(crate) note: Option<String>,
+}
+
+/// A step that the servers have taken by themselves.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct Step {
+    /// Milliseconds since the Unix epoch.
+    pub(crate) at_ms: u64,
+    pub(crate) text: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

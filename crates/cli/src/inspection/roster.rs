@@ -46,6 +46,10 @@ pub(super) fn clean_name(name: &str) -> String {
     clean(name, MAX_NAME_CHARS)
 }
 
+pub(super) fn clean_text(text: &str) -> String {
+    clean(text, MAX_TEXT_CHARS)
+}
+
 /// Returns a key that sorts `node-2` before `node-10`.
 pub(super) fn natural(name: &str) -> (String, usize, String) {
     let stem = name.trim_end_matches(|letter: char| letter.is_ascii_digit());

@@ -52,5 +52,6 @@ export function crowd(size, problems) {
     tickets: [],
     refusals: [],
     waits: [],
+    plans: [],
   };
 }

@@ -153,6 +153,22 @@ test("selected text survives when its row moves", async () => {
   assert.equal(selected, await page.locator("#nodes code").first().textContent());
 });
 
+test("the servers' plan shows its reason, its steps and each server's progress", async () => {
+  const overview = crowd(2, []);
+  const server = { node: "worker-1", id: "1", standing: "keeper", note: null };
+  overview.plans.push({
+    network: "crowd",
+    state: "moving",
+    summary: "votes are moving",
+    servers: [{ ...server, is_running: true, may_stop: false, groups: 9, copied: 7 }],
+    steps: [{ at_ms: overview.time_ms - 5000, text: "worker-1 replaces it" }],
+  });
+  await show(overview);
+  await page.locator("#plan").getByText("votes are moving").waitFor();
+  await page.locator("#plan").getByText("ago: worker-1 replaces it").waitFor();
+  await page.locator("#servers").getByText("7 of 9").waitFor();
+});
+
 test("a page without nodes says so", async () => {
   await show(crowd(0, []));
   await page.getByRole("heading", { name: "No nodes found" }).waitFor();

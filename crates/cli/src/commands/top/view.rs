@@ -6,7 +6,7 @@ use {
         inspection::{
             Overview,
             overview::{Problem, Severity},
-            text::{Section, Table, problems, sections, summary},
+            text::{Section, Table, plans, problems, sections, summary},
         },
         terminal::text::{clip, safe, wrap},
     },
@@ -19,11 +19,12 @@ use {
 };
 
 /// The tables below the problems, in the order in which they get room.
-const COMPACT: [Section; 8] = [
+const COMPACT: [Section; 9] = [
     Section::Streams,
     Section::Topics,
     Section::Functions,
     Section::Groups,
+    Section::Servers,
     Section::Nodes,
     Section::Waits,
     Section::Refusals,
@@ -42,6 +43,14 @@ pub(super) fn draw(state: &mut State, buffer: &mut Buffer) {
     let is_full = height >= FULL_HEIGHT_MIN;
     let mut lines = vec![header(state, width)];
     lines.extend(is_full.then(|| tabs(state.section, width)));
+    if let (Some(overview), Section::Problems | Section::Servers) = (&state.overview, state.section)
+    {
+        lines.extend(
+            plans::summaries(overview, width)
+                .into_iter()
+                .take(height / FULL_HEIGHT_MIN),
+        );
+    }
     let room = height.saturating_sub(lines.len() + usize::from(is_full));
     let mut content = content(state, width, room);
     content.resize(room, Line::default());
@@ -283,7 +292,7 @@ fn compact_tables(
     lines
 }
 
-/// Returns the selected row in full, followed by its links, flows or members.
+/// Returns the selected row in full, followed by its links, flows or members, or by the plan's steps.
 fn details(state: &State, overview: &Overview, width: usize) -> Vec<Line<'static>> {
     let Some(row) = state.picked() else {
         return wrap(&"The selected row has disappeared.".into(), width);
@@ -296,6 +305,7 @@ fn details(state: &State, overview: &Overview, width: usize) -> Vec<Line<'static
         }
         Section::Streams => sections::flows(slice::from_ref(&overview.streams[row.item]), |_| true),
         Section::Groups => sections::members(slice::from_ref(&overview.groups[row.item])),
+        Section::Servers => plans::steps(overview),
         _ => Table::default(),
     };
     let mut lines = state.table.fields(row, width);
@@ -366,6 +376,24 @@ mod tests {
             &healthy,
             &["No problems.", " of 100)", "node-003", "WAITING"],
         );
+    }
+
+    #[test]
+    fn the_plan_is_on_the_first_screen_and_its_progress_in_the_last_tab() {
+        let mut plan = mosaik::keepers::Plan::default();
+        plan.summary = "there is no spare".into();
+        plan.servers.resize_with(1, Default::default);
+        plan.steps.resize_with(1, Default::default);
+        plan.steps[0].text = "d replaces c".into();
+        let server = &mut plan.servers[0];
+        (server.is_running, server.copied, server.groups) = (true, 7, 9);
+        let mut state = showing(Overview {
+            plans: vec![crate::inspection::plans::describe(&plan, "plant".into())],
+            ..sample::overview(5)
+        });
+        has(&screen(&mut state), &["there is no spare"]);
+        has(&press(&mut state, "h"), &["there is no spare", "7 of 9"]);
+        has(&press(&mut state, "\n"), &["d replaces c"]);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! An [`Overview`](super::Overview) as styled lines, which `mosaik inspect` prints and `mosaik top`
 //! draws.
 
+pub(crate) mod plans;
 pub(crate) mod problems;
 #[cfg(test)]
 pub(crate) mod sample;

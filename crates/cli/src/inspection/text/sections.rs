@@ -2,7 +2,7 @@
 
 use {
     super::{
-        problems,
+        plans, problems,
         table::{Builder, Table},
     },
     crate::{
@@ -39,10 +39,12 @@ pub(crate) enum Section {
     Refusals,
     Waits,
     Topics,
+    #[value(alias = "plan")]
+    Servers,
 }
 
 impl Section {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Problems,
         Self::Nodes,
         Self::Peers,
@@ -53,6 +55,7 @@ impl Section {
         Self::Refusals,
         Self::Waits,
         Self::Topics,
+        Self::Servers,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -67,6 +70,7 @@ impl Section {
             Self::Refusals => "refusals",
             Self::Waits => "waits",
             Self::Topics => "topics",
+            Self::Servers => "servers",
         }
     }
 
@@ -83,6 +87,7 @@ impl Section {
             Self::Tickets => tickets(overview),
             Self::Refusals => refusals(overview),
             Self::Waits => waits(overview),
+            Self::Servers => plans::servers(overview),
             Self::Topics => topics(overview.groups.iter().filter_map(|it| {
                 Some((
                     [network(overview, &it.network), &it.access],
@@ -436,7 +441,7 @@ fn subject<'a>(overview: &Overview, name: &'a str) -> Span<'a> {
 }
 
 /// Returns `name` only if there are several networks, so that the column is otherwise omitted.
-fn network<'a>(overview: &Overview, name: &'a str) -> &'a str {
+pub(super) fn network<'a>(overview: &Overview, name: &'a str) -> &'a str {
     if overview.networks.len() > 1 {
         name
     } else {

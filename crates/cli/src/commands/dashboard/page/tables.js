@@ -1,7 +1,7 @@
 // The tables below the graph. While a node is selected, they show only the rows that involve it.
 
 /** @import {Content} from "./dom.js" */
-/** @import {Group, Member, Ticket, View} from "./types.js" */
+/** @import {Group, Member, Plan, Server, Ticket, View} from "./types.js" */
 /**
  * @template T
  * @typedef {object} Table
@@ -24,7 +24,8 @@ const ROWS = 20;
  * @param {View} view
  */
 export function tableSections(view) {
-  const all = [streams, functions, groups, topics, queues, locks, nodes, tickets, refusals, waits];
+  const activity = [streams, functions, groups, topics, queues, locks];
+  const all = [plans, servers, ...activity, nodes, tickets, refusals, waits];
   // A network can have thousands of flows and links, so they are listed for one node at a time.
   if (view.selected !== null) all.push(flows, links);
   return all.map((table) => table(view)).filter((section) => section !== null);
@@ -90,6 +91,56 @@ function small(text) {
 function lead({ pending }, name) {
   const command = Object.entries(pending).find(([key]) => key === name)?.[1];
   return command ? h("small", {}, h("code", {}, command)) : null;
+}
+
+/** @param {View} view */
+function plans(view) {
+  const { networks, plans, time_ms } = view.overview;
+  /** @param {Plan} plan */
+  const state = ({ state, network }) => [
+    badge(state === "steady" ? "good" : "warning", state),
+    networks.length > 1 ? small(network) : null,
+  ];
+  /** @param {Plan["steps"][number]} step */
+  const step = ({ at_ms, text }) =>
+    small(`${span(Math.max(0, Math.floor((time_ms - at_ms) / 1000)))} ago: ${text}`);
+  return table(view, {
+    title: "Plan",
+    rows: plans,
+    key: (plan) => plan.network,
+    nodes: (plan) => plan.servers.map(({ node }) => node),
+    columns: [
+      ["State", state],
+      ["Reason", (plan) => plan.summary],
+      ["Latest steps", (plan, key) => list(view, key, plan.steps, step)],
+    ],
+  });
+}
+
+/** @param {View} view */
+function servers(view) {
+  const { networks, plans } = view.overview;
+  const hasNetworks = networks.length > 1;
+  /** @param {Server} server */
+  const state = ({ is_running, may_stop }) => {
+    if (may_stop) return badge("", "may stop");
+    return is_running ? badge("good", "running") : badge("error", "missing");
+  };
+  /** @param {Server} server */
+  const progress = ({ is_running, copied, groups }) =>
+    is_running ? `${count(copied)} of ${count(groups)}` : NONE;
+  return table(view, {
+    title: "Servers",
+    rows: plans.flatMap(({ network, servers }) => servers.map((row) => ({ network, ...row }))),
+    key: (row) => `${row.network} ${row.id}`,
+    nodes: (row) => [row.node],
+    columns: [
+      ["Server", (row) => [nodeButton(view, row.node), hasNetworks ? small(row.network) : null]],
+      ["Standing", (row) => row.standing],
+      ["State", (row) => [state(row), row.note && small(row.note)]],
+      ["Groups copied", progress, "number"],
+    ],
+  });
 }
 
 /** @param {View} view */

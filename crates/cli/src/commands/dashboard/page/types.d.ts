@@ -12,6 +12,26 @@ export interface Overview {
   tickets: Ticket[];
   refusals: Refusal[];
   waits: Wait[];
+  plans: Plan[];
+}
+
+export interface Plan {
+  network: string;
+  state: string;
+  summary: string;
+  servers: Server[];
+  steps: { at_ms: number; text: string }[];
+}
+
+export interface Server {
+  node: string;
+  id: string;
+  standing: string;
+  is_running: boolean;
+  may_stop: boolean;
+  groups: number;
+  copied: number;
+  note: string | null;
 }
 
 export interface Problem {
