@@ -1,4 +1,4 @@
-# Three servers and a worker. docs/containers.md says how to build the image and create the identities and credentials.
+# Three servers and a worker. docs/containers.md says how to build the image and create the secrets.
 name: shop
 
 x-node: &node
@@ -21,38 +21,28 @@ x-server: &server
     test: [CMD, wget, -q, -Y, "off", -O, "-", "http://127.0.0.1:8080/readyz"]
     interval: 5s
     start_period: 1m
-
-x-server-environment: &server-environment
-  MOSAIK_PEERS: servers:4433
-  MOSAIK_CREDENTIALS_FILE: /credentials/creds
-  MOSAIK_PORT: "4433"
-  MOSAIK_ROLE: keeper:3
-  # After the first start, pin the cluster with the id that `mosaik ls -n shop` prints.
-  # MOSAIK_CLUSTER: "ID"
-  MOSAIK_DATA_DIR: /data/node
+  # The backup location, which also keeps empty servers from forming a new cluster.
+  env_file: [secrets/backup.env]
+  environment:
+    MOSAIK_PEERS: servers:4433
+    MOSAIK_CREDENTIALS_FILE: /credentials/creds
+    MOSAIK_PORT: "4433"
+    MOSAIK_ROLE: server:3
+    MOSAIK_DATA_DIR: /data/node
 
 # No service depends on another's health: at the first start, no server is ready before all three run.
 services:
   server-0:
     <<: *server
     command: server -n shop --node-name server-0 --health 127.0.0.1:8080
-    environment:
-      <<: *server-environment
-      MOSAIK_IDENTITY: ${IDENTITY_0:?create .env as docs/containers.md shows}
     volumes: ["data-0:/data", "./secrets/server:/credentials:ro"]
   server-1:
     <<: *server
     command: server -n shop --node-name server-1 --health 127.0.0.1:8080
-    environment:
-      <<: *server-environment
-      MOSAIK_IDENTITY: ${IDENTITY_1:?create .env as docs/containers.md shows}
     volumes: ["data-1:/data", "./secrets/server:/credentials:ro"]
   server-2:
     <<: *server
     command: server -n shop --node-name server-2 --health 127.0.0.1:8080
-    environment:
-      <<: *server-environment
-      MOSAIK_IDENTITY: ${IDENTITY_2:?create .env as docs/containers.md shows}
     volumes: ["data-2:/data", "./secrets/server:/credentials:ro"]
   worker:
     <<: *node
@@ -62,8 +52,6 @@ services:
     environment:
       MOSAIK_PEERS: servers:4433
       MOSAIK_CREDENTIALS_FILE: /credentials/creds
-      # Pin the same cluster as the servers.
-      # MOSAIK_CLUSTER: "ID"
     healthcheck:
       test: [CMD, mosaik, inspect, --check]
       interval: 15s

@@ -1,4 +1,4 @@
-# Three servers and a worker. docs/containers.md says how to build the image and create the identities and credentials.
+# Three servers and a worker. docs/containers.md says how to build the image and create the Secrets.
 apiVersion: v1
 kind: Service
 metadata:
@@ -20,8 +20,8 @@ spec:
   replicas: 3
   # At the first start, no server is ready before all three run.
   podManagementPolicy: Parallel
-  # A rolling update of such pods stops a server even while another is down. restart-servers.sh applies changes instead.
-  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  # A restarted server is ready only once all servers are complete, so the update then stops the next one safely.
+  updateStrategy: { type: RollingUpdate }
   selector:
     matchLabels: { app: mosaik-server }
   template:
@@ -54,12 +54,11 @@ spec:
             - { name: MOSAIK_PEERS, value: "servers:4433" }
             - { name: MOSAIK_CREDENTIALS_FILE, value: /credentials/creds }
             - { name: MOSAIK_PORT, value: "4433" }
-            - { name: MOSAIK_ROLE, value: "keeper:3" }
+            - { name: MOSAIK_ROLE, value: "server:3" }
             - { name: MOSAIK_DATA_DIR, value: /data/node }
-            # After the first start, pin the cluster with the id that `mosaik ls -n shop` prints.
-            # - { name: MOSAIK_CLUSTER, value: "ID" }
-            # A server that loses its volume stays the same keeper, and catches up by itself.
-            - { name: MOSAIK_IDENTITY_FILE, value: /identities/$(POD) }
+          # The backup location, which also keeps empty servers from forming a new cluster.
+          envFrom:
+            - secretRef: { name: server-backup }
           ports:
             - { name: mosaik, containerPort: 4433, protocol: UDP }
             - { name: health, containerPort: 8080 }
@@ -84,14 +83,11 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
-            - { name: identities, mountPath: /identities, readOnly: true }
             - { name: credentials, mountPath: /credentials, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
         - name: credentials
           secret: { secretName: server-credentials }
-        - name: identities
-          secret: { secretName: server-identities }
         - name: tmp
           emptyDir: {}
   volumeClaimTemplates:
@@ -136,8 +132,6 @@ spec:
           env:
             - { name: MOSAIK_PEERS, value: "servers:4433" }
             - { name: MOSAIK_CREDENTIALS_FILE, value: /credentials/creds }
-            # Pin the same cluster as the servers.
-            # - { name: MOSAIK_CLUSTER, value: "ID" }
           # Not a liveness probe, because it also fails while the servers are away.
           readinessProbe:
             exec:

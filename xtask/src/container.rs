@@ -233,27 +233,6 @@ mod tests {
     use super::*;
 
     const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
-    /// A pod's file has the states that it still goes through, one for each listing.
-    #[cfg(unix)]
-    const CLUSTER: &str = r#"
-        sleep() { :; }
-        kubectl() {
-            case "$1 $2" in
-            "get statefulset") echo 3 ;;
-            "get pods")
-                for pod in server-*; do
-                    read -r state later <$pod
-                    [[ $state == missing ]] || printf ',%s %s,' $pod "${state:-True}"
-                    echo "$later" >$pod
-                done ;;
-            "delete pod")
-                for other in server-*; do [[ $other == "$3" || -z $(<$other) ]] || exit 9; done
-                echo missing missing False False >$3
-                echo "deleted $3" ;;
-            *) exit 8 ;;
-            esac
-        }
-        source "$0""#;
 
     #[test]
     fn the_deployments_name_this_version() {
@@ -264,26 +243,6 @@ mod tests {
                 text.matches("image: ").count(),
                 text.matches(&current).count(),
                 "{file}"
-            );
-        }
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn a_restart_stops_no_server_while_another_is_down() {
-        let states = ["", "missing ", "False ", "True2026-01-01T00:00:00Z "];
-        for case in 0..64 {
-            let cluster = testkit::TempDir::new("pods");
-            for pod in 0..3 {
-                let states = states[(case >> (2 * pod)) & 3].repeat(4 + 5 * pod);
-                fs::write(cluster.file(format!("server-{pod}")), states + "\n").unwrap();
-            }
-            let mut bash = Command::new("bash");
-            bash.args(["-c", CLUSTER, &format!("{DEPLOY}/restart-servers.sh")]);
-            let said = output(bash.current_dir(cluster.path())).unwrap();
-            assert!(
-                (0..3).all(|pod| said.matches(&format!("deleted server-{pod}")).count() == 1),
-                "{said}"
             );
         }
     }

@@ -17,9 +17,13 @@ fn credentials(cluster: &Cluster, holder: &str) -> Option<String> {
     is_issued.then(|| format!("CREDENTIALS_FILE={holder}"))
 }
 
+/// Servers with credentials are set up as in `deploy/`. The others are keepers, which need their identities to replace a volume.
 fn settings(cluster: &Cluster, server: usize) -> String {
-    let file = credentials(cluster, "server").unwrap_or_default();
-    format!("PORT=4433 ROLE=keeper:3 DATA_DIR=data-{server} IDENTITY=secret-{server} {file}")
+    let role = credentials(cluster, "server").map_or_else(
+        || format!("ROLE=keeper:3 IDENTITY=secret-{server}"),
+        |file| format!("ROLE=server:3 {file}"),
+    );
+    format!("PORT=4433 DATA_DIR=data-{server} {role}")
 }
 
 fn server(cluster: &Cluster, number: usize, host: usize) -> Process {
