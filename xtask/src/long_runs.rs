@@ -57,6 +57,15 @@ pub(crate) fn variations(root: &Path) -> Result<()> {
     )
 }
 
+pub(crate) fn repairs(root: &Path, seeds: u32) -> Result<()> {
+    call(
+        cargo::fresh()
+            .args(["run", "--locked", "--release", "--package", "mosaik-sim"])
+            .args(["--", "--repair-runs", &seeds.to_string()])
+            .current_dir(root),
+    )
+}
+
 pub(crate) fn topics(root: &Path, seeds: u32) -> Result<()> {
     call(
         cargo_test(root)
