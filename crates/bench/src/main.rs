@@ -40,7 +40,7 @@ const USAGE: &str = "\
 mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
 mosaik-bench end ROLE …   one process of `cargo xtask compare`
 mosaik-bench regions …    groups, calls and bulk data across a long link
-mosaik-bench servers …    what dropped objects and greedy clients cost servers
+mosaik-bench servers …    what dropped objects, greedy clients, repairs and backups cost servers
 mosaik-bench http TOOL    the HTTP API of that program, beside etcd's gateway
 mosaik-bench links        a stream on awkward links, beside the kernel's TCP
 mosaik-bench idle [N]…    how soon N processes meet, and what they then cost (20 and 100)

@@ -70,7 +70,7 @@ pub(super) fn resident_bytes(server: &Process) -> Result<u64> {
 }
 
 /// Counts allocated blocks. A file that a server removes meanwhile counts as empty.
-fn disk_bytes(path: &Path) -> u64 {
+pub(super) fn disk_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let inside: u64 = entries.map(|entry| disk_bytes(&entry.path())).sum();
     inside + fs::metadata(path).map_or(0, |it| it.blocks() * 512)

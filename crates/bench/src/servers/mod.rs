@@ -1,9 +1,13 @@
-//! `mosaik-bench servers`: what dropped objects, greedy clients and delayed items cost servers, which are processes of their own.
+//! `mosaik-bench servers`: what dropped objects, greedy clients, delayed items, repairs and backups cost servers, which are processes of their own.
 
 mod cycles;
+mod fleet;
 mod grants;
+mod repairs;
 mod shares;
+mod uploads;
 mod work;
+mod writers;
 
 use {
     crate::{end::job::Result, nodes},
@@ -35,13 +39,24 @@ mosaik-bench servers grants [--servers N] [--seconds N]
 mosaik-bench servers delays [--servers N] [--seconds N] [--items N]
 mosaik-bench servers filters [--servers N] [--items N]
 mosaik-bench servers fixture
+mosaik-bench servers churn TOOL [--replacements N]
+mosaik-bench servers copy TOOL [--objects N] [--data MIB] [--seconds N]
+mosaik-bench servers backups TOOL [--topic MIB] [--gain MIB] [--interval N]
 
   --servers N   servers, with their data in TMPDIR (1)
   --cycles N    how often a map and a topic are created, written and dropped (20000)
   --at-once N   concurrent cycles (32)
   --every N     cycles for each line of the report (1000)
   --items N     delayed items, or items from which a reader selects (1000000)
-  --seconds N   how long each state is measured (10)";
+  --seconds N   how long each state is measured (10)
+
+  TOOL              the `mosaik` program, which runs three servers
+  --replacements N  servers that are destroyed in turn (30)
+  --objects N       topics and maps that a blank server copies (300)
+  --data MIB        their total size (100)
+  --topic MIB       the topic's size at the first backup (1024)
+  --gain MIB        what it gains before the second (10)
+  --interval N      seconds between the backups (90)";
 
 struct Options {
     servers: usize,
@@ -50,6 +65,12 @@ struct Options {
     every: usize,
     items: usize,
     seconds: usize,
+    replacements: usize,
+    objects: usize,
+    data_mib: usize,
+    topic_mib: usize,
+    gain_mib: usize,
+    interval: usize,
 }
 
 impl Options {
@@ -61,6 +82,12 @@ impl Options {
             every: 1_000,
             items: 1_000_000,
             seconds: 10,
+            replacements: 30,
+            objects: 300,
+            data_mib: 100,
+            topic_mib: 1_024,
+            gain_mib: 10,
+            interval: 90,
         };
         for pair in words.chunks(2) {
             let (option, max) = match pair[0] {
@@ -70,6 +97,12 @@ impl Options {
                 "--every" => (&mut options.every, 100_000_000),
                 "--items" => (&mut options.items, 2_000_000),
                 "--seconds" => (&mut options.seconds, 600),
+                "--replacements" => (&mut options.replacements, 1_000),
+                "--objects" => (&mut options.objects, 9_000),
+                "--data" => (&mut options.data_mib, 4_000),
+                "--topic" => (&mut options.topic_mib, 100_000),
+                "--gain" => (&mut options.gain_mib, 100_000),
+                "--interval" => (&mut options.interval, 3_600),
                 other => return Err(format!("unknown argument {other}").into()),
             };
             *option = pair
@@ -101,7 +134,11 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
             Ok(options) => runtime.block_on(measure(name, &options)),
             Err(error) => return refuse(&error.to_string()),
         },
-        _ => return refuse("expected cycles, shares, grants, delays, filters or fixture"),
+        [name @ ("churn" | "copy" | "backups"), tool, ..] => match Options::parse(&words[2..]) {
+            Ok(options) => runtime.block_on(measure_tool(name, tool, &options)),
+            Err(error) => return refuse(&error.to_string()),
+        },
+        _ => return refuse("expected one of these commands"),
     };
     let outcome = outcome.inspect_err(|error| eprintln!("{error}"));
     outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
@@ -119,6 +156,23 @@ async fn measure(name: &str, options: &Options) -> Result<()> {
     };
     for line in servers.iter().flat_map(Process::said) {
         eprintln!("server: {line}");
+    }
+    outcome
+}
+
+async fn measure_tool(name: &str, tool: &str, options: &Options) -> Result<()> {
+    let network = client().build().await?;
+    let mut fleet = fleet::Fleet::start(&network, tool)?;
+    let outcome = match (fleet.wait_ready(), name) {
+        (Err(error), _) => Err(error),
+        (_, "churn") => Box::pin(repairs::churn(&network, options, &mut fleet)).await,
+        (_, "copy") => Box::pin(repairs::copy(&network, options, &mut fleet)).await,
+        _ => Box::pin(uploads::run(&network, options, &mut fleet)).await,
+    };
+    for (number, machine) in fleet.machines.iter().enumerate() {
+        for line in machine.process.said() {
+            eprintln!("server {number}: {line}");
+        }
     }
     outcome
 }
@@ -142,19 +196,20 @@ fn start_servers(network: &Network, options: &Options, directory: &Path) -> Resu
     Ok(servers)
 }
 
-/// Starts a child process, whose last argument lets it [`join`] the network.
-fn start(network: &Network, words: &[&str]) -> Result<Process> {
+fn seed(network: &Network) -> Result<String> {
     let address = *network
         .local()
         .addr()
         .ip_addrs()
         .next()
         .ok_or("no address")?;
+    Ok(format!("{}@{address}", network.local().id()))
+}
+
+/// Starts a child process, whose last argument lets it [`join`] the network.
+fn start(network: &Network, words: &[&str]) -> Result<Process> {
     let mut command = Command::new(env::current_exe()?);
-    command
-        .arg(COMMAND)
-        .args(words)
-        .arg(format!("{}@{address}", network.local().id()));
+    command.arg(COMMAND).args(words).arg(seed(network)?);
     Ok(Process::start(piped(&mut command)))
 }
 
