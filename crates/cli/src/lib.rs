@@ -19,6 +19,7 @@ mod io;
 #[cfg(all(test, feature = "attest", feature = "relay"))]
 mod manual_tests;
 mod names;
+mod offsite;
 mod process;
 mod secrets;
 mod session;

@@ -379,7 +379,7 @@ class Network:
     async def purge(self, *, timeout: float = 30) -> dict[str, list[str]]:
         """Erases deleted, overwritten and expired values from the servers' files.
 
-        Returns where they may remain: on "pending" servers, and in copies that are "set_aside".
+        Returns where they may remain: on "pending" servers, in "set_aside" copies, in "backups".
         """
         return dict(json.loads(await run(_native.Cluster(self._node, None, timeout).purge())))
 

@@ -27,7 +27,7 @@ Under `report-only`, a request needs none on loopback, or with --http-open.";
 
 const HEADING: &str = "HTTP API";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct HttpArgs {
     /// Serve the HTTP API. Without --credentials, the address must be on loopback.
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = HEADING, value_parser = parse_address)]

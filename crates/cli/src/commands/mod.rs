@@ -2,6 +2,7 @@
 
 #[cfg(feature = "attest")]
 pub(crate) mod attest;
+pub(crate) mod backup;
 pub(crate) mod beacon;
 pub(crate) mod call;
 pub(crate) mod cluster;
@@ -129,6 +130,9 @@ pub(crate) enum Command {
     /// Show the servers' feature level, or raise it to finish an upgrade.
     #[command(subcommand, after_help = cluster::HELP)]
     Cluster(cluster::ClusterCommand),
+    /// List, restore and delete the servers' scheduled backups.
+    #[command(subcommand, after_help = backup::HELP)]
+    Backup(backup::BackupCommand),
     /// List the servers' topics and collections.
     Ls(objects::ListArgs),
     /// Remove a topic or collection from the servers, and erase its data.
@@ -233,6 +237,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Gateway(args) => Box::pin(gateway::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command)).await,
+        Command::Backup(command) => Box::pin(backup::run(command)).await,
         Command::Ls(args) => Box::pin(objects::list(args)).await,
         Command::Drop(args) => Box::pin(objects::drop(args)).await,
         Command::Purge(args) => Box::pin(objects::purge(args)).await,

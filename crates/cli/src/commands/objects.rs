@@ -181,7 +181,7 @@ impl Client {
                 "this command needs --credentials FILE or MOSAIK_CREDENTIALS_FILE; see `mosaik credentials --help`",
             ));
         }
-        meanwhile(self.run(work), "waiting for a server").await
+        meanwhile(Box::pin(self.run(work)), "waiting for a server").await
     }
 }
 
@@ -310,6 +310,9 @@ fn report(erasure: &Erasure) {
             "warning: server {} is down or slow, and will erase its files later",
             safe(server)
         );
+    }
+    for backups in &erasure.backups {
+        say!("warning: the values may remain in {}", safe(backups));
     }
     for copy in &erasure.set_aside {
         say!(

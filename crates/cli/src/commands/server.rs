@@ -10,6 +10,7 @@ use {
         args::{ListenArgs, NetworkArgs, parse_time},
         environment,
         failure::Failure,
+        offsite::{Backups, OffsiteArgs},
         session::{self, say},
     },
     bytes::Bytes,
@@ -17,6 +18,7 @@ use {
     core::{
         convert::Infallible,
         future::{pending, ready},
+        ops::ControlFlow,
         time::Duration,
     },
     http_body_util::Full,
@@ -26,7 +28,12 @@ use {
         keepers::{Role, RoleError, Server},
         network::{NetworkBuilder, http::HttpServer},
     },
-    std::{collections::BTreeSet, io, net::SocketAddr, path::PathBuf},
+    std::{
+        collections::BTreeSet,
+        io,
+        net::SocketAddr,
+        path::{Path, PathBuf},
+    },
     tokio::{net::TcpListener, sync::watch, time::sleep},
 };
 
@@ -82,6 +89,8 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "SIZE", value_parser = positive_size)]
     max_bytes: Option<u64>,
     #[command(flatten)]
+    offsite: OffsiteArgs,
+    #[command(flatten)]
     http: HttpArgs,
 }
 
@@ -115,8 +124,10 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     }
     let directory = args
         .data_dir
+        .clone()
         .or_else(environment::data_dir)
         .ok_or_else(|| Failure::usage("a server needs --data-dir DIR or MOSAIK_DATA_DIR"))?;
+    let backups = args.offsite.open(&directory)?;
     let mut listener = None;
     if let Some(address) = args.health {
         let bound = TcpListener::bind(address).await;
@@ -124,10 +135,28 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
         say!("readiness is at http://{}/readyz", bound.local_addr()?);
         listener = Some(bound);
     }
-    let addresses = BTreeSet::from_iter(args.listen.listen);
-    let node = args.role.apply(args.network.builder(Vec::new())?)?;
-    let node = node.with(|mut builder| {
-        if let Some(location) = args.leader_location {
+    while serve(&args, role, &directory, backups.as_ref(), listener.as_ref())
+        .await?
+        .is_continue()
+    {}
+    Ok(())
+}
+
+/// Runs one node. The server continues with another if its backup location has given it other data.
+async fn serve(
+    args: &ServerArgs,
+    role: Role,
+    directory: &Path,
+    backups: Option<&Backups>,
+    listener: Option<&TcpListener>,
+) -> Result<ControlFlow<()>, Failure> {
+    let addresses: BTreeSet<_> = args.listen.listen.iter().copied().collect();
+    let mut node = args.network.builder(Vec::new())?;
+    if let Some(backups) = backups {
+        node = backups.prepare(node).await?;
+    }
+    let node = args.role.apply(node)?.with(|mut builder| {
+        if let Some(location) = args.leader_location.clone() {
             builder = builder.with_leader_location(location);
         }
         if args.open {
@@ -141,7 +170,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
             .with_prometheus_addr(args.metrics)
     });
     let network = session::start(node.with_data_dir(directory)).await?;
-    let gateway = match args.http.bind(&network, &args.validator) {
+    let gateway = match args.http.clone().bind(&network, &args.validator) {
         Ok(gateway) => gateway,
         Err(failure) => {
             network.close().await;
@@ -169,10 +198,17 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
         Server::hand_over(&network).await;
     };
     let stop = async { tokio::join!(gateway::serve(&network, gateway), hand_over) };
+    let back_up = async {
+        match backups {
+            Some(backups) => Box::pin(backups.run(&network)).await,
+            None => pending().await,
+        }
+    };
     let outcome = tokio::select! {
         biased;
         Err(error) = server.run(&network) => Err(Failure::new(error.to_string())),
-        ((), ()) = stop => Ok(()),
+        ((), ()) = stop => Ok(ControlFlow::Break(())),
+        restart = back_up => restart.map(ControlFlow::Continue),
         never = watch_health(&network, &health) => match never {},
         never = serve_health(listener, health.subscribe()) => match never {},
     };
@@ -194,13 +230,13 @@ async fn watch_health(network: &Network, health: &watch::Sender<Health>) -> Infa
 }
 
 async fn serve_health(
-    listener: Option<TcpListener>,
+    listener: Option<&TcpListener>,
     health: watch::Receiver<Health>,
 ) -> Infallible {
     let Some(listener) = listener else {
         return pending().await;
     };
-    HTTP.serve(&listener, move |request| {
+    HTTP.serve(listener, move |request| {
         let probe = match request.uri().path() {
             "/livez" => Some(health.borrow().alive.clone()),
             "/readyz" => Some(health.borrow().ready.clone()),

@@ -414,6 +414,7 @@ impl Admin {
                 .pending
                 .extend((!is_done(&state, id)).then_some(server));
         }
+        erasure.backups = self.keeper.backups();
         Answer::Erased { erasure, is_final }
     }
 

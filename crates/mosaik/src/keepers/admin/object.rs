@@ -249,6 +249,9 @@ pub struct Erasure {
     pub pending: Vec<String>,
     /// The copies of stores that servers have set aside in their data directories, which only an operator removes.
     pub set_aside: Vec<String>,
+    /// The servers' scheduled backups, with one description for each epoch.
+    #[serde(default)]
+    pub backups: Vec<String>,
 }
 
 /// Why an operation of [`Cluster`](super::Cluster) failed. Each variant has the whole message.

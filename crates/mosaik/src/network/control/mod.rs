@@ -15,6 +15,7 @@ mod listed;
 mod local;
 mod message;
 mod names;
+mod offsite;
 mod overview;
 mod revival;
 #[cfg(unix)]
@@ -39,12 +40,16 @@ pub(crate) use verify::verify;
 pub use {
     super::{
         identity::stored_id,
-        keepers::{KeeperNode, KeepersOverview, KeptGroup},
+        keepers::{
+            KeeperNode, KeepersOverview, KeptGroup,
+            offsite::{Membership, Offsite, Owner},
+        },
     },
     backup::BackUp,
     client::{Target, back_up, recover, restore, running, status},
     cut::outside_the_cut,
     kept::Kept,
+    offsite::discard_unused,
     overview::{GroupOverview, MemberOverview, NodeOverview, StallOverview},
     revival::order_recovery,
     settings::OtherSettings,

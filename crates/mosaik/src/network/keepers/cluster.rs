@@ -141,6 +141,7 @@ impl Keeper {
     /// Succeeds if this node may answer clients. Without a registry, it serves the groups that are being adopted.
     pub(crate) fn serving(&self) -> Result<Option<Identity>, Obstacle> {
         self.check_undisputed()?;
+        self.check_claimed()?;
         match self.identity() {
             None if self.pinned.is_none() => Ok(None),
             Some(identity) if self.is_confirmed(&identity) && self.rivals.lock().has_looked => {

@@ -231,6 +231,7 @@ impl Keeper {
                 self.id.short(),
                 peer.fmt_short()
             ),
+            None if self.location_chooses_cluster() => return None,
             None if peers.len() >= of as usize => format!(
                 "{} keepers are running, but their role declares {of}",
                 peers.len() + 1

@@ -174,7 +174,9 @@ impl Keeper {
     /// Fails if clients that have no cluster yet belong to another one. A pinned server is where its operator wants it.
     pub(super) fn check_oldest(&self) -> Result<(), Obstacle> {
         self.rivalry()
-            .filter(|(relation, _)| relation.suspends() && self.pinned.is_none())
+            .filter(|(relation, _)| {
+                relation.suspends() && self.pinned.is_none() && !self.is_pinned_by_location()
+            })
             .map_or(Ok(()), |(_, obstacle)| Err(obstacle))
     }
 

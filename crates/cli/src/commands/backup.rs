@@ -1,0 +1,225 @@
+//! `mosaik backup`: the backups that `mosaik server --backup-to` has made. It needs no network.
+
+use {
+    crate::{
+        failure::Failure,
+        io::{confirm::confirm, units},
+        offsite::{
+            catalog::Catalog, location::Location, manifest::Manifest, restore, sealing::SecretKey,
+        },
+        session::{is_interrupted, say, unless_interrupted, warn},
+        terminal::text::safe,
+    },
+    clap::{Args, Subcommand, ValueHint},
+    serde_json::json,
+    std::{
+        io::{self, Write},
+        path::PathBuf,
+    },
+};
+
+pub(crate) const HELP: &str = "\
+Servers make these backups themselves:
+  mosaik server -n shop --role server:3 --data-dir data --backup-to s3://backups/shop
+If all of them have lost their data, run this for one, and start all as usual:
+  mosaik backup restore s3://backups/shop data
+S3 takes AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+For a single backup of any node, see `mosaik group backup`.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// List the backups of every epoch, oldest first.
+    List {
+        /// The servers' --backup-to.
+        url: String,
+        /// Print one line of JSON for each backup.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Restore the whole cluster on one server, which the others then join.
+    Restore(RestoreArgs),
+    /// Delete the backups of an epoch that has ended.
+    Delete {
+        /// The servers' --backup-to.
+        url: String,
+        /// The part of the backups' names before the slash.
+        epoch: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Write a new secret key to a file, and print its public key for --backup-public-key.
+    Keygen {
+        /// The new file. Keep it away from the servers and the backups.
+        #[arg(value_hint = ValueHint::FilePath)]
+        file: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// The servers' --backup-to.
+    url: String,
+    /// A new data directory, or that of a server which has no data and waits for its cluster.
+    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
+    directory: PathBuf,
+    /// The backup to restore, or an epoch for its newest backup [default: the newest]
+    #[arg(long, value_name = "NAME")]
+    backup: Option<String>,
+    /// The secret key of an encrypted backup.
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    key_file: Option<PathBuf>,
+}
+
+pub(crate) async fn run(command: BackupCommand) -> Result<(), Failure> {
+    match command {
+        BackupCommand::List { url, json } => {
+            unless_interrupted(list(&Location::open(&url)?, json)).await
+        }
+        BackupCommand::Restore(args) => restore(&args).await,
+        BackupCommand::Delete { url, epoch, yes } => {
+            unless_interrupted(delete(&Location::open(&url)?, epoch.trim(), yes)).await
+        }
+        BackupCommand::Keygen { file } => Ok(writeln!(
+            io::stdout(),
+            "{}",
+            SecretKey::create(&file)?.public()
+        )?),
+    }
+}
+
+async fn list(location: &Location, as_json: bool) -> Result<(), Failure> {
+    let catalog = Catalog::read(location).await?;
+    let row = |[name, time, size, uploaded, notes]: [&str; 5]| {
+        format!("{name:<39}  {time:<23}  {size:>8}  {uploaded:>8}  {notes}")
+    };
+    if catalog.newest().is_none() {
+        say!("{location} has no backup");
+    } else if !as_json {
+        writeln!(
+            io::stdout(),
+            "{}",
+            row(["EPOCH/NUMBER", "TIME", "SIZE", "UPLOADED", "NOTES"])
+        )?;
+    }
+    for (epoch, _) in catalog.0.iter().filter(|(_, backups)| backups.is_empty()) {
+        say!("epoch {epoch} has no finished backup");
+    }
+    let mut damaged = Vec::new();
+    for &backup in catalog.0.values().flatten() {
+        let Some(manifest) = Manifest::read(location, backup).await? else {
+            // It may just have been pruned.
+            if backup.epoch.backups(location).await?.contains(&backup) {
+                damaged.push(backup.to_string());
+            }
+            continue;
+        };
+        let line = if as_json {
+            json!({
+                "name": backup.to_string(),
+                "epoch": backup.epoch.to_string(),
+                "time": backup.time,
+                "cluster": manifest.cluster,
+                "server": manifest.server,
+                "bytes": manifest.bytes(),
+                "uploaded_bytes": manifest.uploaded_bytes,
+                "encrypted": manifest.key.is_some(),
+                "doubtful": backup.is_doubtful,
+            })
+            .to_string()
+        } else {
+            let notes = [
+                manifest.key.as_ref().map(|_| "encrypted"),
+                backup.is_doubtful.then_some("doubtful"),
+            ];
+            let notes: Vec<_> = notes.into_iter().flatten().collect();
+            row([
+                &backup.to_string(),
+                &backup.time.to_string(),
+                &units::bytes(manifest.bytes() as f64),
+                &units::bytes(manifest.uploaded_bytes as f64),
+                &notes.join(", "),
+            ])
+        };
+        writeln!(io::stdout(), "{}", line.trim_end())?;
+    }
+    if damaged.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "these backups are damaged: {}",
+        damaged.join(", ")
+    )))
+}
+
+async fn delete(location: &Location, name: &str, is_confirmed: bool) -> Result<(), Failure> {
+    let catalog = Catalog::read(location).await?;
+    let found = catalog
+        .0
+        .iter()
+        .find(|(epoch, _)| epoch.to_string().eq_ignore_ascii_case(name));
+    let (&epoch, backups) = found.ok_or_else(|| {
+        Failure::new(format!(
+            "{location} has no epoch {name:?}; see `mosaik backup list`"
+        ))
+    })?;
+    if catalog.newest().is_some_and(|newest| newest.epoch == epoch) {
+        return Err(Failure::new(format!(
+            "epoch {epoch} has the newest backup; wait until another epoch has made one"
+        )));
+    }
+    let what = format!(
+        "{} of epoch {epoch}",
+        units::counted(backups.len(), "backup")
+    );
+    if !is_confirmed {
+        confirm(&format!("delete {what}")).await?;
+    }
+    epoch.delete(location).await?;
+    say!("deleted {what}");
+    Ok(())
+}
+
+async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
+    let location = Location::open(&args.url)?;
+    let key = args.key_file.as_deref().map(SecretKey::read).transpose()?;
+    let backup = unless_interrupted(Catalog::read(&location))
+        .await?
+        .choose(args.backup.as_deref())?;
+    say!("restoring the backup of {}", backup.time);
+    let restored = match restore::restore(&location, backup, key, &args.directory).await {
+        Ok(restored) => restored,
+        Err(_) if is_interrupted() => return Err(Failure::interrupted()),
+        Err(why) => {
+            return Err(Failure::new(format!(
+                "cannot restore backup {backup}: {why}"
+            )));
+        }
+    };
+    for doubt in &restored.doubts {
+        warn(format_args!(
+            "warning: a group may lack acknowledged writes: {}",
+            safe(doubt)
+        ));
+    }
+    say!(
+        "restored cluster {} from backup {backup} to {}. Later writes, grants and revocations are rolled back",
+        safe(&restored.manifest.cluster),
+        args.directory.display()
+    );
+    if !restored.has_identity {
+        warn(format_args!(
+            "warning: the backup has no identity; the server needs that of {}",
+            safe(&restored.manifest.server)
+        ));
+    }
+    let first = if restored.is_running {
+        "the server has taken the data"
+    } else {
+        "start a server with this directory"
+    };
+    say!(
+        "{first}. The others need empty directories, and under the role server:N they join by themselves"
+    );
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! The layout of a location. Names say enough that listings alone show which backups exist.
+//!
+//! ```text
+//! cluster                       the id of the cluster that owns the location
+//! EPOCH/writer                  the server that has last begun a backup
+//! EPOCH/chunks/HASH             a piece of a file
+//! EPOCH/manifests/NUMBER-TIME   a backup
+//! ```
+
+use {
+    super::{CONCURRENT, location::Location},
+    crate::failure::Failure,
+    chrono::{DateTime, NaiveDateTime, Utc},
+    core::fmt,
+    mosaik::futures::{StreamExt, TryStreamExt, stream},
+    std::collections::BTreeMap,
+};
+
+const TIME: &str = "%Y%m%dT%H%M%SZ";
+const DOUBTFUL: &str = "-doubtful";
+
+fn parse_time(text: &str) -> Option<DateTime<Utc>> {
+    Some(NaiveDateTime::parse_from_str(text, TIME).ok()?.and_utc())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Epoch {
+    pub(super) start: DateTime<Utc>,
+    id: u64,
+}
+
+impl Epoch {
+    pub(super) fn new((start_ms, id): (u64, u64)) -> Self {
+        Self {
+            start: DateTime::from_timestamp((start_ms / 1_000).cast_signed(), 0)
+                .unwrap_or_default(),
+            id,
+        }
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let (start, id) = name.split_once('-')?;
+        Some(Self {
+            start: parse_time(start)?,
+            id: u64::from_str_radix(id, 16).ok()?,
+        })
+        .filter(|epoch| epoch.to_string() == name)
+    }
+
+    pub(super) fn chunks(self) -> String {
+        format!("{self}/chunks")
+    }
+
+    pub(super) fn chunk(self, hash: &str) -> String {
+        format!("{}/{hash}", self.chunks())
+    }
+
+    fn manifests(self) -> String {
+        format!("{self}/manifests")
+    }
+
+    pub(super) fn writer(self) -> String {
+        format!("{self}/writer")
+    }
+
+    /// Returns the epoch's backups, oldest first.
+    pub(crate) async fn backups(self, location: &Location) -> Result<Vec<Backup>, Failure> {
+        let names = location.list(&self.manifests()).await?.objects;
+        let mut backups: Vec<_> = names
+            .keys()
+            .filter_map(|name| Backup::parse(self, name))
+            .collect();
+        backups.sort();
+        Ok(backups)
+    }
+
+    /// Deletes the manifests first, so that an interruption leaves no backup without its chunks.
+    pub(crate) async fn delete(self, location: &Location) -> Result<(), Failure> {
+        for folder in [self.manifests(), self.chunks(), self.to_string()] {
+            let names = location.list(&folder).await?.objects.into_keys();
+            let deleted = stream::iter(names)
+                .map(async |name| location.delete(&format!("{folder}/{name}")).await);
+            deleted
+                .buffer_unordered(CONCURRENT)
+                .try_collect::<()>()
+                .await?;
+            location.delete(&folder).await?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Epoch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:016x}", self.start.format(TIME), self.id)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Backup {
+    pub(crate) epoch: Epoch,
+    /// Orders an epoch's backups, whatever the servers' clocks say.
+    pub(super) number: u64,
+    pub(crate) time: DateTime<Utc>,
+    /// Whether it may lack writes that were acknowledged before `time`.
+    pub(crate) is_doubtful: bool,
+}
+
+impl Backup {
+    fn parse(epoch: Epoch, name: &str) -> Option<Self> {
+        let (number, time) = name.trim_end_matches(DOUBTFUL).split_once('-')?;
+        Some(Self {
+            epoch,
+            number: number.parse().ok()?,
+            time: parse_time(time)?,
+            is_doubtful: name.ends_with(DOUBTFUL),
+        })
+    }
+
+    pub(super) fn manifest(&self) -> String {
+        let mark = if self.is_doubtful { DOUBTFUL } else { "" };
+        format!(
+            "{}/{}-{}{mark}",
+            self.epoch.manifests(),
+            self.number,
+            self.time.format(TIME)
+        )
+    }
+}
+
+impl fmt::Display for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.epoch, self.number)
+    }
+}
+
+/// The backups of each epoch, oldest first. An epoch without any may have the chunks of an unfinished one.
+pub(crate) struct Catalog(pub(crate) BTreeMap<Epoch, Vec<Backup>>);
+
+impl Catalog {
+    pub(crate) async fn read(location: &Location) -> Result<Self, Failure> {
+        let mut epochs = BTreeMap::new();
+        for epoch in location
+            .list("")
+            .await?
+            .folders
+            .iter()
+            .filter_map(|name| Epoch::parse(name))
+        {
+            epochs.insert(epoch, epoch.backups(location).await?);
+        }
+        Ok(Self(epochs))
+    }
+
+    pub(super) fn of(&self, epoch: Epoch) -> &[Backup] {
+        self.0.get(&epoch).map_or(&[], Vec::as_slice)
+    }
+
+    fn last_of_each(&self) -> impl Iterator<Item = Backup> {
+        self.0
+            .values()
+            .filter_map(|backups| backups.last().copied())
+    }
+
+    pub(crate) fn newest(&self) -> Option<Backup> {
+        self.last_of_each().max_by_key(|backup| backup.time)
+    }
+
+    /// Returns the named backup, the newest of the named epoch, or the newest of all unless that could be a drill's.
+    pub(crate) fn choose(&self, name: Option<&str>) -> Result<Backup, Failure> {
+        if let Some(name) = name.map(str::trim) {
+            let is_named = |backup: &Backup| {
+                [backup.to_string(), backup.epoch.to_string()]
+                    .iter()
+                    .any(|own| own.eq_ignore_ascii_case(name))
+            };
+            return self
+                .0
+                .values()
+                .flatten()
+                .copied()
+                .rfind(is_named)
+                .ok_or_else(|| {
+                    Failure::new(format!(
+                        "there is no backup {name:?}; see `mosaik backup list`"
+                    ))
+                });
+        }
+        let newest = self
+            .newest()
+            .ok_or_else(|| Failure::new("the location has no backup"))?;
+        match self
+            .last_of_each()
+            .find(|other| other.epoch != newest.epoch && other.time > newest.epoch.start)
+        {
+            None => Ok(newest),
+            Some(other) => Err(Failure::new(format!(
+                "two epochs have run at the same time, as in a drill; choose --backup {other} (of {}) or --backup {newest} (of {})",
+                other.time, newest.time
+            ))),
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! [`Location`]: a directory or a bucket's prefix, as a store of whole objects.
+
+use {
+    super::{blocking, directory, s3},
+    crate::failure::Failure,
+    bytes::Bytes,
+    core::{error::Error, fmt},
+    mosaik::futures::TryStreamExt,
+    object_store::{ObjectStore, ObjectStoreExt, PutMode},
+    std::{
+        collections::BTreeMap,
+        fs, io,
+        path::{Path, PathBuf, absolute},
+    },
+};
+
+const MAX_CAUSE_CHARS: usize = 600;
+
+pub(crate) struct Location {
+    url: String,
+    store: Store,
+}
+
+enum Store {
+    Directory(PathBuf),
+    Bucket(Box<dyn ObjectStore>),
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Mode {
+    Replace,
+    /// Leaves an existing object as it is, without an error.
+    IfAbsent,
+}
+
+/// The direct content of a folder.
+#[derive(Default)]
+pub(super) struct Listing {
+    pub(super) folders: Vec<String>,
+    /// Names and sizes.
+    pub(super) objects: BTreeMap<String, u64>,
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+/// HTTP clients name the real cause, such as a refused connection, only in the innermost error.
+pub(super) fn cause(error: &(dyn Error + 'static)) -> String {
+    let mut text = error.to_string();
+    let innermost = core::iter::successors(error.source(), |outer| (*outer).source()).last();
+    if let Some(innermost) = innermost
+        .map(ToString::to_string)
+        .filter(|inner| !text.contains(inner))
+    {
+        text = format!("{innermost} ({text})");
+    }
+    text.replace(char::is_control, " ")
+        .chars()
+        .take(MAX_CAUSE_CHARS)
+        .collect()
+}
+
+impl Location {
+    /// Sends no request.
+    pub(crate) fn open(url: &str) -> Result<Self, Failure> {
+        let url = url.trim_start_matches('\u{feff}').trim();
+        let path = match url.split_once(":/") {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => {
+                let rest = rest.trim_matches('/');
+                return Ok(Self {
+                    store: Store::Bucket(s3::open(rest)?),
+                    url: format!("s3://{rest}"),
+                });
+            }
+            Some((scheme, rest))
+                if scheme.eq_ignore_ascii_case("file") && rest.starts_with("//") =>
+            {
+                &rest[1..]
+            }
+            _ if url.is_empty() || url.contains("://") => {
+                return Err(Failure::usage(
+                    "a backup location is a directory or s3://BUCKET/PREFIX; the address of an S3 server belongs in AWS_ENDPOINT_URL",
+                ));
+            }
+            _ => url,
+        };
+        let path = absolute(path)?;
+        Ok(Self {
+            url: path.display().to_string(),
+            store: Store::Directory(path),
+        })
+    }
+
+    pub(super) fn is_within(&self, directory: &Path) -> bool {
+        let Store::Directory(root) = &self.store else {
+            return false;
+        };
+        matches!((root.canonicalize(), directory.canonicalize()), (Ok(root), Ok(directory)) if root.starts_with(&directory))
+    }
+
+    pub(super) fn damaged(&self, name: &str) -> Failure {
+        Failure::new(format!("{self}/{name} is damaged or missing"))
+    }
+
+    fn failed(&self, verb: &str, error: &(dyn Error + 'static)) -> Failure {
+        Failure::new(format!("cannot {verb} {self}: {}", cause(error)))
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        verb: &str,
+        root: &Path,
+        name: &str,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (root, path) = (root.to_owned(), root.join(name));
+        // A volume that has failed to mount must not look like a location without a cluster.
+        let checked = move || match directory::if_found(fs::metadata(root))? {
+            Some(_) => work(&path),
+            None => Err(io::Error::other(
+                "the directory does not exist; create or mount it",
+            )),
+        };
+        blocking(|| Ok(checked()))
+            .await?
+            .map_err(|error| self.failed(verb, &error))
+    }
+
+    /// Returns an object, cut off after `max_bytes`.
+    pub(super) async fn get(&self, name: &str, max_bytes: u64) -> Result<Option<Vec<u8>>, Failure> {
+        let bucket = match &self.store {
+            Store::Directory(root) => {
+                return self
+                    .on_disk("read", root, name, move |path| {
+                        directory::get(path, max_bytes)
+                    })
+                    .await;
+            }
+            Store::Bucket(bucket) => bucket,
+        };
+        let read = async {
+            let (mut parts, mut bytes) =
+                (bucket.get(&name.into()).await?.into_stream(), Vec::new());
+            while (bytes.len() as u64) < max_bytes
+                && let Some(part) = parts.try_next().await?
+            {
+                bytes.extend_from_slice(&part);
+            }
+            bytes.truncate(max_bytes as usize);
+            Ok(bytes)
+        };
+        match read.await {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(self.failed("read", &error)),
+        }
+    }
+
+    /// Writes an object atomically and durably.
+    pub(super) async fn put(&self, name: &str, bytes: Bytes, mode: Mode) -> Result<(), Failure> {
+        let bucket = match &self.store {
+            Store::Directory(root) => {
+                return self
+                    .on_disk("write to", root, name, move |path| {
+                        directory::put(path, &bytes, mode)
+                    })
+                    .await;
+            }
+            Store::Bucket(bucket) => bucket,
+        };
+        let condition = match mode {
+            Mode::Replace => PutMode::Overwrite,
+            Mode::IfAbsent => PutMode::Create,
+        };
+        match (
+            bucket
+                .put_opts(&name.into(), bytes.into(), condition.into())
+                .await,
+            mode,
+        ) {
+            (Ok(_), _) | (Err(object_store::Error::AlreadyExists { .. }), Mode::IfAbsent) => Ok(()),
+            (Err(error), _) => Err(self.failed("write to", &error)),
+        }
+    }
+
+    /// Writes an object, and reads it back.
+    pub(super) async fn put_verified(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
+        self.put(name, bytes.clone(), Mode::Replace).await?;
+        match self.get(name, bytes.len() as u64 + 1).await? {
+            Some(stored) if stored == bytes => Ok(()),
+            _ => Err(self.damaged(name)),
+        }
+    }
+
+    pub(super) async fn list(&self, folder: &str) -> Result<Listing, Failure> {
+        let bucket = match &self.store {
+            Store::Directory(root) => {
+                return self.on_disk("read", root, folder, directory::list).await;
+            }
+            Store::Bucket(bucket) => bucket,
+        };
+        let listed = bucket
+            .list_with_delimiter(Some(&folder.into()))
+            .await
+            .map_err(|error| self.failed("read", &error))?;
+        Ok(Listing {
+            folders: listed
+                .common_prefixes
+                .iter()
+                .filter_map(|path| Some(path.filename()?.to_owned()))
+                .collect(),
+            objects: listed
+                .objects
+                .iter()
+                .filter_map(|object| Some((object.location.filename()?.to_owned(), object.size)))
+                .collect(),
+        })
+    }
+
+    /// Deletes an object or an empty folder, if it exists.
+    pub(super) async fn delete(&self, name: &str) -> Result<(), Failure> {
+        match &self.store {
+            Store::Directory(root) => {
+                self.on_disk("delete from", root, name, |path| {
+                    directory::if_found(if path.is_dir() {
+                        fs::remove_dir(path)
+                    } else {
+                        fs::remove_file(path)
+                    })
+                    .map(drop)
+                })
+                .await
+            }
+            Store::Bucket(bucket) => match bucket.delete(&name.into()).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+                Err(error) => Err(self.failed("delete from", &error)),
+            },
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! [`Manifest`]: how to put a backup's files together from chunks.
+
+use {
+    super::{blocking, catalog::Backup, location::Location, sealing},
+    crate::failure::Failure,
+    serde::{Deserialize, Serialize},
+    std::{
+        io,
+        path::{Component, Path},
+    },
+};
+
+/// Files are split at multiples of this, which leaves a topic's segment whole. Chunks leave out the zeros at their end.
+pub(super) const CHUNK_BYTES: u64 = 8 << 20;
+/// Enough for some terabytes of segments.
+const MAX_BYTES: u64 = 256 << 20;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) cluster: String,
+    /// The id of the server whose store this is.
+    pub(crate) server: String,
+    /// The fingerprint of the public key, if the chunks are encrypted.
+    pub(crate) key: Option<String>,
+    /// The size of the chunks that the location lacked.
+    pub(crate) uploaded_bytes: u64,
+    pub(super) files: Vec<StoredFile>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredFile {
+    pub(super) path: String,
+    pub(super) bytes: u64,
+    pub(super) chunks: Vec<String>,
+}
+
+impl StoredFile {
+    /// No name may lead out of the location or of the restored directory.
+    fn is_valid(&self) -> bool {
+        Path::new(&self.path)
+            .components()
+            .all(|part| matches!(part, Component::Normal(_)))
+            && self.bytes.div_ceil(CHUNK_BYTES) == self.chunks.len() as u64
+            && self
+                .chunks
+                .iter()
+                .all(|hash| blake3::Hash::from_hex(hash).is_ok())
+    }
+}
+
+impl Manifest {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.files.iter().map(|file| file.bytes).sum()
+    }
+
+    /// Returns `None` if the manifest is damaged or missing.
+    pub(crate) async fn read(location: &Location, backup: Backup) -> Result<Option<Self>, Failure> {
+        let name = backup.manifest();
+        let stored = location.get(&name, MAX_BYTES).await?;
+        let decode =
+            move || serde_json::from_slice::<Self>(&sealing::open(&name, &stored?, None)?).ok();
+        blocking(|| Ok(decode().filter(|manifest| manifest.files.iter().all(StoredFile::is_valid))))
+            .await
+    }
+
+    pub(super) async fn write(&self, location: &Location, backup: Backup) -> Result<(), Failure> {
+        let name = backup.manifest();
+        let stored = sealing::seal(
+            &name,
+            serde_json::to_vec(self).map_err(io::Error::other)?,
+            None,
+        )?;
+        if stored.len() as u64 > MAX_BYTES {
+            return Err(Failure::new(format!(
+                "the backup has too many files: its manifest exceeds {MAX_BYTES} bytes"
+            )));
+        }
+        location.put_verified(&name, stored).await
+    }
+}

@@ -1,0 +1,159 @@
+//! Backups that leave the machine (ADR 60). The library makes, verifies and restores the local copy.
+//!
+//! A server's `schedule` has each copy `upload`ed to a `location`, whose `catalog` lists the backups, and which `pin`s the cluster.
+
+pub(crate) mod catalog;
+mod directory;
+pub(crate) mod location;
+pub(crate) mod manifest;
+mod pin;
+pub(crate) mod restore;
+mod s3;
+mod schedule;
+pub(crate) mod sealing;
+#[cfg(all(test, unix))]
+mod tests;
+mod upload;
+
+use {
+    crate::{args::parse_time, environment, failure::Failure, files::in_file},
+    clap::Args,
+    core::time::Duration,
+    location::Location,
+    mosaik::{
+        Network,
+        network::control::{Offsite, Owner},
+    },
+    sealing::PublicKey,
+    std::{
+        env, fs, io,
+        path::{Path, PathBuf},
+    },
+    tokio::sync::watch,
+};
+
+/// How often a server looks at its own state.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The number of chunks that are transferred at once.
+const CONCURRENT: usize = 4;
+
+#[derive(Debug, Args)]
+pub(crate) struct OffsiteArgs {
+    /// Back the cluster up to `s3://BUCKET/PREFIX`, or to an existing directory that all servers share. The location also pins the cluster [default: `MOSAIK_BACKUP_TO`]
+    #[arg(long = "backup-to", id = "backup_to", value_name = "URL")]
+    url: Option<String>,
+    /// The time between backups [default: 1h]
+    #[arg(long = "backup-every", value_name = "TIME", value_parser = period)]
+    every: Option<Duration>,
+    /// The number of backups to keep [default: 24]
+    #[arg(long = "backup-keep", value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    keep: Option<u16>,
+    /// Encrypt backups to this key, which `mosaik backup keygen` prints [default: `MOSAIK_BACKUP_PUBLIC_KEY`]
+    #[arg(long = "backup-public-key", value_name = "KEY")]
+    public_key: Option<String>,
+}
+
+fn period(text: &str) -> Result<Duration, &'static str> {
+    Some(parse_time(text)?)
+        .filter(|time| time.as_secs() > 0)
+        .ok_or("backups are at least 1s apart")
+}
+
+/// A server's part in the backups of its cluster.
+pub(crate) struct Backups {
+    location: Location,
+    every: Duration,
+    keep: u16,
+    key: Option<PublicKey>,
+    data_dir: PathBuf,
+    shown: watch::Sender<Offsite>,
+}
+
+impl OffsiteArgs {
+    /// Checks the settings, but not the location, whose failure must not keep a server from starting.
+    pub(crate) fn open(&self, data_dir: &Path) -> Result<Option<Backups>, Failure> {
+        let url = self.url.clone().or_else(|| {
+            Some(
+                environment::variable("MOSAIK_BACKUP_TO")?
+                    .display()
+                    .to_string(),
+            )
+        });
+        let Some(url) = url else {
+            if self.every.is_some() || self.keep.is_some() || self.public_key.is_some() {
+                return Err(Failure::usage(
+                    "backups need --backup-to URL or MOSAIK_BACKUP_TO",
+                ));
+            }
+            return Ok(None);
+        };
+        if cfg!(not(unix)) {
+            return Err(Failure::usage(
+                "only on Unix can a running server be backed up",
+            ));
+        }
+        // An empty variable must not switch encryption off.
+        let key = self.public_key.clone().or_else(|| {
+            Some(
+                env::var_os("MOSAIK_BACKUP_PUBLIC_KEY")?
+                    .display()
+                    .to_string(),
+            )
+        });
+        let key = key.as_deref().map(PublicKey::parse).transpose()?;
+        let location = Location::open(&url)?;
+        if location.is_within(data_dir) {
+            return Err(Failure::usage(
+                "--backup-to must be outside the data directory",
+            ));
+        }
+        Ok(Some(Backups {
+            shown: watch::Sender::new(Offsite {
+                location: location.to_string(),
+                owner: Owner::Unknown(format!("{location} has not answered yet")),
+                is_tentative: true,
+                problem: None,
+                backups: vec![format!("the backups in {location}")],
+            }),
+            location,
+            every: self.every.unwrap_or(Duration::from_hours(1)),
+            keep: self.keep.unwrap_or(24),
+            key,
+            data_dir: data_dir.to_owned(),
+        }))
+    }
+}
+
+impl Backups {
+    /// Runs until the node must close and start again, because it is to get other data.
+    pub(crate) async fn run(&self, network: &Network) -> Result<(), Failure> {
+        tokio::select! {
+            biased;
+            restart = self.settle(network) => restart,
+            never = self.follow_schedule(network) => match never {},
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(io::Error::other)?
+}
+
+/// Removes a file or a whole directory, if it exists.
+async fn remove(path: PathBuf) -> Result<(), Failure> {
+    blocking(move || {
+        let removed = if path.is_dir() {
+            fs::remove_dir_all(&path)
+        } else {
+            fs::remove_file(&path)
+        };
+        directory::if_found(removed)
+            .map(drop)
+            .map_err(|error| in_file(&path, error))
+    })
+    .await
+}

@@ -1,0 +1,224 @@
+//! Turns a backup at a location into a data directory, even while a server without data waits in that directory.
+
+use {
+    super::{
+        CONCURRENT, INTERVAL, blocking,
+        catalog::{Backup, Epoch},
+        directory,
+        location::Location,
+        manifest::{CHUNK_BYTES, Manifest, StoredFile},
+        pin::TENTATIVE,
+        remove,
+        sealing::{self, SecretKey},
+    },
+    crate::{
+        failure::Failure,
+        files::in_file,
+        session::{is_interrupted, unless_interrupted},
+    },
+    core::time::Duration,
+    mosaik::{
+        futures::{StreamExt, TryStreamExt, stream},
+        keepers::verify_backup,
+        network::control,
+    },
+    std::{fs, io::Write, path::Path, sync::Arc},
+    tokio::time::{Instant, sleep},
+};
+
+/// The unfinished work, in the data directory.
+const INCOMING: &str = "backup.incoming";
+/// The finished store, until it has been moved up into the data directory.
+const RESTORED: &str = "backup.restored";
+/// A directory has a store once it has this file.
+const TABLES: &str = "groups.redb";
+const LOCK: &str = "LOCK";
+const SERVER_TIMEOUT: Duration = Duration::from_mins(1);
+
+pub(super) fn has_store(directory: &Path) -> bool {
+    directory.join(TABLES).exists()
+}
+
+pub(super) fn is_waiting(data_dir: &Path) -> bool {
+    has_store(&data_dir.join(RESTORED))
+}
+
+/// Returns whether the directory's node, running or not, has never been part of a cluster.
+pub(super) async fn is_blank(data_dir: &Path) -> Result<bool, Failure> {
+    Ok(!has_store(data_dir)
+        || match &control::status(data_dir).await?.groups[..] {
+            [] => true,
+            [registry] => registry.lineage.is_none(),
+            _ => false,
+        })
+}
+
+async fn fetch(
+    location: &Location,
+    epoch: Epoch,
+    file: &StoredFile,
+    key: Option<SecretKey>,
+    to: &Path,
+) -> Result<(), Failure> {
+    let path = to.join(&file.path);
+    let target = Arc::new(directory::create(&path).map_err(|error| in_file(&path, error))?);
+    let (public, mut rest) = (key.map(|key| key.public()), file.bytes);
+    for hash in &file.chunks {
+        let (name, bytes) = (epoch.chunk(hash), rest.min(CHUNK_BYTES) as usize);
+        rest -= bytes as u64;
+        let stored = location
+            .get(&name, sealing::sealed_bytes(bytes, public))
+            .await?;
+        let (hash, damaged, target, path) = (
+            hash.clone(),
+            location.damaged(&name),
+            Arc::clone(&target),
+            path.clone(),
+        );
+        blocking(move || {
+            let content = stored.and_then(|stored| sealing::open(&hash, &stored, key));
+            let mut content = content
+                .filter(|content| sealing::hash(content, public) == hash)
+                .ok_or(damaged)?;
+            content.append(&mut vec![0; bytes.saturating_sub(content.len())]);
+            (&*target)
+                .write_all(&content)
+                .map_err(|error| in_file(&path, error))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn download(
+    location: &Location,
+    backup: Backup,
+    key: Option<SecretKey>,
+    to: &Path,
+) -> Result<Manifest, Failure> {
+    let manifest = Manifest::read(location, backup)
+        .await?
+        .ok_or_else(|| location.damaged(&backup.manifest()))?;
+    if manifest.key != key.map(|key| key.public().fingerprint()) {
+        return Err(Failure::new(match &manifest.key {
+            Some(ending) => format!(
+                "it is encrypted, and needs the --key-file whose public key ends in {ending:?}"
+            ),
+            None => "it is not encrypted; if you expect that, leave out --key-file".to_owned(),
+        }));
+    }
+    let fetched =
+        stream::iter(&manifest.files).map(|file| fetch(location, backup.epoch, file, key, to));
+    fetched
+        .buffer_unordered(CONCURRENT)
+        .try_collect::<()>()
+        .await?;
+    Ok(manifest)
+}
+
+pub(crate) struct Restored {
+    pub(crate) manifest: Manifest,
+    pub(crate) doubts: Vec<String>,
+    pub(crate) has_identity: bool,
+    /// Whether a running server has taken the data.
+    pub(crate) is_running: bool,
+}
+
+async fn stage(
+    location: &Location,
+    backup: Backup,
+    key: Option<SecretKey>,
+    data_dir: &Path,
+) -> Result<Restored, Failure> {
+    let [files, store] = ["files", "store"].map(|name| data_dir.join(INCOMING).join(name));
+    let manifest = unless_interrupted(download(location, backup, key, &files)).await?;
+    let path = files.clone();
+    let verified = blocking(move || Ok(verify_backup(&path, &|| !is_interrupted())?)).await?;
+    if let Some(items) = verified.missing.first() {
+        return Err(Failure::new(format!("it lacks {items}")));
+    }
+    let copied = control::restore(&files, &store, || !is_interrupted()).await?;
+    control::order_recovery(&store)?;
+    let is_running = check_target(data_dir).await?;
+    fs::rename(store, data_dir.join(RESTORED))?;
+    Ok(Restored {
+        manifest,
+        doubts: verified.doubts,
+        has_identity: copied.identity,
+        is_running,
+    })
+}
+
+/// Returns whether a server waits in the directory.
+async fn check_target(data_dir: &Path) -> Result<bool, Failure> {
+    if !is_blank(data_dir).await? {
+        return Err(in_file(
+            data_dir,
+            "the directory has a node's data; choose a new one",
+        ));
+    }
+    let is_running = has_store(data_dir) && control::status(data_dir).await?.running;
+    if is_running && !data_dir.join(TENTATIVE).exists() {
+        return Err(in_file(
+            data_dir,
+            "a node without --backup-to uses the directory; stop it first",
+        ));
+    }
+    Ok(is_running)
+}
+
+/// Restores a server that will recover all groups alone.
+pub(crate) async fn restore(
+    location: &Location,
+    backup: Backup,
+    key: Option<SecretKey>,
+    data_dir: &Path,
+) -> Result<Restored, Failure> {
+    check_target(data_dir).await?;
+    for leftover in [INCOMING, RESTORED] {
+        remove(data_dir.join(leftover)).await?;
+    }
+    let staged = stage(location, backup, key, data_dir).await;
+    let removed = remove(data_dir.join(INCOMING)).await;
+    let restored = staged?;
+    if !restored.is_running {
+        install(data_dir).await?;
+    }
+    let deadline = Instant::now() + SERVER_TIMEOUT;
+    while is_waiting(data_dir) {
+        if Instant::now() > deadline {
+            return Err(in_file(
+                &data_dir.join(RESTORED),
+                "the server has not taken this data. Restart it, or if it has found its cluster, delete this directory",
+            ));
+        }
+        sleep(INTERVAL).await;
+    }
+    removed.map(|()| restored)
+}
+
+/// Moves a restored store, if there is one, into the directory of a stopped server without data. Continues after a crash.
+pub(super) async fn install(data_dir: &Path) -> Result<(), Failure> {
+    let (data_dir, restored) = (data_dir.to_owned(), data_dir.join(RESTORED));
+    blocking(move || {
+        if !is_waiting(&data_dir) || has_store(&data_dir) && !control::discard_unused(&data_dir)? {
+            return Ok(());
+        }
+        directory::if_found(fs::remove_file(data_dir.join(TENTATIVE)))?;
+        let listing = directory::list(&restored)?;
+        let names = listing
+            .folders
+            .iter()
+            .chain(listing.objects.keys())
+            .map(String::as_str);
+        for name in names
+            .filter(|name| ![TABLES, LOCK].contains(name))
+            .chain([TABLES])
+        {
+            fs::rename(restored.join(name), data_dir.join(name))?;
+            directory::sync(&data_dir)?;
+        }
+        Ok(fs::remove_dir_all(restored)?)
+    })
+    .await
+}

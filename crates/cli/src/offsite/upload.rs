@@ -1,0 +1,190 @@
+//! Stores a local backup at the location, and prunes the older ones of its epoch.
+
+use {
+    super::{
+        Backups, CONCURRENT, blocking,
+        catalog::{Backup, Epoch},
+        directory,
+        manifest::{CHUNK_BYTES, Manifest, StoredFile},
+        sealing,
+    },
+    crate::failure::Failure,
+    mosaik::futures::{StreamExt, TryStreamExt, stream},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        fs::File,
+        io::{self, Read, Seek, SeekFrom},
+        path::{Path, PathBuf},
+    },
+};
+
+struct Chunk {
+    hash: String,
+    uploaded_bytes: u64,
+    was_damaged: bool,
+}
+
+/// What an epoch no longer needs.
+pub(super) struct Garbage {
+    /// The manifests come first, so that an interruption leaves no backup without its chunks.
+    pub(super) names: Vec<String>,
+    /// A backup that stays, but cannot be restored.
+    pub(super) damaged: Option<Backup>,
+}
+
+fn list_files(root: &Path) -> io::Result<Vec<StoredFile>> {
+    let (mut files, mut folders) = (Vec::new(), vec![String::new()]);
+    while let Some(folder) = folders.pop() {
+        let listing = directory::list(&root.join(&folder))?;
+        folders.extend(
+            listing
+                .folders
+                .iter()
+                .map(|name| format!("{folder}{name}/")),
+        );
+        files.extend(listing.objects.into_iter().map(|(name, bytes)| StoredFile {
+            path: format!("{folder}{name}"),
+            bytes,
+            chunks: Vec::new(),
+        }));
+    }
+    Ok(files)
+}
+
+/// A copied store's journals are all zeros, and so is the end of its tables.
+fn read_chunk(path: &Path, index: u64) -> io::Result<Vec<u8>> {
+    const ZEROS: &[u8] = &[0; 4096];
+    let (mut file, mut content) = (File::open(path)?, Vec::with_capacity(CHUNK_BYTES as usize));
+    file.seek(SeekFrom::Start(index * CHUNK_BYTES))?;
+    file.take(CHUNK_BYTES).read_to_end(&mut content)?;
+    while content.ends_with(ZEROS) {
+        content.truncate(content.len() - ZEROS.len());
+    }
+    Ok(content)
+}
+
+impl Backups {
+    /// Stores the files in `copy`, and then their `manifest`. Returns how many damaged chunks this has replaced.
+    pub(super) async fn upload(
+        &self,
+        copy: &Path,
+        backup: Backup,
+        manifest: &mut Manifest,
+    ) -> Result<usize, Failure> {
+        let root = copy.to_owned();
+        manifest.files = blocking(move || Ok(list_files(&root)?)).await?;
+        manifest.key = self.key.map(|key| key.fingerprint());
+        let present = self.location.list(&backup.epoch.chunks()).await?.objects;
+        let pieces = manifest.files.iter().flat_map(|file| {
+            (0..file.bytes.div_ceil(CHUNK_BYTES)).map(|index| (copy.join(&file.path), index))
+        });
+        let stored =
+            stream::iter(pieces).map(|(path, index)| self.store(path, index, backup, &present));
+        let chunks: Vec<_> = stored.buffered(CONCURRENT).try_collect().await?;
+        manifest.uploaded_bytes = chunks.iter().map(|chunk| chunk.uploaded_bytes).sum();
+        let mut hashes = chunks.iter().map(|chunk| chunk.hash.clone());
+        for file in &mut manifest.files {
+            file.chunks.extend(
+                hashes
+                    .by_ref()
+                    .take(file.bytes.div_ceil(CHUNK_BYTES) as usize),
+            );
+        }
+        // The previous leader may have been pruning meanwhile.
+        let present = self.location.list(&backup.epoch.chunks()).await?.objects;
+        if let Some(lost) = chunks
+            .iter()
+            .find(|chunk| !present.contains_key(&chunk.hash))
+        {
+            return Err(self.location.damaged(&backup.epoch.chunk(&lost.hash)));
+        }
+        manifest.write(&self.location, backup).await?;
+        Ok(chunks.iter().filter(|chunk| chunk.was_damaged).count())
+    }
+
+    async fn store(
+        &self,
+        path: PathBuf,
+        index: u64,
+        backup: Backup,
+        present: &BTreeMap<String, u64>,
+    ) -> Result<Chunk, Failure> {
+        let key = self.key;
+        let (hash, content) = blocking(move || {
+            let content = read_chunk(&path, index)?;
+            Ok((sealing::hash(&content, key), content))
+        })
+        .await?;
+        let bytes = sealing::sealed_bytes(content.len(), key);
+        if present.get(&hash) == Some(&bytes) && self.seems_intact(&hash, bytes, backup).await? {
+            return Ok(Chunk {
+                hash,
+                uploaded_bytes: 0,
+                was_damaged: false,
+            });
+        }
+        let name = hash.clone();
+        let sealed = blocking(move || sealing::seal(&name, content, key)).await?;
+        self.location
+            .put_verified(&backup.epoch.chunk(&hash), sealed)
+            .await?;
+        Ok(Chunk {
+            was_damaged: present.contains_key(&hash),
+            hash,
+            uploaded_bytes: bytes,
+        })
+    }
+
+    /// Reads each reused chunk once in every `keep` backups. Otherwise, one that rots would spoil all later backups.
+    async fn seems_intact(&self, hash: &str, bytes: u64, backup: Backup) -> Result<bool, Failure> {
+        let (turn, turns) = (
+            u64::from_str_radix(&hash[..8], 16).expect("a hash is hex"),
+            u64::from(self.keep),
+        );
+        if turn % turns != backup.number % turns {
+            return Ok(true);
+        }
+        let (stored, hash) = (
+            self.location.get(&backup.epoch.chunk(hash), bytes).await?,
+            hash.to_owned(),
+        );
+        blocking(move || {
+            Ok(stored.is_some_and(|stored| sealing::open(&hash, &stored, None).is_some()))
+        })
+        .await
+    }
+
+    /// Spares the newest backups, and the newest that is one cut through all groups.
+    pub(super) async fn garbage(&self, epoch: Epoch) -> Result<Garbage, Failure> {
+        let present = self.location.list(&epoch.chunks()).await?.objects;
+        let mut unused: BTreeSet<_> = present.keys().collect();
+        let backups = epoch.backups(&self.location).await?;
+        let last_cut = backups.iter().rfind(|backup| !backup.is_doubtful);
+        let mut garbage = Garbage {
+            names: Vec::new(),
+            damaged: None,
+        };
+        for (age, backup) in backups.iter().rev().enumerate() {
+            if age >= usize::from(self.keep) && Some(backup) != last_cut {
+                garbage.names.push(backup.manifest());
+                continue;
+            }
+            let Some(manifest) = Manifest::read(&self.location, *backup).await? else {
+                // It may need any chunk, should it be repaired.
+                unused.clear();
+                garbage.damaged = Some(*backup);
+                continue;
+            };
+            for hash in manifest.files.iter().flat_map(|file| &file.chunks) {
+                unused.remove(hash);
+                if !present.contains_key(hash) {
+                    garbage.damaged = Some(*backup);
+                }
+            }
+        }
+        garbage
+            .names
+            .extend(unused.into_iter().map(|hash| epoch.chunk(hash)));
+        Ok(garbage)
+    }
+}
