@@ -70,6 +70,14 @@ pub struct KeptGroup {
     pub is_settled: bool,
 }
 
+/// Marks an obstacle that has prevented a change, as opposed to leaving its outcome unknown.
+fn untried(obstacle: Obstacle) -> Obstacle {
+    Obstacle {
+        is_refusal: true,
+        ..obstacle
+    }
+}
+
 impl Keeper {
     pub(crate) fn overview(&self) -> KeepersOverview {
         let running = self.running();
@@ -169,7 +177,7 @@ impl Keeper {
 
     /// Suspends the planner for `time`. Zero resumes it.
     pub(crate) async fn pause(&self, time: Duration) -> Result<(), Obstacle> {
-        self.refresh().await?;
+        self.refresh().await.map_err(untried)?;
         if self.level() < Level::SECOND {
             return Err(Obstacle::refusal(
                 "pausing needs feature level 2",
@@ -186,7 +194,7 @@ impl Keeper {
         added: Option<Digest>,
         retired: Option<Digest>,
     ) -> Result<(), Obstacle> {
-        self.check_registry()?;
+        self.check_registry().map_err(untried)?;
         let (from, running) = (self.keepers(), self.running());
         let staying = from.iter().copied().filter(|id| Some(*id) != retired);
         let to: Vec<_> = staying.chain(added).collect();
