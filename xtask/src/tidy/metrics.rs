@@ -20,7 +20,7 @@ const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 14] = [
+const NOT_METRICS: [&str; 16] = [
     "mosaik.clients.call",
     "mosaik.clients.scan",
     "mosaik.clients.topics",
@@ -29,6 +29,8 @@ const NOT_METRICS: [&str; 14] = [
     "mosaik.servers.cluster",
     "mosaik.servers.disks",
     "mosaik.servers.export",
+    "mosaik.servers.leaders",
+    "mosaik.servers.survey",
     "mosaik.collections.places",
     "mosaik.derived",
     "mosaik.group.bond.id",
