@@ -278,6 +278,10 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "kept-client-drops-its-vote",
         "a voter stops voting as soon as it becomes a client",
     ),
+    (
+        "kept-adds-beside-the-dead",
+        "a new keeper is added beside the dead voter that it replaces",
+    ),
     ("kept-shrinks", "dead keepers are removed from the voters"),
     (
         "kept-leaves",

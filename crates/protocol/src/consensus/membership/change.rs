@@ -108,8 +108,14 @@ impl Leader {
         let limit = cx.config.death_timeout();
         let dead = |voter: &&Member| {
             let progress = self.peers.get(voter);
+            // A leader that has just woken or been elected has no silence to go by. Under keepers it would
+            // promote the learner at once, and the larger majority would then depend on that learner.
+            let is_gone = cx.keeping.is_some()
+                && (!cx.links.contains(&voter.peer)
+                    || self.stuck_for(voter, cx.storing, cx.now) > limit)
+                && !mutant!("kept-adds-beside-the-dead");
             may_drop(voter, cx)
-                && progress.is_some_and(|progress| cx.now.since(progress.heard) > limit)
+                && progress.is_some_and(|progress| is_gone || cx.now.since(progress.heard) > limit)
         };
         let old = *now.voters().iter().find(dead)?;
         let next = now.replace(old, self.caught_up(now, cx)?);
