@@ -126,7 +126,9 @@ impl State {
                     return None;
                 }
                 self.take(&step)?;
-                self.roster.log(reason, now);
+                if !planted("logs-nothing") {
+                    self.roster.log(reason, now);
+                }
             }
         }
         Some(())

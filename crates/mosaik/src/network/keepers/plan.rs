@@ -11,7 +11,7 @@ use {
         },
     },
     mosaik_primitives::Digest,
-    mosaik_state::cluster::planner::{Decision, Report, View},
+    mosaik_state::cluster::planner::{Decision, View},
 };
 
 const STARTING: &str = "the server is starting";
@@ -56,10 +56,7 @@ impl Outlook {
             .nodes
             .iter()
             .map(|(id, name)| describe(view, *id, name));
-        let answering = view
-            .voters
-            .iter()
-            .filter(|id| view.reports.contains_key(*id));
+
         Self {
             plan: Plan {
                 state,
@@ -69,14 +66,12 @@ impl Outlook {
                     .collect(),
                 steps: Vec::new(),
             },
-            first_readiness: check_first_readiness(view, local),
+            first_readiness: view.check_first_readiness(local),
             has_newcomer: view
                 .reports
                 .iter()
                 .any(|(id, report)| report.is_newcomer && view.state.keepers.contains(id)),
-            // No vote moves without a majority.
-            is_handing_over: view.is_handing_over(local)
-                && (view.has_leader || 2 * answering.count() > view.voters.len()),
+            is_handing_over: view.is_handing_over(local),
         }
     }
 }
@@ -100,18 +95,6 @@ fn describe(view: &View<'_>, id: Digest, name: &str) -> PlannedServer {
             .err()
             .filter(|_| !is_listed && view.state.is_automatic()),
     }
-}
-
-fn check_first_readiness(view: &View<'_>, local: &Digest) -> Result<(), String> {
-    if !view.state.keepers.contains(local) {
-        view.check_fit(local)
-            .map_err(|why| format!("this spare {why}"))?;
-    }
-    if !view.reports.get(local).is_some_and(Report::is_complete) {
-        return Err("this server is copying the data".to_owned());
-    }
-    view.check_whole()
-        .map_err(|why| format!("the cluster lacks a copy or a vote: {why}"))
 }
 
 impl Probe for Keeper {

@@ -28,8 +28,8 @@ impl View<'_> {
         nodes.filter(|id| !self.state.keepers.contains(id) && self.is_running(id))
     }
 
-    /// Fails if a spare is no candidate for a reason of its own. The text continues a sentence that begins with its name.
-    pub fn check_fit(&self, spare: &Digest) -> Result<&Report, String> {
+    /// Fails if the registry rules a spare out.
+    fn check_roster(&self, spare: &Digest) -> Result<(), String> {
         let (roster, count) = (&self.state.roster, self.state.keepers.len());
         if roster.retired.contains(spare) && !planted("takes-retired") {
             return Err("is retired".to_owned());
@@ -44,6 +44,12 @@ impl View<'_> {
             }
             None => return Err(format!("does not have the role server:{count}")),
         }
+        Ok(())
+    }
+
+    /// Fails if a spare is no candidate for a reason of its own. The text continues a sentence that begins with its name.
+    pub fn check_fit(&self, spare: &Digest) -> Result<&Report, String> {
+        self.check_roster(spare)?;
         let report = self.reports.get(spare).ok_or("does not answer")?;
         if let Some(objection) = report
             .objection
@@ -52,7 +58,7 @@ impl View<'_> {
         {
             return Err(format!("cannot serve: {objection}"));
         }
-        if report.is_broken {
+        if report.is_broken && !planted("takes-broken") {
             return Err("has a disk that hangs or has failed".to_owned());
         }
         if report.is_full && !planted("ignores-room") {
@@ -97,16 +103,15 @@ impl View<'_> {
         if report.is_stopping && !planted("takes-stopping") {
             return Err("is stopping".to_owned());
         }
-        if let Some((id, _)) = self
-            .listed()
-            .find(|(id, listed)| *id != old && !listed.reaches.contains(spare))
-        {
+        if let Some((id, _)) = self.listed().find(|(id, listed)| {
+            *id != old && !listed.reaches.contains(spare) && !planted("takes-unconnected")
+        }) {
             return Err(format!("is not connected to {}", self.name(id)));
         }
         if let Some(full) = self
             .reports
             .get(old)
-            .filter(|old| old.is_full && !is_missing)
+            .filter(|old| old.is_full && !is_missing && !planted("needs-no-headroom"))
         {
             check_room(report, full.used_bytes.saturating_add(full.used_bytes / 4))?;
         }
@@ -116,6 +121,24 @@ impl View<'_> {
             return Err("is still copying".to_owned());
         }
         Ok(report)
+    }
+
+    /// Returns whether a complete spare is there, or may be.
+    pub(super) fn expects_candidate(&self) -> bool {
+        let reached = self.reports.values().flat_map(|report| &report.reaches);
+        reached
+            .filter(|id| !self.state.keepers.contains(id))
+            .any(|spare| match self.reports.get(spare) {
+                // While votes move, a complete spare may briefly lack a leader.
+                Some(report) => {
+                    !report.is_stopping
+                        && (report.is_complete() || !report.is_newcomer)
+                        && self.check_fit(spare).is_ok()
+                }
+                None if planted("abandons-handovers") => false,
+                // Its answer may be late, and so may this replica of the registry.
+                None => !self.state.is_enrolled(spare) || self.check_roster(spare).is_ok(),
+            })
     }
 
     /// Returns the candidate that has the most to offer, or why there is none.

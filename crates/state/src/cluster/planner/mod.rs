@@ -100,10 +100,16 @@ impl View<'_> {
 
     /// Fails while the latest step is unfinished, as far as the listed servers that answer and store can tell.
     fn check_moved(&self) -> Result<(), String> {
-        for (id, report) in self
-            .listed()
-            .filter(|(_, report)| !report.is_broken && !report.is_full)
+        let stores = |(_, report): &(&Digest, &Report)| !report.is_broken && !report.is_full;
+        let is_silent = |id: &&Digest| !self.reports.contains_key(*id) && self.is_running(id);
+        // Among full servers, only the latest replacement can tell.
+        if !self.listed().any(|listed| stores(&listed))
+            && let Some(id) = self.state.keepers.iter().find(is_silent)
+            && !planted("takes-silence-for-moved")
         {
+            return Err(format!("{} does not answer", self.name(id)));
+        }
+        for (id, report) in self.listed().filter(stores) {
             // A program may close its groups before its node.
             if report.behind > 0 && !report.is_stopping {
                 return Err(format!(
@@ -160,6 +166,21 @@ impl View<'_> {
         }
     }
 
+    /// Succeeds if `server` may become ready for the first time, after which a platform stops the next machine.
+    pub fn check_first_readiness(&self, server: &Digest) -> Result<(), String> {
+        if !self.state.keepers.contains(server) && !planted("ready-while-unfit") {
+            self.check_fit(server)
+                .map_err(|why| format!("this spare {why}"))?;
+        }
+        if !self.reports.get(server).is_some_and(Report::is_complete)
+            && !planted("ready-while-copying")
+        {
+            return Err("this server is copying the data".to_owned());
+        }
+        self.check_whole()
+            .map_err(|why| format!("the cluster lacks a copy or a vote: {why}"))
+    }
+
     /// Returns whether no group needs the vote or the items of `server`.
     pub fn may_stop(&self, server: &Digest) -> bool {
         let complete = self
@@ -172,16 +193,17 @@ impl View<'_> {
 
     /// Returns whether a stopping server should wait, because its votes are moving or are about to.
     pub fn is_handing_over(&self, server: &Digest) -> bool {
+        // No vote moves without a majority.
+        let running = self.voters.iter().filter(|id| self.is_running(id));
+        if !self.has_leader && 2 * running.count() <= self.voters.len()
+            || planted("never-hands-over")
+        {
+            return false;
+        }
         if !self.state.keepers.contains(server) {
             return self.state.is_automatic() && !self.may_stop(server);
         }
-        // While votes move, a complete spare may briefly lack a leader.
-        let is_complete =
-            |report: &Report| !report.is_stopping && (report.is_complete() || !report.is_newcomer);
-        self.suspension().is_none()
-            && self
-                .spares()
-                .any(|id| self.check_fit(id).is_ok_and(is_complete))
+        self.suspension().is_none() && self.expects_candidate()
     }
 
     /// Returns why the planner takes no step, whatever happens to the servers.
@@ -270,7 +292,7 @@ impl View<'_> {
         if !is_missing && !planted("moves-all-at-once") {
             self.check_moved()?;
         }
-        let limit = if is_missing && self.has_newcomer() {
+        let limit = if is_missing && self.has_newcomer() && !planted("never-hurries") {
             self.replace_after.min(BESIDE_NEWCOMER)
         } else {
             self.replace_after

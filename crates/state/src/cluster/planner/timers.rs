@@ -7,6 +7,8 @@ use {
 
 /// The most milliseconds that one observation adds. A process that was frozen knows nothing about the meantime.
 const MAX_GAP: u64 = 2_500;
+/// A timer outlasts missing answers for this many milliseconds. Otherwise a busy cluster might never count to the end.
+const MAX_DOUBT: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Trouble {
@@ -15,32 +17,73 @@ pub(super) enum Trouble {
     Full,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Timer {
+    trouble: Trouble,
+    lasted: u64,
+    /// For how long too few servers have answered to confirm the trouble.
+    doubted: Option<u64>,
+}
+
 /// Each server has its own, so that a new leader continues the count.
 #[derive(Clone, Debug, Default)]
-pub struct Timers(BTreeMap<Digest, (Trouble, u64)>);
+pub struct Timers(BTreeMap<Digest, Timer>);
 
 impl Timers {
     /// Takes in a view, `elapsed` milliseconds after the previous one.
     pub fn observe(&mut self, view: &View<'_>, elapsed: u64) {
-        let counts = view.has_leader || planted("counts-without-leader");
-        let elapsed = if counts { elapsed.min(MAX_GAP) } else { 0 };
-        let troubled = view.state.nodes.iter().filter_map(|(id, _)| {
-            let trouble = view.trouble(id)?;
-            let before = self.of(id).filter(|(known, _)| *known == trouble);
-            Some((
-                *id,
-                (trouble, before.map_or(0, |(_, lasted)| lasted + elapsed)),
-            ))
-        });
-        self.0 = troubled.collect();
+        let counted = if !view.has_leader && !planted("counts-without-leader") {
+            0
+        } else if planted("counts-frozen-time") {
+            elapsed
+        } else {
+            elapsed.min(MAX_GAP)
+        };
+        let next = |id: &Digest| {
+            let before = self.0.get(id);
+            if let Some(trouble) = view.trouble(id) {
+                // Platforms kill a server whose disk has failed, which must not restart the count.
+                let before = before
+                    .filter(|timer| timer.trouble == trouble || !planted("a-kill-restarts-timers"));
+                let before = before
+                    .filter(|timer| (timer.trouble == Trouble::Full) == (trouble == Trouble::Full));
+                return Some(Timer {
+                    trouble,
+                    lasted: before.map_or(0, |timer| timer.lasted + counted),
+                    doubted: None,
+                });
+            }
+            let before = before.filter(|_| {
+                !view.reports.contains_key(id) && !planted("silence-restarts-timers")
+            })?;
+            let doubted = before.doubted.unwrap_or(0).saturating_add(elapsed);
+            (doubted <= MAX_DOUBT && !view.refutes(id, before.trouble)).then_some(Timer {
+                doubted: Some(doubted),
+                ..*before
+            })
+        };
+        self.0 = view
+            .state
+            .nodes
+            .iter()
+            .filter_map(|(id, _)| Some((*id, next(id)?)))
+            .collect();
     }
 
+    /// Returns a server's trouble, and for how long it has lasted. That is zero unless the latest view has confirmed it.
     pub(super) fn of(&self, server: &Digest) -> Option<(Trouble, u64)> {
-        self.0.get(server).copied()
+        let timer = self.0.get(server)?;
+        Some((timer.trouble, timer.doubted.map_or(timer.lasted, |_| 0)))
     }
 }
 
 impl View<'_> {
+    /// Returns whether the trouble of a server that has not answered is known to have ended.
+    fn refutes(&self, server: &Digest, trouble: Trouble) -> bool {
+        let mut voters = self.voters.iter().filter_map(|id| self.reports.get(id));
+        trouble == Trouble::Unreachable && voters.any(|voter| voter.reaches.contains(server))
+    }
+
     fn trouble(&self, server: &Digest) -> Option<Trouble> {
         let voters = self.voters.iter().filter_map(|id| self.reports.get(id));
         let cut_off = voters
