@@ -22,6 +22,7 @@ pub mod node;
 pub mod open;
 mod promises;
 pub mod queue;
+pub mod repair;
 pub mod rng;
 pub mod run;
 pub mod scenario;

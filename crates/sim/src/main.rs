@@ -4,7 +4,7 @@ use {
     mosaik_sim::{
         campaign::{self, Outcome},
         failure::Failure,
-        guarded, kept, lifecycle, mutants, open,
+        guarded, kept, lifecycle, mutants, open, repair,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -27,6 +27,8 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --guarded-runs N  run N guarded groups on all cores
   --kept S          replay one run of a group under keepers and print its trace
   --kept-runs N     run N groups under keepers on all cores
+  --repair S        replay one run of servers that repair themselves and print its trace
+  --repair-runs N   run N clusters that repair themselves on all cores
   --damage S        replay one run with damaged files and print its trace
   --damage-runs N   run N seeds with damaged files on all cores
   --scenarios       run every scenario script
@@ -41,7 +43,8 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --members N       members a run starts with (default 5)
   --seconds T       virtual seconds under faults (default 20)
   --jobs J          threads (default: all cores)
-  --mutant NAME     plant this fault in the chosen runs or scenarios
+  --mutant NAME     plant this fault in the chosen runs or scenarios;
+                    with --mutants, look for this fault only
 ";
 
 const CI_SEEDS: u64 = 2_000;
@@ -72,6 +75,11 @@ const KEPT: Family = Family {
     plural: "groups under keepers",
     run: kept::run,
 };
+const REPAIR: Family = Family {
+    flag: "repair",
+    plural: "clusters that repair themselves",
+    run: repair::run,
+};
 const DAMAGE: Family = Family {
     flag: "damage",
     plural: "seeds with damage",
@@ -89,6 +97,8 @@ struct Arguments {
     guarded_runs: Option<u64>,
     kept: Option<u64>,
     kept_runs: Option<u64>,
+    repair: Option<u64>,
+    repair_runs: Option<u64>,
     damage: Option<u64>,
     damage_runs: Option<u64>,
     first: u64,
@@ -121,6 +131,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--guarded-runs" => arguments.guarded_runs = Some(number(value()?)?),
             "--kept" => arguments.kept = Some(number(value()?)?),
             "--kept-runs" => arguments.kept_runs = Some(number(value()?)?),
+            "--repair" => arguments.repair = Some(number(value()?)?),
+            "--repair-runs" => arguments.repair_runs = Some(number(value()?)?),
             "--damage" => arguments.damage = Some(number(value()?)?),
             "--damage-runs" => arguments.damage_runs = Some(number(value()?)?),
             "--first" => arguments.first = number(value()?)?,
@@ -170,6 +182,7 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
         (LIFECYCLES, arguments.lifecycle),
         (GUARDED, arguments.guarded),
         (KEPT, arguments.kept),
+        (REPAIR, arguments.repair),
         (DAMAGE, arguments.damage),
     ] {
         let Some(seed) = seed else {
@@ -203,6 +216,9 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     }
     if let Some(count) = arguments.kept_runs.or(arguments.ci.then_some(CI_KEPT)) {
         ran.push(runs(&KEPT, count, arguments));
+    }
+    if let Some(count) = arguments.repair_runs {
+        ran.push(runs(&REPAIR, count, arguments));
     }
     if let Some(count) = arguments.damage_runs.or(arguments.ci.then_some(CI_DAMAGE)) {
         ran.push(runs(&DAMAGE, count, arguments));
@@ -313,7 +329,10 @@ fn runs(family: &Family, count: u64, arguments: &Arguments) -> bool {
 
 fn all_mutants(arguments: &Arguments) -> bool {
     let started = Instant::now();
-    let names = mutants::names();
+    let names = arguments
+        .options
+        .mutant
+        .map_or_else(mutants::names, |name| vec![name]);
     if names.is_empty() {
         println!("the core was built without mutants: use --features mutants");
         return false;
@@ -335,7 +354,7 @@ fn all_mutants(arguments: &Arguments) -> bool {
         },
     );
     summary("mutants", &outcome, started.elapsed(), |number| {
-        format!("--mutant {} --seeds 100", names[number as usize])
+        format!("--mutants --mutant {}", names[number as usize])
     })
 }
 

@@ -1,12 +1,12 @@
-//! Mutation testing: checks that the simulator detects deliberate bugs in the core.
+//! Mutation testing: checks that the simulator detects deliberate bugs in the core and the planner.
 //!
-//! These bugs, called mutants, are compiled into the core only with the `mutants` feature.
+//! These bugs, called mutants, are compiled in only with the `mutants` feature.
 
 use {
     crate::{
         campaign,
         failure::Failure,
-        guarded, kept,
+        guarded, kept, repair,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -23,10 +23,18 @@ pub const AVAILABLE: bool = cfg!(feature = "mutants");
 /// Returns the names of all mutants, or an empty list if this build has none.
 pub fn names() -> Vec<&'static str> {
     if AVAILABLE {
-        MUTANTS.iter().map(|(name, _)| *name).collect()
+        MUTANTS
+            .iter()
+            .map(|(name, _)| *name)
+            .chain(repair::planted_faults().filter(|name| !is_in_core(name)))
+            .collect()
     } else {
         Vec::new()
     }
+}
+
+fn is_in_core(name: &str) -> bool {
+    MUTANTS.iter().any(|(known, _)| *known == name)
 }
 
 /// Looks up a mutant by name.
@@ -40,7 +48,11 @@ pub fn named(name: &str) -> Result<&'static str, String> {
 /// Runs `body` with `mutant` enabled.
 pub fn with<T>(mutant: Option<&'static str>, body: impl FnOnce() -> T) -> T {
     #[cfg(feature = "mutants")]
-    mosaik_protocol::consensus::mutants::plant(mutant);
+    {
+        mosaik_protocol::consensus::mutants::plant(mutant.filter(|name| is_in_core(name)));
+        mosaik_state::collections::planted::PLANTED
+            .set(mutant.filter(|name| !is_in_core(name)).unwrap_or_default());
+    }
     #[cfg(not(feature = "mutants"))]
     assert!(mutant.is_none(), "this build has no mutants");
     body()
@@ -73,18 +85,27 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
         noticed.map(|failure| format!("--scenario {name}: {failure}"))
     };
     let survived = || Failure::new("every mutant is detected", format!("{name} survived"));
+    let family_notices =
+        |flag: &str, family: fn(u64, &Options, Trace) -> Result<usize, Failure>, seed: u64| {
+            let run = |with| campaign::guarded(|| family(seed, with, Trace::hashed()).map(drop));
+            let noticed = run(&options).err().filter(|_| run(&sound).is_ok());
+            noticed.map(|failure| format!("--{flag} {seed}: {failure}"))
+        };
+    if let Some(seeds) = repair::seeds_against(name) {
+        return seeds
+            .take(SEEDS as usize)
+            .find_map(|seed| family_notices("repair", repair::run, seed))
+            .ok_or_else(survived);
+    }
     if let Some((flag @ ("guarded" | "kept"), _)) = name.split_once('-') {
         let family = if flag == "kept" {
             kept::run
         } else {
             guarded::run
         };
-        let notices = |seed: u64| {
-            let run = |with| campaign::guarded(|| family(seed, with, Trace::hashed()).map(drop));
-            let noticed = run(&options).err().filter(|_| run(&sound).is_ok());
-            noticed.map(|failure| format!("--{flag} {seed}: {failure}"))
-        };
-        return (0..SEEDS).find_map(notices).ok_or_else(survived);
+        return (0..SEEDS)
+            .find_map(|seed| family_notices(flag, family, seed))
+            .ok_or_else(survived);
     }
     // All scenarios together take as long as a few seeds.
     scenario::ALL

@@ -1,0 +1,242 @@
+//! Randomized runs of servers that repair themselves, which check the guarantees R7 to R9.
+//!
+//! Each machine runs the real consensus core in three groups, the real state of the registry, and the real planner.
+//! `registry`, `survey` and `planning` mirror the library's drivers. Disk space and a topic's items are only numbers.
+
+mod faults;
+mod oracle;
+mod planning;
+mod plots;
+mod registry;
+mod server;
+mod steps;
+mod survey;
+
+use {
+    crate::{
+        failure::Failure,
+        finale,
+        invariants::node_name,
+        mutants,
+        node::Node,
+        promises::Promises,
+        queue::{MILLI, Nanos, SECOND},
+        rng::Rng,
+        run::Options,
+        setup::GROUP,
+        trace::Trace,
+        world::{Habits, World},
+    },
+    mosaik_protocol::consensus::{Config, MergePolicy},
+    oracle::Oracle,
+    registry::Proposal,
+    server::{DISK, Server},
+    std::collections::BTreeMap,
+};
+
+const REGISTRY: usize = 0;
+const TOPIC: usize = 1;
+/// A group that only the servers' program can open.
+const PROGRAM: usize = 2;
+const GROUPS: [usize; 3] = [REGISTRY, TOPIC, PROGRAM];
+/// The most machines in a run, including the destroyed ones.
+const MACHINES: usize = 14;
+
+type Checked<T = ()> = Result<T, Failure>;
+
+struct Run {
+    /// A server has the same index in each group.
+    groups: [World; 3],
+    promises: [Promises; 3],
+    servers: Vec<Server>,
+    /// The registry's commands, by the tags that stand for them in its log.
+    proposals: BTreeMap<u64, Proposal>,
+    oracle: Oracle,
+    copies: usize,
+    replace_after: Nanos,
+    /// The size of the topic's items.
+    item_bytes: u64,
+    /// The chances, out of 1,000, that a report is lost, and that a step of the run has a write.
+    lost_reports: u32,
+    load: u32,
+    /// Whether planned steps are held up on their way to the log.
+    holds_steps: bool,
+    rng: Rng,
+}
+
+/// Runs a seed, and returns the number of acknowledged writes.
+pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<usize, Failure> {
+    mutants::with(options.mutant, || {
+        let plot = &plots::ALL[seed as usize % plots::ALL.len()];
+        let mut run = Run::new(seed, plot.copies, trace);
+        run.found()?;
+        (plot.play)(&mut run)?;
+        Ok(run
+            .groups
+            .iter()
+            .map(|group| group.acknowledged.len())
+            .sum())
+    })
+}
+
+/// Returns the faults that can be planted in the planner.
+pub(crate) fn planted_faults() -> impl Iterator<Item = &'static str> {
+    plots::ALL.iter().flat_map(|plot| plot.finds).copied()
+}
+
+/// Returns the seeds of the plot that finds `fault`, if one does.
+pub(crate) fn seeds_against(fault: &str) -> Option<impl Iterator<Item = u64>> {
+    let first = plots::ALL
+        .iter()
+        .position(|plot| plot.finds.contains(&fault))?;
+    Some((first as u64..).step_by(plots::ALL.len()))
+}
+
+fn group(index: usize, rng: &mut Rng, trace: Trace) -> World {
+    let nodes = (0..MACHINES).map(|id| {
+        let mut config = Config::new(GROUP, Node::key(id), 0, 0);
+        if index == REGISTRY {
+            config.merge = MergePolicy::Refuse;
+        }
+        let mut node = Node::new(id, config, rng.below(1 << 40));
+        node.host = id;
+        node.sync_time = Some(rng.between(MILLI, 40 * MILLI));
+        node
+    });
+    let nodes = nodes.collect();
+    let habits = Habits {
+        snapshot_every: rng.chance(400).then_some(8),
+        keep_entries: 4,
+        stalled_reads: 0,
+        ..Habits::default()
+    };
+    // A world with an odd seed leaves out the collections' states, which are slow.
+    World::new(rng.bits() | 1, nodes, habits, trace)
+}
+
+impl Run {
+    fn new(seed: u64, copies: &[usize], trace: Trace) -> Self {
+        let mut rng = Rng::split(seed, "repair");
+        Self {
+            groups: [
+                group(REGISTRY, &mut rng, trace.clone()),
+                group(TOPIC, &mut rng, trace.clone()),
+                group(PROGRAM, &mut rng, trace),
+            ],
+            promises: Default::default(),
+            servers: Vec::new(),
+            proposals: BTreeMap::new(),
+            oracle: Oracle::default(),
+            copies: *rng.pick(copies).expect("a plot has a number of copies"),
+            replace_after: if rng.chance(50) { 60 } else { 20 } * SECOND,
+            item_bytes: DISK / 2,
+            lost_reports: [0, 20, 100][rng.below(3) as usize],
+            load: [3, 10, 10, 60][rng.below(4) as usize],
+            holds_steps: false,
+            rng,
+        }
+    }
+
+    fn now(&self) -> Nanos {
+        self.groups[REGISTRY].now()
+    }
+
+    fn wall_clock(&self) -> u64 {
+        1_700_000_000_000 + self.now() / MILLI
+    }
+
+    fn tell(&mut self, text: impl FnOnce() -> String) {
+        self.groups[REGISTRY].tell(0, text);
+    }
+
+    /// Fails with a description of the cluster unless `holds`.
+    fn require(&self, holds: bool, what: &'static str) -> Checked {
+        if holds {
+            return Ok(());
+        }
+        let names = |servers: Vec<usize>| servers.into_iter().map(node_name).collect::<String>();
+        let voters = GROUPS.map(|group| names(self.voters(group).collect()));
+        let mut facts = vec![format!(
+            "{} are listed, and the voters are {voters:?}",
+            names(self.listed())
+        )];
+        facts.extend(self.running().map(|id| {
+            format!(
+                "{}: {:?}",
+                node_name(id),
+                self.process(id).planning.decision
+            )
+        }));
+        Err(self.groups[REGISTRY].failure(what, facts.join("\n      ")))
+    }
+
+    fn step(&mut self) -> Checked {
+        let time = self.rng.between(MILLI, 300 * MILLI);
+        for (name, group) in ["registry", "topic", "program"]
+            .iter()
+            .zip(&mut self.groups)
+        {
+            group.tell(0, || format!("GROUP {name}"));
+            finale::pass(group, time)?;
+        }
+        (0..self.servers.len()).for_each(|id| self.copy_items(id, time));
+        self.judge(time)?;
+        self.end_stopped()?;
+        let running: Vec<_> = self.running().collect();
+        for &id in &running {
+            self.follow_registry(id)?;
+            self.look(id);
+        }
+        for &id in &running {
+            self.follow_plan(id)?;
+        }
+        if self.rng.chance(self.load)
+            && let Some(&id) = self.rng.pick(&running)
+        {
+            let group = if self.rng.chance(700) { TOPIC } else { PROGRAM };
+            self.write(group, id)?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, group: usize, id: usize) -> Checked<u64> {
+        self.promises[group].propose(&mut self.groups[group], id)
+    }
+
+    fn pass(&mut self, time: Nanos) -> Checked {
+        let until = self.now() + time;
+        while self.now() < until {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    fn pass_up_to(&mut self, limit: Nanos) -> Checked {
+        let time = self.rng.below(limit);
+        self.pass(time)
+    }
+
+    fn expect(&mut self, what: &'static str, holds: impl Fn(&Self) -> bool) -> Checked {
+        let until = self.now() + 2 * self.replace_after + 120 * SECOND;
+        while !holds(self) {
+            self.require(self.now() < until, what)?;
+            self.step()?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // Guarantees: R7, R8, R9
+    #[test]
+    fn servers_repair_themselves_in_every_history() {
+        for seed in 0..6 * plots::ALL.len() as u64 {
+            if let Err(failure) = run(seed, &Options::default(), Trace::hashed()) {
+                panic!("--repair {seed}: {failure}");
+            }
+        }
+    }
+}
