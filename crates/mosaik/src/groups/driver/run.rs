@@ -273,7 +273,7 @@ impl Driver {
                 peer,
                 message,
             } => self.with(slot, |member, io| {
-                member.send_sync_in_turn(peer, message, io)
+                member.send_sync_in_turn(peer, message, io);
             }),
             Command::Synced {
                 slot,

@@ -136,7 +136,7 @@ impl Spreader {
                 .entry(id)
                 .or_insert(Activity::new(committed, now));
             let is_busy = activity.observe(committed, now);
-            // The planner's timers start again whenever the registry's leader changes.
+            // The registry's leader stays, because it makes the scheduled backups.
             if leads && (is_busy || config.is_programs()) && id != *self.keeper.registry.id() {
                 load.led.insert(id, committed);
             }
@@ -206,7 +206,7 @@ impl Spreader {
         });
         let answers = try_join_all(answers).await;
         let answers = answers.inspect_err(|error| {
-            tracing::debug!(?error, "the leaders stay, because a server does not answer")
+            tracing::debug!(?error, "the leaders stay, because a server does not answer");
         });
         Some(answers.ok()?.into_iter().collect())
     }
