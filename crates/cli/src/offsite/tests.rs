@@ -87,7 +87,7 @@ impl Site {
     }
 
     async fn load(&self, backup: Backup) -> Result<Vec<u8>, String> {
-        let to = self.place.file(&Digest::random().to_string());
+        let to = self.place.file(Digest::random().to_string());
         download(&self.backups.location, backup, self.key, &to)
             .await
             .map_err(|why| why.to_string())?;
