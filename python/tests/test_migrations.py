@@ -65,7 +65,7 @@ def test_a_handle_follows_the_tools_migrations_until_the_name_is_dropped(world: 
     world.start(*migrate, "--to-version", "2").finish()
     assert dict(net.map("m", str, Reading).items()) == {"a": OSLO, "b": OSLO}
     assert [it["entries"] for it in net.objects() if it["state"] == "in use"] == [2]
-    assert net.drop("m") == net.purge() == {"pending": [], "set_aside": [], "backups": []}
+    assert net.drop("m") == net.purge() == {"pending": [], "set_aside": []}
     with pytest.raises(mosaik.NotFoundError):
         net.drop("absent")
     with pytest.raises(mosaik.InvalidValueError, match="cluster"):

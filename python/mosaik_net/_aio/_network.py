@@ -21,6 +21,11 @@ from ._topics import Topic, topic_settings
 from ._waiting import IS_ASYNC, handler_loop, run
 
 
+def _erasure(text: str) -> dict[str, list[str]]:
+    # Programs for 0.7.0 may compare the whole result, and their servers make no backups.
+    return {key: places for key, places in json.loads(text).items() if places or key != "backups"}
+
+
 class Network:
     """A node in the network with this name. It runs until it is closed or the interpreter exits.
 
@@ -374,14 +379,15 @@ class Network:
         """
         not_empty(kind=kind, id=id and id.strip(), secret=secret)
         cluster = _native.Cluster(self._node, secret, timeout)
-        return dict(json.loads(await run(cluster.remove(named(name), kind, id))))
+        return _erasure(await run(cluster.remove(named(name), kind, id)))
 
     async def purge(self, *, timeout: float = 30) -> dict[str, list[str]]:
         """Erases deleted, overwritten and expired values from the servers' files.
 
-        Returns where they may remain: on "pending" servers, in "set_aside" copies, in "backups".
+        Returns where they may remain: on "pending" servers, and in copies that are "set_aside".
+        If the servers have a backup location, the result also has their "backups".
         """
-        return dict(json.loads(await run(_native.Cluster(self._node, None, timeout).purge())))
+        return _erasure(await run(_native.Cluster(self._node, None, timeout).purge()))
 
     def add_ticket(self, token: str) -> None:
         """Presents a JSON Web Token to all peers. To renew one, add the new one first."""
