@@ -41,7 +41,7 @@ pub(crate) const HELP: &str = "\
 Without --role, this is a single server:
   mosaik server -n shop --data-dir data
 Or start three, each with its own directory. Any one of them may then fail, and a new one replaces it:
-  mosaik server -n shop --role server:3 --preset local --data-dir a --node-name a
+  mosaik server -n shop --role server:3 --data-dir a --node-name a
 Programs and commands use them in the role of a client:
   mosaik map set -n shop --role client prices tea 250";
 

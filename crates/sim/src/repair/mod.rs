@@ -230,6 +230,22 @@ impl Run {
 mod tests {
     use super::*;
 
+    /// Too few seeds have this race for `--mutants` to find it.
+    #[cfg(feature = "mutants")]
+    #[test]
+    fn a_spare_with_an_old_list_returns_no_votes_to_a_stopping_server() {
+        for mutant in [None, Some("takes-lagging")] {
+            let options = Options {
+                mutant,
+                ..Options::default()
+            };
+            assert_eq!(
+                run(19_816, &options, Trace::hashed()).is_err(),
+                mutant.is_some()
+            );
+        }
+    }
+
     // Guarantees: R7, R8, R9
     #[test]
     fn servers_repair_themselves_in_every_history() {

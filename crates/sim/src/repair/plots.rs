@@ -197,17 +197,21 @@ impl Run {
     /// Returns whether the disks that are lost, with that of `id`, are a minority of those that vote or are about to.
     fn may_lose(&self, id: usize) -> bool {
         let has_lost_vote = |other: usize| {
-            self.groups.iter().any(|group| {
-                let logs = group
-                    .nodes
-                    .iter()
-                    .filter_map(|node| crate::chronicle::latest_membership(node.disk.written()));
-                logs.into_iter().any(|membership| {
-                    membership
-                        .counted()
-                        .any(|voter| voter.peer == Node::key(other) && group.wiped.contains(voter))
+            self.groups
+                .iter()
+                .zip(&self.oracle.logs)
+                .any(|(group, committed)| {
+                    let logs = group.nodes.iter().filter_map(|node| {
+                        crate::chronicle::latest_membership(node.disk.written())
+                    });
+                    // A vote is lost until its removal has committed, even if all logs have that entry.
+                    logs.chain([std::borrow::Cow::Borrowed(&committed.membership)])
+                        .any(|membership| {
+                            membership.counted().any(|voter| {
+                                voter.peer == Node::key(other) && group.wiped.contains(voter)
+                            })
+                        })
                 })
-            })
         };
         let is_lost = |other: &usize| {
             *other == id

@@ -62,7 +62,7 @@ pub(super) fn servers(overview: &Overview) -> Table {
         }
     })
     .number("COPIED", |(_, server)| {
-        if server.is_running {
+        if server.is_running && server.groups > 0 {
             format!("{} of {}", server.copied, server.groups)
         } else {
             String::new()

@@ -64,6 +64,13 @@ fn every_view_says_why_a_retirement_waits_and_none_misses_the_replaced_server() 
     until("the spare is counted", || {
         exports(&metrics, "mosaik_servers_spares", " 1")
     });
+    assert!(
+        !shell
+            .output("keeper list")
+            .concat()
+            .contains("may be stopped"),
+        "the spare is needed"
+    );
     shell.output("keeper resume");
     retire.succeed(seconds(60));
     says(&retire, "may be stopped now");

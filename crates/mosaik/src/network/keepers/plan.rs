@@ -51,11 +51,17 @@ impl Outlook {
             Decision::Take(_, why) | Decision::Moving(why) => (PlanState::Moving, why),
             Decision::Waiting(why) => (PlanState::Waiting, why),
         };
+        let first_readiness = view
+            .check_first_readiness(local)
+            .map_err(|why| match state {
+                PlanState::Paused => format!("{why}, and repairs are paused"),
+                _ => why,
+            });
         let servers = view
             .state
             .nodes
             .iter()
-            .map(|(id, name)| describe(view, *id, name));
+            .map(|(id, name)| describe(view, *id, name, state == PlanState::Steady));
 
         Self {
             plan: Plan {
@@ -66,7 +72,7 @@ impl Outlook {
                     .collect(),
                 steps: Vec::new(),
             },
-            first_readiness: view.check_first_readiness(local),
+            first_readiness,
             has_newcomer: view
                 .reports
                 .iter()
@@ -76,20 +82,21 @@ impl Outlook {
     }
 }
 
-fn describe(view: &View<'_>, id: Digest, name: &str) -> PlannedServer {
+fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> PlannedServer {
     let is_listed = view.state.keepers.contains(&id);
+    let is_retired = view.state.roster.retired.contains(&id);
+    // Without a leader, no copy is known to be up to date, although none may lack anything.
+    let report = view.reports.get(&id).filter(|_| view.has_leader);
+    let groups = report.map_or(0, |_| view.groups());
     PlannedServer {
         id,
         name: name.to_owned(),
         is_listed,
-        is_retired: view.state.roster.retired.contains(&id),
+        is_retired,
         is_running: view.is_running(&id),
-        may_stop: view.may_stop(&id),
-        groups: view.groups(),
-        copied: view
-            .reports
-            .get(&id)
-            .map_or(0, |report| report.copied.min(view.groups())),
+        may_stop: view.may_stop(&id) && (is_retired || is_steady),
+        groups,
+        copied: report.map_or(0, |report| report.copied.min(groups)),
         note: view
             .check_fit(&id)
             .err()

@@ -189,7 +189,9 @@ impl Keeper {
                     logged = step.at_ms;
                 }
             }
-            let is_busy = self.check_ready().is_err() || plan.state == PlanState::Moving;
+            let is_busy = self.check_ready().is_err()
+                || self.check_registry().is_err()
+                || plan.state == PlanState::Moving;
             let interval = if is_busy {
                 BUSY_INTERVAL
             } else {

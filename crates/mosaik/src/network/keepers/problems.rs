@@ -419,7 +419,9 @@ impl Keeper {
         let names = names(expected.copied().filter(|id| !voters.contains(id)))?;
         Some(Obstacle::waiting(
             format!("the group lacks the vote of {names}"),
-            if self.is_automatic() {
+            if self.is_automatic() && self.is_paused() {
+                "Repairs are paused. Start that server, or run `mosaik keeper resume`. Stop no other."
+            } else if self.is_automatic() {
                 "Start that server or a new one, and stop no other."
             } else {
                 "Start or reconnect that keeper, and stop no other. If it is gone for good, or was left out \

@@ -55,9 +55,9 @@ pub struct PlannedServer {
     pub is_retired: bool,
     /// Whether some server is connected to this one.
     pub is_running: bool,
-    /// Whether the server is not listed, and no group needs its vote or its items.
+    /// Whether the server is not listed, and no group needs its vote or its items. Unless the server is retired, the plan must also be steady.
     pub may_stop: bool,
-    /// The number of groups in the cluster, including the registry.
+    /// The number of groups in the cluster, including the registry. Zero if the server's progress is unknown.
     pub groups: u32,
     /// The number of groups of which the server has an up-to-date copy with all items.
     pub copied: u32,

@@ -120,6 +120,10 @@ impl View<'_> {
         {
             return Err("is still copying".to_owned());
         }
+        // As a leader with an older list, the spare would return the votes of a server that is about to stop.
+        if report.keepers != self.state.keepers && !planted("takes-lagging") {
+            return Err("is catching up with the registry".to_owned());
+        }
         Ok(report)
     }
 

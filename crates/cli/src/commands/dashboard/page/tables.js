@@ -128,7 +128,7 @@ function servers(view) {
   };
   /** @param {Server} server */
   const progress = ({ is_running, copied, groups }) =>
-    is_running ? `${count(copied)} of ${count(groups)}` : NONE;
+    is_running && groups > 0 ? `${count(copied)} of ${count(groups)}` : NONE;
   return table(view, {
     title: "Servers",
     rows: plans.flatMap(({ network, servers }) => servers.map((row) => ({ network, ...row }))),
