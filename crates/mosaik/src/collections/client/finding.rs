@@ -4,12 +4,12 @@ use {
     super::connection::Connection,
     crate::{
         collections::service::wire::{Fault, Reply, Request},
-        groups::keeping::Custody,
+        groups::{keeping::Custody, naming::KEEPERS},
         network::keepers::Located,
-        util::{PeerId, inspection::node},
+        util::{FunctionId, PeerId, inspection::node},
     },
     core::time::Duration,
-    futures::future::BoxFuture,
+    futures::future::{BoxFuture, Either, select},
     mosaik_primitives::{Digest, backoff::Backoff},
     mosaik_state::cluster::{Rank, Timing},
     std::{collections::BTreeSet, sync::Arc},
@@ -162,14 +162,48 @@ impl Connection {
             .any(|it| it.entry().groups().contains(group));
         if keepers.as_ref().is_none_or(Vec::is_empty) || !is_listed {
             *keepers = self.keepers().await?;
+        } else if let Some(known) = keepers
+            .clone()
+            .filter(|known| self.sees_other_server(known))
+        {
+            // That server may have replaced a known one, so ask for the list during the search.
+            let (search, list) = (
+                Box::pin(self.search(current, own, Some(&known))),
+                Box::pin(self.keepers()),
+            );
+            *keepers = match select(search, list).await {
+                Either::Left((Ok(found), _)) => return Ok(found),
+                Either::Left((Err(_), list)) => list.await?,
+                Either::Right((Ok(Some(now)), _)) if now != known && !now.is_empty() => Some(now),
+                Either::Right((_, search)) => return search.await,
+            };
         }
+        self.search(current, own, keepers.as_deref()).await
+    }
+
+    fn sees_other_server(&self, known: &[Digest]) -> bool {
+        let candidates = Arc::clone(&self.calls.requests.candidates().borrow());
+        let function = FunctionId::from(KEEPERS);
+        candidates.iter().any(|(peer, candidate)| {
+            !known.contains(&node(peer)) && candidate.entry().functions().contains(&function)
+        })
+    }
+
+    /// Greets the `keepers`, or without them, the nodes that write the collection.
+    async fn search(
+        &self,
+        current: Option<PeerId>,
+        own: Option<PeerId>,
+        keepers: Option<&[Digest]>,
+    ) -> Result<(PeerId, Reply), Absence> {
+        let group = self.config.group_id();
         let candidates = Arc::clone(&self.calls.requests.candidates().borrow());
         let entries = candidates
             .values()
             .map(crate::functions::status::CandidateInfo::entry);
         let members = entries.filter(|it| {
             !it.observes(group)
-                && keepers.as_ref().map_or(it.groups().contains(group), |all| {
+                && keepers.map_or(it.groups().contains(group), |all| {
                     all.contains(&node(it.id()))
                 })
         });
