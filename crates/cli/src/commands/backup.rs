@@ -88,8 +88,18 @@ pub(crate) async fn run(command: BackupCommand) -> Result<(), Failure> {
     }
 }
 
+/// A request's timeout allows for slow uploads, so a silent location takes minutes to fail.
+async fn read_catalog(location: &Location) -> Result<Catalog, Failure> {
+    let mut read = Box::pin(Catalog::read(location));
+    if let Ok(catalog) = tokio::time::timeout(core::time::Duration::from_secs(5), &mut read).await {
+        return catalog;
+    }
+    say!("waiting for {location} to answer");
+    read.await
+}
+
 async fn list(location: &Location, as_json: bool) -> Result<(), Failure> {
-    let catalog = Catalog::read(location).await?;
+    let catalog = read_catalog(location).await?;
     let row = |[name, time, size, uploaded, notes]: [&str; 5]| {
         format!("{name:<39}  {time:<23}  {size:>8}  {uploaded:>8}  {notes}")
     };
@@ -153,7 +163,7 @@ async fn list(location: &Location, as_json: bool) -> Result<(), Failure> {
 }
 
 async fn delete(location: &Location, name: &str, is_confirmed: bool) -> Result<(), Failure> {
-    let catalog = Catalog::read(location).await?;
+    let catalog = read_catalog(location).await?;
     let found = catalog
         .0
         .iter()
@@ -183,7 +193,7 @@ async fn delete(location: &Location, name: &str, is_confirmed: bool) -> Result<(
 async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let location = Location::open(&args.url)?;
     let key = args.key_file.as_deref().map(SecretKey::read).transpose()?;
-    let backup = unless_interrupted(Catalog::read(&location))
+    let backup = unless_interrupted(read_catalog(&location))
         .await?
         .choose(args.backup.as_deref())?;
     say!("restoring the backup of {}", backup.time);

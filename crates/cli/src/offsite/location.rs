@@ -48,14 +48,13 @@ impl fmt::Display for Location {
 }
 
 /// HTTP clients name the real cause, such as a refused connection, only in the innermost error.
+/// Durations and the ids of requests are left out, because a problem is logged again whenever its text changes.
 pub(super) fn cause(error: &(dyn Error + 'static)) -> String {
-    let mut text = error.to_string();
     let innermost = core::iter::successors(error.source(), |outer| (*outer).source()).last();
-    if let Some(innermost) = innermost
-        .map(ToString::to_string)
-        .filter(|inner| !text.contains(inner))
-    {
-        text = format!("{innermost} ({text})");
+    let mut text = innermost.unwrap_or(error).to_string();
+    let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    if let Some((code, message)) = element("Code").zip(element("Message")) {
+        text = format!("{message} ({code})");
     }
     text.replace(char::is_control, " ")
         .chars()

@@ -81,6 +81,7 @@ fn write(node: &Network, count: watch::Sender<u64>) -> impl Future<Output = u64>
     }
 }
 
+// Guarantees: R7, R8
 #[test]
 fn every_server_is_replaced_without_a_command_while_clients_outlive_their_seed() {
     let runtime = Runtime::new().unwrap();

@@ -73,7 +73,7 @@ const ROWS: [(&str, &str, &str); 47] = [
 
 /// The commands that use no object of the servers, and the listings, which are checked by their output.
 const OTHERS: &str = "demo, pub, sub, call, serve, inspect, top, dashboard, peers, deployments, doctor, dht, beacon, relay, server, gateway, keeper, group, \
-    attest, zone, id, ticket, completions, map keep, map leave, queue keep, queue leave, credentials init, credentials issue, \
+    attest, backup, zone, id, ticket, completions, map keep, map leave, queue keep, queue leave, credentials init, credentials issue, \
     credentials inspect, credentials rotate, credentials ticket, credentials token, grants, topic list";
 
 /// The commands that need a replica, which a node without the file does not get.

@@ -324,7 +324,10 @@ fn a_server_comes_back_from_s3_and_outlasts_a_read_only_or_unreachable_bucket() 
         )
     };
     says(&serve("", "a"), "S3 needs AWS_ACCESS_KEY_ID");
-    says(&start("writer", "backup list s3://absent"), "NoSuchBucket");
+    says(
+        &start("writer", "backup list s3://absent"),
+        "s3://absent: The specified bucket does not exist (NoSuchBucket)",
+    );
 
     let first = serve("writer", "a");
     output(&format!("map set {CLIENT} prices tea 1"));
