@@ -1,7 +1,7 @@
 //! Leaders spread over the servers, and data over new ones. The state crate has the variations of the first.
 
 use {
-    super::{Running, Site, ready, three},
+    super::{Running, Site, ready, steering::planned, three},
     crate::support::{machines::Tally, start_node, succeeds, until, within},
     core::time::Duration,
     mosaik::{
@@ -177,12 +177,12 @@ async fn a_blank_spare_copies_everything_and_the_server_that_it_replaced_supplie
     );
     let old = start("old").await;
     let id = Digest::from_bytes(*old.node.local().id().as_bytes());
-    let plan = succeeds("the plan", cluster.plan()).await;
-    assert!(
+    planned(&cluster, "the old server is a spare", |plan| {
         plan.servers
             .iter()
-            .all(|server| server.id != id || !server.is_listed)
-    );
+            .any(|server| server.id == id && !server.is_listed)
+    })
+    .await;
     std::fs::remove_file(&file).unwrap();
     let first = succeeds("an item", topic.reader(Start::First).next()).await;
     assert!(first.unwrap().into_value() == blob(0));

@@ -10,7 +10,7 @@ use {
     },
 };
 
-async fn planned(cluster: &Cluster, what: &str, holds: impl Fn(&Plan) -> bool) {
+pub(super) async fn planned(cluster: &Cluster, what: &str, holds: impl Fn(&Plan) -> bool) {
     within(what, async {
         while !holds(&cluster.plan().await.unwrap()) {
             tokio::time::sleep(Duration::from_millis(50)).await;

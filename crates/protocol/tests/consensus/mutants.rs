@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 53] = [
+const SIMULATOR_ONLY: [&str; 54] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -46,6 +46,7 @@ const SIMULATOR_ONLY: [&str; 53] = [
     "kept-promotes-anyone",
     "kept-demotes-early",
     "kept-client-drops-its-vote",
+    "kept-adds-beside-the-dead",
     "kept-shrinks",
     "kept-leaves",
     "kept-continues-alone",
