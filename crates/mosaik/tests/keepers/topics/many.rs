@@ -13,6 +13,7 @@ use {
         keepers::{Cluster, Selection, Server},
         topics::{Config, Error, Start, Topic},
     },
+    tokio::sync::watch,
 };
 
 const TOPICS: usize = 12;
@@ -26,6 +27,8 @@ async fn concurrent_requests_to_many_topics_keep_their_order_and_their_own_outco
     let topics: Vec<_> = (0..TOPICS)
         .map(|it| Topic::<u64>::new(&client, &format!("topic-{it}")))
         .collect();
+    // A request that the stopping server leaves unanswered is `Unknown` if its repetition is refused.
+    let is_refused = watch::Sender::new(false);
     let publishing = join_all(topics.iter().enumerate().map(async |(number, topic)| {
         let publisher = topic.publisher();
         for item in 0..ITEMS {
@@ -33,7 +36,11 @@ async fn concurrent_requests_to_many_topics_keep_their_order_and_their_own_outco
                 succeeds("deleting", topic.delete()).await;
                 let refused = within("a refusal", publisher.publish(item).send()).await;
                 assert!(matches!(refused, Err(Error::NotFound)), "{refused:?}");
+                is_refused.send_replace(true);
                 return;
+            }
+            if item == ITEMS / 2 {
+                is_refused.subscribe().wait_for(|seen| *seen).await.unwrap();
             }
             assert_eq!(
                 succeeds("publishing", publisher.publish(item).send()).await,
