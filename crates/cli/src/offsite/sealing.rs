@@ -5,14 +5,11 @@
 use {
     crate::{failure::Failure, files},
     bytes::Bytes,
-    core::{convert::Infallible, fmt},
+    core::fmt,
     data_encoding::HEXLOWER,
     hpke::{
-        Deserializable, Kem, OpModeR, OpModeS, Serializable,
-        aead::ChaCha20Poly1305,
-        kdf::HkdfSha256,
-        kem::X25519HkdfSha256 as X25519,
-        rand_core::{TryCryptoRng, TryRng},
+        Deserializable, Kem, OpModeR, OpModeS, Serializable, aead::ChaCha20Poly1305,
+        kdf::HkdfSha256, kem::X25519HkdfSha256 as X25519,
     },
     std::path::Path,
 };
@@ -65,13 +62,12 @@ impl PublicKey {
 
     fn encrypt(&self, content: &[u8]) -> Result<Vec<u8>, hpke::HpkeError> {
         let (encapsulated, ciphertext) =
-            hpke::single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519>(
+            hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519>(
                 &OpModeS::Base,
                 &Deserializable::from_bytes(&self.0)?,
                 CONTEXT.as_bytes(),
                 content,
                 &[],
-                &mut SystemRandom,
             )?;
         Ok([&encapsulated.to_bytes()[..], &ciphertext].concat())
     }
@@ -85,7 +81,7 @@ impl fmt::Display for PublicKey {
 
 impl SecretKey {
     pub(crate) fn create(file: &Path) -> Result<Self, Failure> {
-        let seed = random();
+        let seed = *mosaik::Digest::random().as_bytes();
         files::create_secret_file(file, &encode(SECRET, &seed))?;
         Ok(Self(seed))
     }
@@ -160,30 +156,3 @@ pub(super) fn open(name: &str, stored: &[u8], key: Option<SecretKey>) -> Option<
         .filter(|(sum, body)| checksum(name, body) == **sum)?;
     key.map_or_else(|| Some(body.to_vec()), |key| key.decrypt(body))
 }
-
-fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    let Ok(()) = SystemRandom.try_fill_bytes(&mut bytes);
-    bytes
-}
-
-struct SystemRandom;
-
-impl TryRng for SystemRandom {
-    type Error = Infallible;
-
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(u32::from_le_bytes(random()))
-    }
-
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(u64::from_le_bytes(random()))
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
-        getrandom::fill(bytes).expect("the system has random numbers");
-        Ok(())
-    }
-}
-
-impl TryCryptoRng for SystemRandom {}

@@ -3,13 +3,9 @@
 
 use {
     bytes::Bytes,
-    core::convert::Infallible,
     hpke::{
-        Deserializable, Kem, OpModeR, OpModeS, Serializable,
-        aead::ChaCha20Poly1305,
-        kdf::HkdfSha256,
-        kem::X25519HkdfSha256 as X25519,
-        rand_core::{TryCryptoRng, TryRng},
+        Deserializable, Kem, OpModeR, OpModeS, Serializable, aead::ChaCha20Poly1305,
+        kdf::HkdfSha256, kem::X25519HkdfSha256 as X25519,
     },
     mosaik_primitives::Digest,
     zeroize::Zeroizing,
@@ -44,13 +40,12 @@ impl Recipient {
 
 /// Encrypts `message` to `recipient`. Returns `None` if that key is a point of low order.
 pub(super) fn seal(recipient: &Digest, zone: &Digest, message: &[u8]) -> Option<Bytes> {
-    let sealed = hpke::single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519>(
+    let sealed = hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519>(
         &OpModeS::Base,
         &Deserializable::from_bytes(recipient.as_bytes()).ok()?,
         zone.as_bytes(),
         message,
         &[],
-        &mut SystemRandom,
     );
     let (encapsulated, ciphertext) = sealed.ok()?;
     Some([&encapsulated.to_bytes()[..], &ciphertext].concat().into())
@@ -58,33 +53,8 @@ pub(super) fn seal(recipient: &Digest, zone: &Digest, message: &[u8]) -> Option<
 
 pub(super) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    fill(&mut bytes);
-    bytes
-}
-
-fn fill(bytes: &mut [u8]) {
     for part in bytes.chunks_mut(32) {
         part.copy_from_slice(&Digest::random().as_bytes()[..part.len()]);
     }
+    bytes
 }
-
-struct SystemRandom;
-
-impl TryRng for SystemRandom {
-    type Error = Infallible;
-
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(u32::from_le_bytes(random()))
-    }
-
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(u64::from_le_bytes(random()))
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
-        fill(bytes);
-        Ok(())
-    }
-}
-
-impl TryCryptoRng for SystemRandom {}
