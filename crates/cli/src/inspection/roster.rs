@@ -260,7 +260,12 @@ impl Roster {
         let mut named = String::with_capacity(text.len());
         for piece in text.split_inclusive(is_separator) {
             let word = piece.trim_end_matches(is_separator);
-            named += self.nodes.get(word).map_or(word, |node| &node.name);
+            // Servers describe each other as `name (id)`.
+            let node = self
+                .nodes
+                .get(word)
+                .filter(|node| !named.ends_with(&format!("{} (", node.name)));
+            named += node.map_or(word, |node| &node.name);
             named += &piece[word.len()..];
         }
         named

@@ -48,17 +48,18 @@ async fn a_client_pauses_retires_replaces_and_adds_servers() {
 
     succeeds("a pause", cluster.pause_repairs(Duration::MAX)).await;
     succeeds("a retirement", cluster.retire_server(first)).await;
-    planned(cluster, "the retired server stays", |plan| {
-        plan.state == PlanState::Paused
-            && plan
-                .servers
-                .iter()
-                .any(|server| server.is_retired && server.is_listed)
-    })
-    .await;
+    let plan = succeeds("the plan", cluster.plan()).await;
+    assert_eq!(plan.state, PlanState::Paused);
+    let mut entries = plan.servers.iter();
+    assert!(entries.any(|server| server.is_retired && server.is_listed));
     succeeds("the pause ends", cluster.pause_repairs(Duration::ZERO)).await;
     settles_on(cluster, &[second]).await;
     succeeds("a replacement", cluster.replace_server(second, first)).await;
+    let mut entries = succeeds("the plan", cluster.plan())
+        .await
+        .servers
+        .into_iter();
+    assert!(entries.any(|server| server.id == first && !server.may_stop));
     settles_on(cluster, &[first]).await;
 
     let larger = site.durable("c").with_role(Role::Server { copies: 2 });

@@ -46,6 +46,7 @@ fn every_view_says_why_a_retirement_waits_and_none_misses_the_replaced_server() 
     for command in ["keeper list", "inspect", "inspect servers"] {
         shows(command, "there is no spare");
     }
+    assert!(!shell.output("inspect").concat().contains("old (old)"));
     for plan in [
         &json("keeper list --json")["plan"],
         &json("inspect --json")["plans"][0],
@@ -59,6 +60,11 @@ fn every_view_says_why_a_retirement_waits_and_none_misses_the_replaced_server() 
 
     shell.fails("keeper pause soon", 2, "the units are");
     shell.output("keeper pause 2h");
+    says(&old, "an operator on this machine retired server");
+    says(
+        &old,
+        "an operator on this machine paused repairs for 7200 s",
+    );
     let _new = start("new", "127.0.0.1:0");
     says(&retire, "repairs are paused");
     until("the spare is counted", || {

@@ -26,7 +26,7 @@ pub(super) fn refused_or_unknown(obstacle: Obstacle) -> Error {
 /// A change returns once it is recorded, and the votes move afterwards. It fails with [`Error::Invalid`] if the servers refuse it.
 /// After [`Error::Unknown`], look at the plan before you try again.
 impl Cluster {
-    /// Returns the servers, what they are doing to repair the cluster, and why they wait. It may take a moment to show a change.
+    /// Returns the servers, what they are doing to repair the cluster, and why they wait. The plan reflects every recorded change, but its progress may be a second old.
     #[mosaik_macros::precompiled]
     pub async fn plan(&self) -> Result<Plan, Error> {
         let (_, outcome) = self.courier().ask_any(Order::Show, self.timeout).await?;

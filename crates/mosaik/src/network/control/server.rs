@@ -304,17 +304,18 @@ impl Control {
         };
         if request.added.or(request.member).is_some() {
             keeper
-                .change(request.added, request.member)
+                .change(request.added, request.member, None)
                 .await
                 .map_err(failed)?;
         }
         if request.ask == message::PAUSE {
             let duration = Duration::from_millis(request.duration_ms);
-            keeper.pause(duration).await.map_err(failed)?;
+            keeper.pause(duration, None).await.map_err(failed)?;
         }
         if request.ask == message::RESUME {
             keeper.resume().await.map_err(Refused::new)?;
         }
+        keeper.update_plan().await;
         Ok(keeper.overview())
     }
 

@@ -4,13 +4,14 @@ use {
     super::{Keeper, Obstacle, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
     crate::{
         groups::Overview,
+        peer::PeerInfo,
         util::{
             PeerId,
             inspection::{millis, node, plan::Plan, problem_kind, report::Subject},
         },
     },
-    core::time::Duration,
-    mosaik_primitives::Digest,
+    core::{fmt, time::Duration},
+    mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{Level, roster::Amendment},
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
@@ -175,8 +176,21 @@ impl Keeper {
         self.registry.bonds().all_peers()
     }
 
+    /// Logs a change that `client` has asked for. Without a client, the request came through the control socket.
+    fn audit_order(&self, client: Option<&PeerInfo>, change: fmt::Arguments<'_>) {
+        if let Some(client) = client {
+            self.audit(client, change);
+        } else {
+            tracing::info!(target: "mosaik::audit", "an operator on this machine {change}");
+        }
+    }
+
     /// Suspends the planner for `time`. Zero resumes it.
-    pub(crate) async fn pause(&self, time: Duration) -> Result<(), Obstacle> {
+    pub(crate) async fn pause(
+        &self,
+        time: Duration,
+        client: Option<&PeerInfo>,
+    ) -> Result<(), Obstacle> {
         self.refresh().await.map_err(untried)?;
         if self.level() < Level::SECOND {
             return Err(Obstacle::refusal(
@@ -185,11 +199,31 @@ impl Keeper {
             ));
         }
         self.execute(Command::Roster(Amendment::Pause(millis(time))))
-            .await
+            .await?;
+        match millis(time).div_ceil(1_000) {
+            0 => self.audit_order(client, format_args!("resumed repairs")),
+            seconds => self.audit_order(client, format_args!("paused repairs for {seconds} s")),
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn change(
+        &self,
+        added: Option<Digest>,
+        retired: Option<Digest>,
+        client: Option<&PeerInfo>,
+    ) -> Result<(), Obstacle> {
+        self.commit_change(added, retired).await?;
+        for (verb, server) in [("added", added), ("retired", retired)] {
+            if let Some(server) = server {
+                self.audit_order(client, format_args!("{verb} server {}", server.short()));
+            }
+        }
+        Ok(())
     }
 
     /// In an automatic cluster, the number of servers changes only towards the one in their roles. Otherwise, a retired server waits for its replacement.
-    pub(crate) async fn change(
+    async fn commit_change(
         &self,
         added: Option<Digest>,
         retired: Option<Digest>,

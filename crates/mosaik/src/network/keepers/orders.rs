@@ -11,7 +11,7 @@ use {
         util::{PeerId, inspection::plan::Plan},
     },
     core::time::Duration,
-    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_primitives::Digest,
     mosaik_state::cluster::{
         Rank, Timing,
         grants::{Need, Target},
@@ -56,22 +56,13 @@ impl Keeper {
         match order {
             Order::Show => {}
             Order::Raise => self.raise_level(client).await?,
-            Order::Change { added, retired } => {
-                self.change(added, retired).await?;
-                for (verb, server) in [("added", added), ("retired", retired)] {
-                    if let Some(server) = server {
-                        self.audit(client, format_args!("{verb} server {}", server.short()));
-                    }
-                }
-            }
+            Order::Change { added, retired } => self.change(added, retired, Some(client)).await?,
             Order::Pause { duration_ms } => {
-                self.pause(Duration::from_millis(duration_ms)).await?;
-                match duration_ms.div_ceil(1_000) {
-                    0 => self.audit(client, format_args!("resumed repairs")),
-                    seconds => self.audit(client, format_args!("paused repairs for {seconds} s")),
-                }
+                self.pause(Duration::from_millis(duration_ms), Some(client))
+                    .await?;
             }
         }
+        self.update_plan().await;
         Ok(Outcome {
             level: self.feature_level(),
             plan: self.plan(),

@@ -18,6 +18,8 @@ const STARTING: &str = "the server is starting";
 
 pub(super) struct Outlook {
     plan: Plan,
+    /// Identifies the state of the registry from which the plan was made.
+    pub(super) basis: Option<Digest>,
     /// Whether this server may become ready for the first time.
     pub(super) first_readiness: Result<(), String>,
     pub(super) is_handing_over: bool,
@@ -32,6 +34,7 @@ impl Default for Outlook {
                 summary: STARTING.to_owned(),
                 ..Plan::default()
             },
+            basis: None,
             first_readiness: Err(STARTING.to_owned()),
             is_handing_over: false,
             has_newcomer: false,
@@ -72,6 +75,7 @@ impl Outlook {
                     .collect(),
                 steps: Vec::new(),
             },
+            basis: Some(view.state.basis()),
             first_readiness,
             has_newcomer: view
                 .reports

@@ -88,6 +88,17 @@ impl Keeper {
         .await
     }
 
+    /// Waits for a new plan if the servers have changed since the latest. That plan could allow a new voter to stop.
+    pub(crate) async fn update_plan(&self) {
+        let mut outlook = self.planning.outlook.subscribe();
+        let basis = outlook.borrow_and_update().basis;
+        if basis.is_some_and(|basis| basis != self.state.borrow().basis()) {
+            self.planning.hurry.notify_one();
+            // The rounds end only when the node closes.
+            let _ = timeout(3 * TIMEOUT, outlook.changed()).await;
+        }
+    }
+
     /// Tells the other servers that this one is stopping, and waits while a spare takes its votes.
     pub(crate) async fn hand_over(&self) {
         let is_first = !self.is_stopping();
