@@ -63,7 +63,7 @@ pub(crate) struct RestoreArgs {
     /// A new data directory, or that of a server which has no data and waits for its cluster.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: PathBuf,
-    /// The backup to restore, or an epoch for its newest backup [default: the newest]
+    /// The backup to restore, or an epoch for its newest backup [default: the newest, unless that is doubtful or several epochs have backups]
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// The secret key of an encrypted backup.
@@ -183,7 +183,10 @@ async fn delete(location: &Location, name: &str, is_confirmed: bool) -> Result<(
         units::counted(backups.len(), "backup")
     );
     if !is_confirmed {
-        confirm(&format!("delete {what}")).await?;
+        let newest = backups
+            .last()
+            .map(|last| format!(", the newest from {}", last.time));
+        confirm(&format!("delete {what}{}", newest.unwrap_or_default())).await?;
     }
     epoch.delete(location).await?;
     say!("deleted {what}");

@@ -13,7 +13,7 @@ use {
     chrono::{DateTime, NaiveDateTime, Utc},
     core::fmt,
     mosaik::futures::{StreamExt, TryStreamExt, stream},
-    std::collections::BTreeMap,
+    std::collections::{BTreeMap, BTreeSet},
 };
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
@@ -166,7 +166,7 @@ impl Catalog {
         self.last_of_each().max_by_key(|backup| backup.time)
     }
 
-    /// Returns the named backup, the newest of the named epoch, or the newest of all unless that could be a drill's.
+    /// Returns the named backup, the newest of the named epoch, or the newest of all if no other could be meant.
     pub(crate) fn choose(&self, name: Option<&str>) -> Result<Backup, Failure> {
         if let Some(name) = name.map(str::trim) {
             let is_named = |backup: &Backup| {
@@ -186,18 +186,27 @@ impl Catalog {
                     ))
                 });
         }
-        let newest = self
-            .newest()
-            .ok_or_else(|| Failure::new("the location has no backup"))?;
-        match self
-            .last_of_each()
-            .find(|other| other.epoch != newest.epoch && other.time > newest.epoch.start)
-        {
-            None => Ok(newest),
-            Some(other) => Err(Failure::new(format!(
-                "two epochs have run at the same time, as in a drill; choose --backup {other} (of {}) or --backup {newest} (of {})",
-                other.time, newest.time
-            ))),
+        // Nothing tells a drill's epoch from the real cluster's.
+        let mut choices: BTreeSet<_> = self.last_of_each().collect();
+        let why = match choices.len() {
+            0 => return Err(Failure::new("the location has no backup")),
+            1 => "the newest backup is doubtful",
+            _ => "several epochs have backups, as after a restore or a drill",
+        };
+        for backups in self.0.values() {
+            choices.extend(backups.iter().rfind(|backup| !backup.is_doubtful));
         }
+        if let (1, Some(only)) = (choices.len(), choices.first()) {
+            return Ok(*only);
+        }
+        let options = choices.iter().rev().map(|backup| {
+            let mark = if backup.is_doubtful { ", doubtful" } else { "" };
+            format!("--backup {backup} (of {}{mark})", backup.time)
+        });
+        let options: Vec<_> = options.collect();
+        Err(Failure::new(format!(
+            "{why}; choose {}",
+            options.join(" or ")
+        )))
     }
 }

@@ -1,5 +1,7 @@
 //! [`Location`]: a directory or a bucket's prefix, as a store of whole objects.
 
+#[cfg(unix)]
+use std::os::unix::fs::MetadataExt;
 use {
     super::{blocking, directory, s3},
     crate::failure::Failure,
@@ -93,11 +95,28 @@ impl Location {
         })
     }
 
-    pub(super) fn is_within(&self, directory: &Path) -> bool {
+    /// Refuses a directory that would put the backups on the server's own disk.
+    pub(super) fn check_apart(&self, data_dir: &Path) -> Result<(), Failure> {
         let Store::Directory(root) = &self.store else {
-            return false;
+            return Ok(());
         };
-        matches!((root.canonicalize(), directory.canonicalize()), (Ok(root), Ok(directory)) if root.starts_with(&directory))
+        // Neither directory may exist yet.
+        if root.starts_with(absolute(data_dir)?)
+            || matches!((root.canonicalize(), data_dir.canonicalize()), (Ok(root), Ok(data_dir)) if root.starts_with(&data_dir))
+        {
+            return Err(Failure::usage(
+                "--backup-to must be outside the data directory",
+            ));
+        }
+        #[cfg(unix)]
+        if let (Ok(own), Ok(parent)) = (root.metadata(), root.join("..").metadata())
+            && own.dev() != parent.dev()
+        {
+            return Err(Failure::usage(format!(
+                "{self} is a mount point, which would look like an empty location if the mount failed; create a directory inside it for --backup-to"
+            )));
+        }
+        Ok(())
     }
 
     pub(super) fn damaged(&self, name: &str) -> Failure {

@@ -75,6 +75,11 @@ impl Manifest {
                 "the backup has too many files: its manifest exceeds {MAX_BYTES} bytes"
             )));
         }
-        location.put_verified(&name, stored).await
+        let written = location.put_verified(&name, stored).await;
+        if written.is_err() {
+            // Listings would take a damaged manifest for a finished backup.
+            return written.and(location.delete(&name).await);
+        }
+        written
     }
 }

@@ -102,11 +102,7 @@ impl OffsiteArgs {
         });
         let key = key.as_deref().map(PublicKey::parse).transpose()?;
         let location = Location::open(&url)?;
-        if location.is_within(data_dir) {
-            return Err(Failure::usage(
-                "--backup-to must be outside the data directory",
-            ));
-        }
+        location.check_apart(data_dir)?;
         Ok(Some(Backups {
             shown: watch::Sender::new(Offsite {
                 location: location.to_string(),

@@ -73,6 +73,9 @@ impl Backups {
     pub(crate) async fn prepare(&self, mut node: Joining) -> Result<Joining, Failure> {
         let owner = self.shown.borrow().owner.clone();
         let marker = self.data_dir.join(TENTATIVE);
+        if restore::has_store(&self.data_dir) && !marker.exists() {
+            restore::remove_leftovers(&self.data_dir).await?;
+        }
         restore::install(&self.data_dir).await?;
         let mut cluster = None;
         // Only a node that starts again within this process knows the owner already.

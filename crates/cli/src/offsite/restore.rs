@@ -167,6 +167,12 @@ async fn check_target(data_dir: &Path) -> Result<bool, Failure> {
     Ok(is_running)
 }
 
+/// Removes the decrypted copy that an interrupted or unneeded restore has left.
+pub(super) async fn remove_leftovers(data_dir: &Path) -> Result<(), Failure> {
+    remove(data_dir.join(INCOMING)).await?;
+    remove(data_dir.join(RESTORED)).await
+}
+
 /// Restores a server that will recover all groups alone.
 pub(crate) async fn restore(
     location: &Location,
@@ -175,9 +181,14 @@ pub(crate) async fn restore(
     data_dir: &Path,
 ) -> Result<Restored, Failure> {
     check_target(data_dir).await?;
-    for leftover in [INCOMING, RESTORED] {
-        remove(data_dir.join(leftover)).await?;
+    // Some of its files may have been moved up already, and must not mix with another backup's.
+    if is_waiting(data_dir) && !has_store(data_dir) {
+        return Err(in_file(
+            data_dir,
+            "an earlier restore was interrupted here; start a server with --backup-to to finish it, or choose a new directory",
+        ));
     }
+    remove_leftovers(data_dir).await?;
     let staged = stage(location, backup, key, data_dir).await;
     let removed = remove(data_dir.join(INCOMING)).await;
     let restored = staged?;
@@ -197,7 +208,7 @@ pub(crate) async fn restore(
     removed.map(|()| restored)
 }
 
-/// Moves a restored store, if there is one, into the directory of a stopped server without data. Continues after a crash.
+/// Moves a restored store, if there is one, into the directory of a stopped server without data. Continues an interrupted move.
 pub(super) async fn install(data_dir: &Path) -> Result<(), Failure> {
     let (data_dir, restored) = (data_dir.to_owned(), data_dir.join(RESTORED));
     blocking(move || {

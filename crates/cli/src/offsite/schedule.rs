@@ -253,21 +253,11 @@ impl Schedule<'_> {
     ) -> Result<(), Failure> {
         let Backups {
             location,
-            key,
             data_dir,
             every,
             ..
         } = self.backups;
-        if key.is_none()
-            && let Some(newest) = catalog.newest()
-            && Manifest::read(location, newest)
-                .await?
-                .is_some_and(|manifest| manifest.key.is_some())
-        {
-            return Err(Failure::new(format!(
-                "the backups in {location} are encrypted, but this server has no --backup-public-key"
-            )));
-        }
+        self.backups.check_key(catalog, epoch).await?;
         // A starting server's backup would be doubtful. One that stays unready needs backups all the more.
         let deadline = Instant::now() + SURVEY_INTERVAL.min(*every + GRACE);
         while Server::check_ready(self.network).is_err() && Instant::now() < deadline {

@@ -128,7 +128,7 @@ async fn a_drill_neither_prunes_production_nor_is_restored_in_its_place() {
     site.save(backup(5, 6), b"shared").await;
     site.save(backup(5, 8), b"drill").await;
     assert_eq!(site.load(backup(0, 1)).await.unwrap(), b"shared");
-    assert_eq!(site.catalog().await.choose(None), Ok(backup(5, 8)));
+    site.catalog().await.choose(None).unwrap_err();
     site.save(backup(0, 7), b"production").await;
     assert!(!site.chunk(b"shared").exists());
     site.catalog().await.choose(None).unwrap_err();
@@ -165,6 +165,49 @@ async fn neither_a_doubtful_nor_a_failed_backup_displaces_the_last_cut() {
         [backup(0, 8), doubtful(10)]
     );
     assert_eq!(site.load(backup(0, 8)).await.unwrap(), b"cut");
+    let refusal = site.catalog().await.choose(None).unwrap_err().to_string();
+    assert!(refusal.contains(&backup(0, 8).to_string()), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_damaged_backup_does_not_displace_the_last_cut() {
+    for lacks_chunk in [false, true] {
+        let site = Site::new(2);
+        site.save(backup(0, 1), b"cut").await;
+        site.save(backup(0, 2), b"damaged").await;
+        if lacks_chunk {
+            fs::remove_file(site.chunk(b"damaged")).unwrap();
+        } else {
+            fs::write(site.object(&backup(0, 2).manifest()), "").unwrap();
+        }
+        let doubtful = Backup {
+            is_doubtful: true,
+            ..backup(0, 3)
+        };
+        site.save(doubtful, b"doubtful").await;
+        assert_eq!(site.load(backup(0, 1)).await.unwrap(), b"cut");
+    }
+}
+
+#[tokio::test]
+async fn neither_a_plain_drill_nor_damage_switches_encryption_off() {
+    let mut site = Site::new(2);
+    site.change_key("key");
+    for number in [1, 2] {
+        site.save(backup(0, number), b"secret").await;
+    }
+    site.backups.key = None;
+    site.save(backup(5, 6), b"drill").await;
+    for damaged in [None, Some(2), Some(1)] {
+        if let Some(number) = damaged {
+            fs::write(site.object(&backup(0, number).manifest()), "").unwrap();
+        }
+        let catalog = site.catalog().await;
+        for (start, is_allowed) in [(0, false), (5, true), (9, false)] {
+            let checked = site.backups.check_key(&catalog, backup(start, 1).epoch);
+            assert_eq!(checked.await.is_ok(), is_allowed, "{damaged:?} {start}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use {
     super::{
         Backups, CONCURRENT, blocking,
-        catalog::{Backup, Epoch},
+        catalog::{Backup, Catalog, Epoch},
         directory,
         manifest::{CHUNK_BYTES, Manifest, StoredFile},
         sealing,
@@ -64,6 +64,35 @@ fn read_chunk(path: &Path, index: u64) -> io::Result<Vec<u8>> {
 }
 
 impl Backups {
+    /// Fails if this server has no key, and the earlier backups may be encrypted. A new epoch looks at all others.
+    pub(super) async fn check_key(&self, catalog: &Catalog, own: Epoch) -> Result<(), Failure> {
+        if self.key.is_some() {
+            return Ok(());
+        }
+        let location = &self.location;
+        for (epoch, backups) in &catalog.0 {
+            if backups.is_empty() || *epoch != own && !catalog.of(own).is_empty() {
+                continue;
+            }
+            let mut newest = None;
+            for backup in backups.iter().rev() {
+                newest = Manifest::read(location, *backup).await?;
+                if newest.is_some() {
+                    break;
+                }
+            }
+            let state = match newest {
+                Some(manifest) if manifest.key.is_none() => continue,
+                Some(_) => "are encrypted",
+                None => "are all damaged and may be encrypted",
+            };
+            return Err(Failure::new(format!(
+                "the backups in {location}/{epoch} {state}, but this server has no --backup-public-key"
+            )));
+        }
+        Ok(())
+    }
+
     /// Stores the files in `copy`, and then their `manifest`. Returns how many damaged chunks this has replaced.
     pub(super) async fn upload(
         &self,
@@ -154,18 +183,18 @@ impl Backups {
         .await
     }
 
-    /// Spares the newest backups, and the newest that is one cut through all groups.
+    /// Spares the newest backups, and the newest intact one that is one cut through all groups.
     pub(super) async fn garbage(&self, epoch: Epoch) -> Result<Garbage, Failure> {
         let present = self.location.list(&epoch.chunks()).await?.objects;
         let mut unused: BTreeSet<_> = present.keys().collect();
         let backups = epoch.backups(&self.location).await?;
-        let last_cut = backups.iter().rfind(|backup| !backup.is_doubtful);
+        let mut has_cut = false;
         let mut garbage = Garbage {
             names: Vec::new(),
             damaged: None,
         };
         for (age, backup) in backups.iter().rev().enumerate() {
-            if age >= usize::from(self.keep) && Some(backup) != last_cut {
+            if age >= usize::from(self.keep) && (has_cut || backup.is_doubtful) {
                 garbage.names.push(backup.manifest());
                 continue;
             }
@@ -181,6 +210,7 @@ impl Backups {
                     garbage.damaged = Some(*backup);
                 }
             }
+            has_cut |= !backup.is_doubtful && garbage.damaged != Some(*backup);
         }
         garbage
             .names

@@ -83,8 +83,16 @@ fn one_command_restores_a_cluster_whose_servers_were_all_destroyed() {
         1,
         "has a node's data",
     );
+    // An election makes a backup doubtful, and a restore then asks which one to take.
+    until("the newest backup is one cut", || {
+        let mut listed = shell.output("backup list bucket --json");
+        listed
+            .pop()
+            .is_some_and(|line| line.contains(r#""doubtful":false"#))
+    });
     drop(old);
     sh(&shell, "rm -r a b c; ! grep -r confidential bucket");
+    sh(&shell, "rm -f bucket/*/manifests/*-doubtful");
     shell.fails(
         &format!("backup delete bucket {epoch} --yes"),
         1,
@@ -191,6 +199,33 @@ fn the_first_format_of_a_location_stays_readable() {
 }
 
 #[test]
+fn a_server_finishes_an_interrupted_restore_and_removes_what_one_has_left() {
+    let shell = shell();
+    let first = server(&shell, "a", 1, "");
+    shell.feed("topic pub -n shop orders", "tea\n", 0);
+    next_backup(&[first]);
+    shell.output("backup restore bucket b");
+    sh(
+        &shell,
+        "mkdir b/backup.restored; mv b/groups.redb b/backup.restored",
+    );
+    shell.fails("backup restore bucket b", 1, "was interrupted");
+    says(&server(&shell, "b", 1, ""), READY);
+
+    sh(&shell, "mkdir b/backup.incoming; cp -r a b/backup.restored");
+    let second = server(&shell, "b", 1, "");
+    says(&second, READY);
+    assert_eq!(
+        shell.output("topic sub -n shop orders --until-end"),
+        ["tea"]
+    );
+    sh(
+        &shell,
+        "test ! -e b/backup.incoming -a ! -e b/backup.restored",
+    );
+}
+
+#[test]
 fn a_bad_location_is_a_problem_that_stops_only_a_first_start() {
     let shell = Shell(Place::new());
     let mut first = server(&shell, "a", 1, "");
@@ -253,6 +288,9 @@ fn wrong_backup_options_are_refused_before_the_server_starts() {
         ("--backup-to ftp://127.0.0.1/shop", "a directory or s3://"),
         ("--backup-to s3://", "expected s3://BUCKET/PREFIX"),
         ("--backup-to bucket", "outside the data directory"),
+        ("--backup-to bucket/new", "outside the data directory"),
+        #[cfg(target_os = "linux")]
+        ("--backup-to /proc", "is a mount point"),
         ("--backup-to . --backup-every 0", "at least 1s"),
         ("--backup-to . --backup-public-key key", "no public key"),
     ] {
