@@ -203,11 +203,75 @@ fn rolling_replacement_of_all_members_keeps_the_quorum() {
             let whole = status.strength.is_some_and(|strength| strength.whole);
             status.membership.is_voter(&status.me) && whole
         });
+        // The next member may be killed at this very moment.
+        let status = cluster.nodes[&new].status();
+        assert!(
+            status.membership.replacement().is_none() && status.membership_index <= status.commit,
+            "{status:?}"
+        );
         members.push(new);
         execute(&mut cluster, new, u32::from(new)..=u32::from(new));
         let status = cluster.nodes[&new].status();
         assert_eq!(status.membership.voters().len(), 3, "{status:?}");
         assert_eq!(status.strength.map(|strength| strength.spare), Some(1));
+    }
+}
+
+/// Until a replacement has ended, the survivors of the next failure may need a majority of the earlier voters too.
+#[test]
+fn a_group_survives_the_losses_that_it_reports_during_a_replacement() {
+    const NEW: u8 = 9;
+    // The most that any member claims.
+    let spare = |cluster: &Cluster| {
+        let cores = cluster.nodes.values().filter_map(|node| node.core.as_ref());
+        cores
+            .filter_map(|core| Some(core.status().strength?.spare))
+            .max()
+    };
+    for (count, dead) in [(3, 1), (5, 1), (5, 2)] {
+        // A slow disk stretches each step beyond several heartbeats.
+        for syncs in 0..4 {
+            let mut cluster = Cluster::formed(1..=count);
+            cluster.until("all vote", |cluster| {
+                spare(cluster) == Some(u32::from(count / 2))
+            });
+            let leader = cluster.lead();
+            let mut others = cluster.others(leader);
+            others.drain(..dead).for_each(|id| cluster.crash(id));
+            cluster.add(config(NEW));
+            cluster.until("the replacement begins", |cluster| {
+                cluster.nodes[&leader]
+                    .status()
+                    .membership
+                    .replacement()
+                    .is_some()
+            });
+            others.push(NEW);
+            for id in &others {
+                cluster.nodes.get_mut(id).unwrap().slow_disk = true;
+            }
+            for round in 0..=syncs {
+                for id in others.iter().filter(|_| round > 0) {
+                    cluster.confirm(*id);
+                }
+                cluster.run(2 * config(NEW).heartbeat_interval);
+            }
+            let losses = spare(&cluster).unwrap() as usize;
+            assert!(syncs < 3 || losses == usize::from(count / 2) + 1 - dead);
+
+            // All lose power, and only the others return.
+            others.insert(0, leader);
+            for id in &others {
+                cluster.crash(*id);
+            }
+            for id in &others[losses..] {
+                cluster.nodes.get_mut(id).unwrap().slow_disk = false;
+                cluster.start(*id);
+            }
+            let case = format!("a leader for {count} voters with {dead} dead, after {syncs} syncs");
+            cluster.until(&case, |cluster| cluster.leader().is_some());
+            execute(&mut cluster, NEW, 1..=1);
+        }
     }
 }
 

@@ -61,12 +61,13 @@ impl Member {
             self.published.settled = Some(status.me.incarnation);
         }
         let settled = self.published.settled == Some(status.me.incarnation);
-        self.log_fault_tolerance(status.strength.map(|strength| strength.spare), &status);
+        let can_lose = status.strength.map(|strength| strength.spare);
+        self.log_fault_tolerance(can_lose, &status);
         let leadership = Leadership {
             leader,
             term: status.term.into(),
             online: settled && !self.log.is_stateless() && is_online(&status),
-            can_lose: tolerated_losses(&status),
+            can_lose,
         };
         let log = Cursor::new(status.last.term.into(), status.last_command.into());
         self.log.pace_non_voters(&status);
@@ -176,7 +177,7 @@ impl Member {
             log_entries,
             snapshot: self.log.compaction.snapshot().into(),
             members,
-            can_lose: tolerated_losses(status),
+            can_lose: status.strength.map(|strength| strength.spare),
             membership_index: status.membership_index.0,
             is_membership_committed: status.membership_index <= status.commit,
             is_joint: status.membership.replacement().is_some(),
@@ -197,17 +198,6 @@ impl Member {
             halted: shown.halted.take(),
         };
     }
-}
-
-/// The leader counts only the new voters. Until a replacement has ended, the earlier voters need a
-/// majority too, and one of them is dead.
-fn tolerated_losses(status: &Status) -> Option<u32> {
-    let (spare, membership) = (status.strength?.spare, &status.membership);
-    if membership.replacement().is_none() {
-        return Some(spare);
-    }
-    let voters = membership.voters().len();
-    Some(spare.min(voters.saturating_sub(membership.quorum() + 1) as u32))
 }
 
 /// Returns whether a newly joined member has reached its final role. Every voter must be

@@ -380,9 +380,16 @@ impl Leader {
         let failed = voters.iter().filter(has_failed).count();
         // A membership change is imminent if a caught-up learner can replace a missing voter.
         let replaced = missing > 0 && self.caught_up(membership, cx).is_some();
+        // Until the end of a replacement is committed, an election may need a majority of the
+        // earlier voters too, so the new voter does not count yet.
+        let is_joint = [Some(membership), cx.log.membership_at(cx.commit)]
+            .into_iter()
+            .any(|members| members.is_some_and(|members| members.replacement().is_some()));
+        let needed = membership.quorum() + usize::from(is_joint);
         Strength {
-            spare: (voters.len() - failed).saturating_sub(membership.quorum()) as u32,
+            spare: (voters.len() - failed).saturating_sub(needed) as u32,
             whole: cx.log.membership_index() <= cx.commit
+                && !is_joint
                 && !replaced
                 && voters.iter().filter(silent).all(given_up),
             open: match cx.keeping {
