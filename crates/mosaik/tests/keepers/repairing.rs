@@ -1,14 +1,14 @@
 //! Programs with the role `server:N`. The simulator has the planner's variations.
 
 use {
-    super::{Site, problem, ready},
+    super::{Running, Site, problem, ready, steering::planned},
     crate::support::{start_node, succeeds, until, within},
     core::time::Duration,
     mosaik::{
         Network,
         collections::Map,
         futures::future::join_all,
-        keepers::{Role, Server},
+        keepers::{Cluster, Role, Server},
         network::{NetworkBuilder, Preset},
     },
 };
@@ -105,6 +105,42 @@ async fn all_voters_close_at_once_beside_as_many_spares() {
         succeeds("a write", spares[0].orders.insert(2, 2)).await;
         assert_eq!(spares[0].orders.len(), 2);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_unpinned_triples_report_each_other_and_take_none_of_the_others_servers() {
+    let site = Site::new().await;
+    let start = |name| {
+        let builder = server(&site, name, 3).with_replace_after(Duration::from_secs(1));
+        Running::start(builder, Server::new())
+    };
+    let older = join_all(["a", "b", "c"].map(start)).await;
+    let client = site.client().await;
+    let orders = Map::<u64, u64>::client(&client, "orders");
+    succeeds("a write", orders.insert(1, 1)).await;
+    join_all(older.into_iter().map(Running::stop)).await;
+    let younger = join_all(["d", "e", "f"].map(start)).await;
+    let mut older = join_all(["a", "b", "c"].map(start)).await;
+    until("all report the other cluster", || {
+        older.iter().chain(&younger).all(|server| {
+            let mut problems = server.node.inspect().problems.into_iter();
+            problems.any(|problem| problem.kind == "second cluster")
+        })
+    })
+    .await;
+    until("the younger cluster is not ready", || {
+        younger
+            .iter()
+            .all(|server| Server::check_ready(&server.node).is_err())
+    })
+    .await;
+
+    older.remove(0).stop().await;
+    planned(&Cluster::new(&client), "the repair waits", |plan| {
+        plan.summary.ends_with("there is no spare")
+    })
+    .await;
+    assert_eq!(succeeds("a read", orders.get(&1)).await, Some(1));
 }
 
 #[tokio::test]

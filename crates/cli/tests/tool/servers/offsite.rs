@@ -1,7 +1,7 @@
 //! Scheduled backups, to a directory and to a real S3 server. The tool's unit tests vary what a location holds.
 
 use {
-    super::{CLIENT, get, wait_kept},
+    super::{CLIENT, churn::wait_ready, get, wait_kept},
     crate::{
         backups::sh,
         map::{Shell, says},
@@ -160,6 +160,25 @@ fn a_cluster_serves_only_after_its_claim_and_the_loser_joins_the_winner() {
             assert_eq!(shell.output(&format!("map get {CLIENT} prices tea")), ["1"]);
         }
     }
+}
+
+/// A partition, or volumes that fail to mount, can hide the whole cluster from as many blank servers.
+#[test]
+fn three_blank_servers_wait_for_the_locations_cluster_and_become_its_spares() {
+    let shell = shell();
+    let start = |name| server(&shell, name, 3, "");
+    let old = ["a", "b", "c"].map(start);
+    shell.output(&format!("map set {CLIENT} prices tea 1"));
+    wait_kept(&shell, &old, 2);
+    drop(old);
+    let blank = ["d", "e", "f"].map(start);
+    for server in &blank {
+        says(server, "run `mosaik backup restore");
+        wait_unready(server, "waits for cluster");
+    }
+    let _old = ["a", "b", "c"].map(start);
+    blank.iter().for_each(wait_ready);
+    assert_eq!(shell.output(&format!("map get {CLIENT} prices tea")), ["1"]);
 }
 
 #[test]

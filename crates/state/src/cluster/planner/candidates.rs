@@ -150,6 +150,7 @@ impl View<'_> {
         let (mut best, mut reasons) = (None, Vec::new());
         for spare in self.spares() {
             match self.check_candidate(spare, old, is_missing) {
+                Ok(_) if best.is_some() && planted("takes-first-spare") => {}
                 Ok(report) => best = best.max(Some((report.is_complete(), report.copied, *spare))),
                 Err(why) => reasons.push(format!("spare {} {why}", self.name(spare))),
             }

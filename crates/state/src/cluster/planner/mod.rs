@@ -5,6 +5,8 @@
 
 mod candidates;
 mod report;
+#[cfg(test)]
+mod tests;
 mod timers;
 
 use {
@@ -111,7 +113,7 @@ impl View<'_> {
         }
         for (id, report) in self.listed().filter(stores) {
             // A program may close its groups before its node.
-            if report.behind > 0 && !report.is_stopping {
+            if report.behind > 0 && !report.is_stopping && !planted("ignores-behind") {
                 return Err(format!(
                     "{} has copied {} of {} groups",
                     self.name(id),
@@ -119,13 +121,13 @@ impl View<'_> {
                     self.groups()
                 ));
             }
-            if report.keepers != self.state.keepers {
+            if report.keepers != self.state.keepers && !planted("ignores-old-lists") {
                 return Err(format!(
                     "{} is catching up with the registry",
                     self.name(id)
                 ));
             }
-            if report.moving > 0 {
+            if report.moving > 0 && !planted("ignores-moving") {
                 return Err(format!(
                     "votes are moving in {} of {} groups",
                     report.moving,
@@ -141,6 +143,7 @@ impl View<'_> {
         for id in &self.state.keepers {
             let why = match self.reports.get(id) {
                 None if !planted("ready-before-missed") => "does not answer",
+                Some(_) if planted("answering-is-enough") => continue,
                 Some(report) if report.is_broken || report.is_full => "cannot store",
                 Some(report) if report.is_stopping => "is stopping",
                 _ => continue,
@@ -156,7 +159,10 @@ impl View<'_> {
         if !planted("ready-while-moving") {
             self.check_moved()?;
         }
-        match self.listed().find(|(_, report)| report.weak > 0) {
+        match self
+            .listed()
+            .find(|(_, report)| report.weak > 0 && !planted("ignores-weak"))
+        {
             Some((id, report)) => Err(format!(
                 "{} waits for a voter in {} of the groups that it leads",
                 self.name(id),
@@ -195,7 +201,9 @@ impl View<'_> {
     pub fn is_handing_over(&self, server: &Digest) -> bool {
         // No vote moves without a majority.
         let running = self.voters.iter().filter(|id| self.is_running(id));
-        if !self.has_leader && 2 * running.count() <= self.voters.len()
+        if !self.has_leader
+            && 2 * running.count() <= self.voters.len()
+            && !planted("waits-without-majority")
             || planted("never-hands-over")
         {
             return false;
@@ -209,7 +217,7 @@ impl View<'_> {
     /// Returns why the planner takes no step, whatever happens to the servers.
     fn suspension(&self) -> Option<Decision> {
         let state = self.state;
-        if state.level < Level::SECOND {
+        if state.level < Level::SECOND && !planted("ignores-level") {
             return Some(Decision::Manual(
                 "the servers repair themselves only after `mosaik cluster upgrade`".to_owned(),
             ));
@@ -241,7 +249,7 @@ impl View<'_> {
 
     /// Returns the next step, or why there is none.
     pub fn decide(&self, timers: &Timers) -> Decision {
-        if !self.has_leader || self.state.keepers.is_empty() {
+        if !self.has_leader && !planted("plans-without-leader") || self.state.keepers.is_empty() {
             return Decision::Waiting("the registry has no leader".to_owned());
         }
         if let Some(suspension) = self.suspension() {
@@ -250,9 +258,9 @@ impl View<'_> {
         // The missing servers get the spares first.
         let mut keepers = self.state.keepers.clone();
         keepers.sort_by_key(|id| {
-            timers
-                .of(id)
-                .is_none_or(|(trouble, _)| trouble == Trouble::Full)
+            timers.of(id).is_none_or(|(trouble, _)| {
+                trouble == Trouble::Full || planted("spares-in-list-order")
+            })
         });
         let mut waits = Vec::new();
         for old in keepers {
@@ -298,7 +306,7 @@ impl View<'_> {
             self.replace_after
         };
         if trouble.is_some_and(|(_, lasted)| lasted < limit)
-            && self.departure(old).is_none()
+            && (self.departure(old).is_none() || planted("waits-for-retired"))
             && !planted("replaces-at-once")
         {
             return Err(format!(
@@ -351,10 +359,10 @@ impl View<'_> {
 
     fn forget(&self, timers: &Timers) -> Decision {
         let is_gone = |id: &&Digest| {
-            !self.is_running(id)
+            (!self.is_running(id) || planted("forgets-running"))
                 && timers
                     .of(id)
-                    .is_some_and(|(_, lasted)| lasted >= FORGET_AFTER)
+                    .is_some_and(|(_, lasted)| lasted >= FORGET_AFTER || planted("forgets-at-once"))
         };
         match self.state.nodes.iter().map(|(id, _)| id).find(is_gone) {
             Some(id) if !planted("never-forgets") => Decision::Take(

@@ -45,8 +45,10 @@ impl Timers {
                 // Platforms kill a server whose disk has failed, which must not restart the count.
                 let before = before
                     .filter(|timer| timer.trouble == trouble || !planted("a-kill-restarts-timers"));
-                let before = before
-                    .filter(|timer| (timer.trouble == Trouble::Full) == (trouble == Trouble::Full));
+                let before = before.filter(|timer| {
+                    (timer.trouble == Trouble::Full) == (trouble == Trouble::Full)
+                        || planted("counts-full-as-missing")
+                });
                 return Some(Timer {
                     trouble,
                     lasted: before.map_or(0, |timer| timer.lasted + counted),
@@ -57,7 +59,8 @@ impl Timers {
                 !view.reports.contains_key(id) && !planted("silence-restarts-timers")
             })?;
             let doubted = before.doubted.unwrap_or(0).saturating_add(elapsed);
-            (doubted <= MAX_DOUBT && !view.refutes(id, before.trouble)).then_some(Timer {
+            let has_ended = doubted > MAX_DOUBT || view.refutes(id, before.trouble);
+            (!has_ended || planted("timers-never-end")).then_some(Timer {
                 doubted: Some(doubted),
                 ..*before
             })
