@@ -279,6 +279,10 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "a voter stops voting as soon as it becomes a client",
     ),
     (
+        "kept-spares-expect-votes",
+        "a spare waits for a vacancy that only a keeper can fill",
+    ),
+    (
         "kept-adds-beside-the-dead",
         "a new keeper is added beside the dead voter that it replaces",
     ),

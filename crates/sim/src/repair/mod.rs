@@ -66,8 +66,16 @@ struct Run {
 
 /// Runs a seed, and returns the number of acknowledged writes.
 pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<usize, Failure> {
+    play(
+        &plots::ALL[seed as usize % plots::ALL.len()],
+        seed,
+        options,
+        trace,
+    )
+}
+
+fn play(plot: &plots::Plot, seed: u64, options: &Options, trace: Trace) -> Checked<usize> {
     mutants::with(options.mutant, || {
-        let plot = &plots::ALL[seed as usize % plots::ALL.len()];
         let mut run = Run::new(seed, plot.copies, trace);
         run.found()?;
         (plot.play)(&mut run)?;
@@ -234,13 +242,15 @@ mod tests {
     #[cfg(feature = "mutants")]
     #[test]
     fn a_spare_with_an_old_list_returns_no_votes_to_a_stopping_server() {
+        let stops_all_voters = |plot: &&plots::Plot| plot.finds.contains(&"moves-all-at-once");
+        let plot = plots::ALL.iter().find(stops_all_voters).unwrap();
         for mutant in [None, Some("takes-lagging")] {
             let options = Options {
                 mutant,
                 ..Options::default()
             };
             assert_eq!(
-                run(19_816, &options, Trace::hashed()).is_err(),
+                play(plot, 19_816, &options, Trace::hashed()).is_err(),
                 mutant.is_some()
             );
         }

@@ -40,7 +40,7 @@ const THREE: &[usize] = &[3];
 const TOLERANT: &[usize] = &[3, 3, 3, 3, 3, 3, 4, 5];
 const ANY: &[usize] = &[1, 2, 3, 3, 3, 5];
 
-pub(super) const ALL: [Plot; 25] = [
+pub(super) const ALL: [Plot; 26] = [
     plot(Run::random, THREE, &[]),
     plot(Run::random, THREE, &[]),
     plot(Run::random, TOLERANT, &[]),
@@ -126,6 +126,11 @@ pub(super) const ALL: [Plot; 25] = [
     plot(Run::lost_majority, THREE, &[]),
     plot(Run::stale_group, THREE, &["gives-up-recoveries"]),
     plot(Run::stale_registry, THREE, &["ignores-rivals"]),
+    plot(
+        Run::failing_learner,
+        TOLERANT,
+        &["kept-spares-expect-votes"],
+    ),
 ];
 
 impl Run {
@@ -451,6 +456,33 @@ impl Run {
         } else {
             self.add(Kind::Sound)?;
         }
+        self.expect_repair()
+    }
+
+    /// A server returns without its data, and dies or hangs before it has its votes back. Only then does a spare start.
+    fn failing_learner(&mut self) -> Checked {
+        let old = self.shuffled()[0];
+        self.wipe(old);
+        self.start(old)?;
+        // The server can join, but gets no entries.
+        for group in &mut self.groups {
+            group.filters.push(Filter {
+                from: (0..self.copies).collect(),
+                to: vec![old],
+                kind: Some("append".to_owned()),
+                hold: false,
+            });
+        }
+        self.pass_up_to(NOTICED)?;
+        if self.rng.chance(500) {
+            self.destroy(old);
+        } else {
+            self.hang_disk(old);
+        }
+        for group in &mut self.groups {
+            group.filters.clear();
+        }
+        self.add(Kind::Sound)?;
         self.expect_repair()
     }
 

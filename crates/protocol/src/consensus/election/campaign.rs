@@ -531,7 +531,7 @@ impl Core {
         if let Some((leader, cx)) = self.leading()
             && leader.peers.contains_key(&from)
         {
-            let strength = leader.strength;
+            let strength = cx.strength_for(&from, leader.strength);
             let (round, commit) = (leader.round, leader.peers[&from].matched.min(cx.commit));
             cx.storing.send(from, Body::Pong, out);
             cx.storing.send(

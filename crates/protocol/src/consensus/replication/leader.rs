@@ -94,6 +94,14 @@ impl Cx<'_> {
         self.keeping.is_some_and(|keeping| keeping.lists(member))
     }
 
+    /// Hides a keeper's vacancy from other members. A learner is not online while it expects a vote,
+    /// and a spare must be online to replace a keeper that never catches up.
+    pub(crate) fn strength_for(&self, member: &Member, mut strength: Strength) -> Strength {
+        strength.open &=
+            self.keeping.is_none() || self.is_keeper(member) || mutant!("kept-spares-expect-votes");
+        strength
+    }
+
     /// Returns whether `member` is a keeper without a link. No timer replaces it, and its return wakes the leader.
     fn is_away(&self, member: &Member) -> bool {
         self.is_keeper(member) && !self.links.contains(&member.peer)
@@ -329,7 +337,7 @@ impl Leader {
                 commit,
                 round: self.round,
                 quiesce,
-                strength,
+                strength: cx.strength_for(member, strength),
             };
             cx.storing.send(*member, body, out);
             if let Mode::Snapshot { since, .. } = progress.mode

@@ -243,7 +243,7 @@ pub struct Strength {
     /// Whether the set of voters is stable: no membership change is pending, and each voter
     /// either responds or is already considered dead.
     pub whole: bool,
-    /// Whether the group has room for another voter: if a learner caught up, it would be
+    /// Whether the group has room for another voter: if the recipient caught up, it would be
     /// promoted to fill a vacancy or to replace an unresponsive voter.
     pub open: bool,
 }
