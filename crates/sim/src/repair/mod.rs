@@ -238,21 +238,21 @@ impl Run {
 mod tests {
     use super::*;
 
-    /// Too few seeds have this race for `--mutants` to find it.
+    /// Too few seeds have these races for `--mutants` to find them.
     #[cfg(feature = "mutants")]
     #[test]
-    fn a_spare_with_an_old_list_returns_no_votes_to_a_stopping_server() {
+    fn a_leader_with_an_old_list_returns_no_votes_to_a_stopping_server() {
         let stops_all_voters = |plot: &&plots::Plot| plot.finds.contains(&"moves-all-at-once");
         let plot = plots::ALL.iter().find(stops_all_voters).unwrap();
-        for mutant in [None, Some("takes-lagging")] {
-            let options = Options {
-                mutant,
-                ..Options::default()
-            };
-            assert_eq!(
-                play(plot, 19_816, &options, Trace::hashed()).is_err(),
-                mutant.is_some()
-            );
+        for (fault, seed) in [("takes-lagging", 19_816), ("reports-untold-lists", 15_252)] {
+            for mutant in [None, Some(fault)] {
+                let options = Options {
+                    mutant,
+                    ..Options::default()
+                };
+                let outcome = play(plot, seed, &options, Trace::hashed());
+                assert_eq!(outcome.is_err(), mutant.is_some(), "{fault}");
+            }
         }
     }
 

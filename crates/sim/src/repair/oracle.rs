@@ -29,6 +29,8 @@ pub(super) struct Oracle {
     pub(super) may_fork: bool,
     /// When each server last ran with a working disk.
     worked_at: [Nanos; MACHINES],
+    /// The same for each group's members whose disks are lost. Their servers may run again, as other members.
+    lost_at: [BTreeMap<Member, Nanos>; 3],
 }
 
 /// What a group has committed.
@@ -43,6 +45,8 @@ pub(super) struct Log {
     pub(super) before_step: Membership,
     /// When the group last had all its copies and votes.
     whole_at: Nanos,
+    /// When each voter last ran with all items.
+    complete_at: BTreeMap<Member, Nanos>,
 }
 
 /// Returns how many more voters may fail, plus one. It is zero without a majority.
@@ -83,6 +87,13 @@ impl Run {
     }
 
     pub(super) fn judge(&mut self, time: Nanos) -> Checked {
+        for (world, lost_at) in self.groups.iter().zip(&mut self.oracle.lost_at) {
+            for member in &world.wiped {
+                lost_at
+                    .entry(*member)
+                    .or_insert(self.oracle.worked_at[Node::of_key(member.peer)]);
+            }
+        }
         for (id, server) in self.servers.iter().enumerate() {
             if server.process.is_some() && server.hung_at.is_none() {
                 self.oracle.worked_at[id] = self.now();
@@ -155,13 +166,16 @@ impl Run {
             };
             let appended_at = *log.appended_at.get(&committed.entry.index).unwrap_or(&now);
             let before = latest.as_ref().unwrap_or(&log.membership);
-            let worked_at = |voter: &Member| self.oracle.worked_at[Node::of_key(voter.peer)];
+            let worked_at = |voter: &Member| {
+                let lost_at = self.oracle.lost_at[group].get(voter);
+                *lost_at.unwrap_or(&self.oracle.worked_at[Node::of_key(voter.peer)])
+            };
             // A failure that nobody could know of counts as one that follows the change.
             let is_known = before
                 .counted()
                 .chain(next.counted())
                 .all(|voter| worked_at(voter) == now || worked_at(voter) + NOTICED < appended_at);
-            let lives = |voter: &Member| worked_at(voter) == now && !world.wiped.contains(voter);
+            let lives = |voter: &Member| worked_at(voter) == now;
             let is_kept = margin(&next, lives)
                 >= margin(before, lives)
                     .min(margin(&log.before_step, lives))
@@ -176,31 +190,33 @@ impl Run {
             let id = Node::of_key(voter.peer);
             self.runs(id) && world.nodes[id].member == **voter && self.has_items(id)
         };
-        let is_whole = latest
+        let complete: Vec<_> = latest
             .as_ref()
             .unwrap_or(&log.membership)
             .voters()
             .iter()
             .filter(is_complete)
-            .count()
-            >= self.copies;
+            .map(|voter| (*voter, now))
+            .collect();
         let log = &mut self.oracle.logs[group];
         log.entries = entries.len();
         if let Some(latest) = latest {
             log.membership = latest;
         }
-        if is_whole {
+        if complete.len() >= self.copies {
             log.whole_at = now;
         }
+        log.complete_at.extend(complete);
         Ok(())
     }
 
-    pub(super) fn judge_readiness(&self, id: usize) -> Checked {
-        let was_whole = self
-            .oracle
-            .logs
-            .iter()
-            .all(|log| log.whole_at > self.process(id).started_at);
+    /// A voter that fails after it has answered the questions of `asked_at` counts as failing after the server is ready.
+    pub(super) fn judge_readiness(&self, id: usize, asked_at: Nanos) -> Checked {
+        let was_whole = self.oracle.logs.iter().all(|log| {
+            let voters = log.membership.voters().iter();
+            let answered = voters.filter(|voter| log.complete_at.get(*voter) >= Some(&asked_at));
+            log.whole_at > self.process(id).started_at || answered.count() >= self.copies
+        });
         self.require(
             was_whole,
             "a server is first ready when every group has all its copies",

@@ -164,7 +164,7 @@ impl Run {
         if gets_ready {
             self.tell(|| format!("{} IS READY", node_name(id)));
             self.process_mut(id).is_ready = true;
-            self.judge_readiness(id)?;
+            self.judge_readiness(id, round.asked_at)?;
         }
         self.judge_plan(id, round.asked_at)
     }

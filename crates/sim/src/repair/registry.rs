@@ -12,10 +12,13 @@ use {
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Founding, Input, Keeping, Lineage},
-    mosaik_state::cluster::{
-        Level,
-        registry::{Command, State},
-        roster::Amendment,
+    mosaik_state::{
+        cluster::{
+            Level,
+            registry::{Command, State},
+            roster::Amendment,
+        },
+        collections::planted::planted,
     },
 };
 
@@ -40,6 +43,8 @@ pub(super) struct Replica {
     /// The groups that have not been told of the latest `state`.
     is_untold: [bool; 3],
     told: [Keeping; 3],
+    /// The latest list that all groups have been told.
+    pub(super) steered: Vec<Digest>,
 }
 
 impl Replica {
@@ -99,6 +104,12 @@ impl Run {
                     self.groups[group].input(id, Input::Keeping(keeping))?;
                 }
             }
+        }
+        let replica = &mut self.process_mut(id).replica;
+        let listed: Vec<_> = replica.keepers().iter().map(index).map(Node::key).collect();
+        if replica.told.iter().all(|told| told.keepers == listed) || planted("reports-untold-lists")
+        {
+            replica.steered = replica.keepers().to_vec();
         }
         let (now, process) = (self.now(), self.process(id));
         if process.facts[REGISTRY].is_online

@@ -43,7 +43,7 @@ impl Run {
         let (before, state, keepers) = (
             process.facts[group],
             &process.replica.state,
-            process.replica.keepers(),
+            &process.replica.steered[..],
         );
         let has_history = !status.commit.is_zero();
         if !has_history && !state.origins.contains_key(&group_id(group)) {
@@ -101,7 +101,7 @@ impl Run {
     pub(super) fn report(&self, id: usize) -> Report {
         let (server, process) = (&self.servers[id], self.process(id));
         let (keepers, recoveries) = (
-            process.replica.keepers(),
+            &process.replica.steered[..],
             &process.replica.state.directory.recoveries,
         );
         let count = |holds: fn(&&Facts) -> bool| process.facts.iter().filter(holds).count() as u32;

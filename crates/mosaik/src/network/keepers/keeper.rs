@@ -266,6 +266,9 @@ impl Keeper {
                 group.set_terms(self.terms(group));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
             }
+            if scope == Scope::All {
+                self.planning.steered.lock().clone_from(&keepers);
+            }
             self.report(&groups, &keepers);
             // A problem is shown only once it has lasted.
             for group in groups {

@@ -40,6 +40,9 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Planning {
     replace_after: u64,
     survey: Mutex<Survey>,
+    /// The latest list of servers that all groups have been given. Reports name this one, because a group that still
+    /// has an older list could return a stopping server's vote.
+    pub(super) steered: Mutex<Vec<Digest>>,
     /// The used and the free bytes of the disk.
     pub(super) space: Mutex<(u64, Option<u64>)>,
     pub(super) outlook: watch::Sender<Outlook>,
@@ -54,6 +57,7 @@ impl Planning {
         Self {
             replace_after: settings.replace_after.map_or(REPLACE_AFTER, millis),
             survey: Mutex::default(),
+            steered: Mutex::default(),
             space: Mutex::default(),
             outlook: watch::Sender::default(),
             stop_at: OnceLock::new(),

@@ -45,7 +45,8 @@ pub(super) struct Survey {
 
 impl Survey {
     fn update(&mut self, keeper: &Keeper) {
-        if core::mem::replace(&mut self.keepers, keeper.keepers()) != self.keepers {
+        let steered = keeper.planning.steered.lock().clone();
+        if core::mem::replace(&mut self.keepers, steered) != self.keepers {
             self.patrol.restart();
         }
         let scope = self.patrol.next(&keeper.node.groups);

@@ -11,7 +11,7 @@ use {
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Report {
-    /// The list to which the counts refer. Empty until the server has caught up with the registry.
+    /// The list that all of the server's groups have, and to which the counts refer. Empty until the server has caught up with the registry.
     pub keepers: Vec<Digest>,
     /// The servers to which this one is connected, and itself.
     pub reaches: Vec<Digest>,

@@ -185,11 +185,11 @@ fn a_new_outage_gets_the_whole_wait() {
         check("timers-never-end", |site| {
             let site = site.without(2).after(REPLACE_AFTER - 1_000);
             let reports = site.reports.clone();
-            // Either a voter reaches the server, or too few answer for ten seconds.
+            // Either a voter reaches the server, or too few answer for long.
             let site = if is_seen {
                 site.with(0, |report| report.reaches.push(id(2))).after(0)
             } else {
-                site.without(1).after(10_000)
+                site.without(1).after(15_000)
             };
             Site { reports, ..site }.after(2_000).step().is_none()
         });

@@ -8,7 +8,7 @@ use {
 /// The most milliseconds that one observation adds. A process that was frozen knows nothing about the meantime.
 const MAX_GAP: u64 = 2_500;
 /// A timer outlasts missing answers for this many milliseconds. Otherwise a busy cluster might never count to the end.
-const MAX_DOUBT: u64 = 5_000;
+const MAX_DOUBT: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Trouble {
