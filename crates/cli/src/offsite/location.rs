@@ -101,7 +101,8 @@ impl Location {
             return Ok(());
         };
         // Neither directory may exist yet.
-        if root.starts_with(absolute(data_dir)?)
+        let rest = root.strip_prefix(absolute(data_dir)?);
+        if rest.is_ok_and(|rest| !rest.starts_with(".."))
             || matches!((root.canonicalize(), data_dir.canonicalize()), (Ok(root), Ok(data_dir)) if root.starts_with(&data_dir))
         {
             return Err(Failure::usage(
