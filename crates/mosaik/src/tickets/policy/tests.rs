@@ -86,7 +86,10 @@ fn label(verdict: Verdict) -> &'static str {
 async fn admission_checks_the_predicate_and_every_validator_and_reports_why() {
     let word = |word: &'static [u8]| {
         let validator = Validator::new(move |ticket| {
-            assert_ne!(ticket, b"bomb", "simulated validator panic");
+            if ticket == b"bomb" {
+                // `panic!` would print a backtrace, which can outlast the verdict's timeout on this low-priority thread.
+                std::panic::resume_unwind(Box::new("simulated validator panic"));
+            }
             let is_it = ticket == word;
             is_it
                 .then_some(Expiration::in_1h())
