@@ -143,6 +143,47 @@ async fn two_unpinned_triples_report_each_other_and_take_none_of_the_others_serv
     assert_eq!(succeeds("a read", orders.get(&1)).await, Some(1));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_voter_hands_over_objects_that_are_created_while_it_stops() {
+    let site = Site::new().await;
+    let old = Running::start(server(&site, "a", 1), Server::new()).await;
+    let _new = Running::start(server(&site, "b", 1), Server::new()).await;
+    let client = site.client().await;
+    let map = |number: u64| Map::<u64, u64>::client(&client, format!("map{number}").as_str());
+    let topic = |number: u64| mosaik::topics::Topic::<u64>::new(&client, &format!("topic{number}"));
+    let create = async |number| {
+        let publisher = topic(number).publisher();
+        let map = map(number);
+        let (inserted, published) = tokio::join!(map.insert(0, number), async {
+            publisher.publish(number).await
+        });
+        (inserted.is_ok() && published.is_ok()).then_some(number)
+    };
+    assert!(create(0).await.is_some());
+    let (created, ()) = tokio::join!(join_all((1..6).map(&create)), async {
+        Server::hand_over(&old.node).await;
+        old.stop().await;
+    });
+    for number in created.into_iter().flatten().chain([0]) {
+        assert_eq!(succeeds("a read", map(number).get(&0)).await, Some(number));
+        let mut reader = topic(number).reader(mosaik::topics::Start::First);
+        assert_eq!(
+            *succeeds("an item", reader.next()).await.unwrap().value(),
+            number
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_server_is_healthy_only_once_it_is_ready() {
+    let site = Site::new().await;
+    let first = start_node(server(&site, "a", 2)).await;
+    assert!(!first.inspect().is_healthy());
+    let _second = start_node(server(&site, "b", 2)).await;
+    until("the server is healthy", || first.inspect().is_healthy()).await;
+    assert_eq!(Server::check_ready(&first), Ok(()));
+}
+
 #[tokio::test]
 async fn settings_that_would_be_unsafe_or_ignored_are_refused() {
     let site = Site::new().await;

@@ -71,8 +71,50 @@ async fn a_client_pauses_retires_replaces_and_adds_servers() {
             .any(|server| server.id == third && server.copied > 0)
     })
     .await;
-    succeeds("an addition", cluster.add_server(third)).await;
-    settles_on(cluster, &[first, third]).await;
+    for refused in [
+        cluster.add_server(third).await,
+        cluster.replace_server(first, third).await,
+    ] {
+        assert!(
+            matches!(&refused, Err(Error::Invalid(why)) if why.contains("runs no `Server`")),
+            "{refused:?}"
+        );
+    }
+    tokio::select! {
+        biased;
+        failure = Server::new().run(&larger) => panic!("{failure:?}"),
+        () = async {
+            succeeds("an addition", cluster.add_server(third)).await;
+            settles_on(cluster, &[first, third]).await;
+        } => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn under_a_rule_for_keepers_no_other_node_changes_the_servers() {
+    let site = Site::new().await;
+    let key = mosaik::SecretKey::generate();
+    let builder = site
+        .durable("a")
+        .with_role(Role::Server { copies: 1 })
+        .with_keeper_ids([key.public()]);
+    let server = Running::start(builder.with_secret_key(key), Server::new()).await;
+    let id = server.node.inspect().node.id;
+    let client = site.client().await;
+    let cluster = Cluster::new(&client);
+    for refused in [
+        cluster.pause_repairs(Duration::MAX).await,
+        cluster.retire_server(id).await,
+        cluster.add_server(id).await,
+        cluster.replace_server(id, id).await,
+    ] {
+        assert!(matches!(refused, Err(Error::NotAllowed(_))), "{refused:?}");
+    }
+    succeeds(
+        "a pause",
+        Cluster::new(&server.node).pause_repairs(Duration::MAX),
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -26,6 +26,7 @@ pub(super) struct Facts {
     is_copied: bool,
     is_behind: bool,
     is_moving: bool,
+    is_voting: bool,
     is_weak: bool,
     has_recovery: bool,
 }
@@ -90,6 +91,11 @@ impl Run {
                 || status.membership.replacement().is_some()
                 || status.membership_index > status.commit
                 || core.lost_voters().next().is_some(),
+            is_voting: has_history
+                && (voters.contains(&status.me)
+                    || before.is_voting
+                        && (status.membership.replacement().is_some()
+                            || status.membership_index > status.commit)),
             is_weak: status.role == RoleName::Leader
                 && (!is_confirmed
                     || !core.stuck_voters().is_empty()
@@ -141,6 +147,7 @@ impl Run {
             copied: count(|facts| facts.is_copied),
             behind: count(|facts| facts.is_behind),
             moving: count(|facts| facts.is_moving),
+            voting: count(|facts| facts.is_voting),
             weak: count(|facts| facts.is_weak),
             unrecovered: GROUPS.into_iter().filter(is_unrecovered).count() as u32,
             awaited: awaited.filter(|voter| keepers.contains(voter)).collect(),

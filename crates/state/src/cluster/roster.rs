@@ -109,6 +109,8 @@ impl State {
             Amendment::List { from, to } => {
                 self.change(&from, to)?;
                 self.roster
+                    .log("an operator has changed the servers".to_owned(), now);
+                self.roster
                     .retired
                     .retain(|id| from.contains(id) || !self.keepers.contains(id));
                 for id in from.into_iter().filter(|id| !self.keepers.contains(id)) {

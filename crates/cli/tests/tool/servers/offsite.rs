@@ -103,6 +103,7 @@ fn one_command_restores_a_cluster_whose_servers_were_all_destroyed() {
     for server in &new {
         says(server, "run `mosaik backup restore");
     }
+    shell.fails("ls -n shop --timeout 3", 124, "run `mosaik backup restore");
     shell.fails("backup restore bucket d", 1, "it is encrypted");
     shell.output("backup restore bucket d --key-file key");
     wait_kept(&shell, &new, 3);

@@ -149,8 +149,16 @@ impl Keeper {
     }
 
     pub(super) fn check_claimed(&self) -> Result<(), Obstacle> {
-        self.of_offsite(|offsite| offsite.is_tentative.then(|| offsite.unclaimed()))
-            .map_or(Ok(()), Err)
+        let Some(unclaimed) =
+            self.of_offsite(|offsite| offsite.is_tentative.then(|| offsite.unclaimed()))
+        else {
+            return Ok(());
+        };
+        // A server without data is no new cluster, and its clients need to hear of the restore.
+        let awaited = self
+            .location_forbids_founding()
+            .filter(|_| self.identity().is_none());
+        Err(awaited.unwrap_or(unclaimed))
     }
 
     pub(super) fn is_pinned_by_location(&self) -> bool {

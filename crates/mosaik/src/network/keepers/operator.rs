@@ -229,6 +229,10 @@ impl Keeper {
         retired: Option<Digest>,
     ) -> Result<(), Obstacle> {
         self.check_registry().map_err(untried)?;
+        let inability = match &added {
+            Some(spare) if self.is_automatic() => self.inability(spare).await,
+            _ => None,
+        };
         let (from, running) = (self.keepers(), self.running());
         let staying = from.iter().copied().filter(|id| Some(*id) != retired);
         let to: Vec<_> = staying.chain(added).collect();
@@ -260,6 +264,8 @@ impl Keeper {
                 "the node to add needs the role server:N with an N of at least {}; spares need no command",
                 to.len()
             )
+        } else if let Some(why) = inability {
+            &format!("the node to add {why}")
         } else if !(1..=MAX_KEEPERS as usize).contains(&to.len()) {
             &format!("there must be 1 to {MAX_KEEPERS} keepers")
         } else if retired.is_some_and(|id| running.contains(&id))

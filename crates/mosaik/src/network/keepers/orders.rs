@@ -6,6 +6,7 @@ use {
         wire::{Reply, Request, function},
     },
     crate::{
+        credentials::Refused,
         functions::{Caller, Functions},
         peer::PeerInfo,
         util::{PeerId, inspection::plan::Plan},
@@ -53,6 +54,20 @@ impl Keeper {
         self.refresh().await?;
         self.permit(client, Need::Administer, &Target::nameless(&Digest::zero()))
             .await?;
+        // Without enforced grants, only the rule for keepers tells an operator from any other node.
+        if matches!(order, Order::Change { .. } | Order::Pause { .. })
+            && self.is_gated()
+            && self.access().is_none_or(|access| !access.enforces())
+            && !self.is_keeper(client).await
+        {
+            return Err(Refused::Denied {
+                detail: "only a node that meets the rule for keepers may change the servers"
+                    .to_owned(),
+                remedy: "Use a server's own node, or run `mosaik keeper` on a server's machine."
+                    .to_owned(),
+            }
+            .into());
+        }
         match order {
             Order::Show => {}
             Order::Raise => self.raise_level(client).await?,

@@ -12,6 +12,7 @@ use {
     },
     mosaik_primitives::Digest,
     mosaik_state::cluster::planner::{Decision, View},
+    std::collections::BTreeMap,
 };
 
 const STARTING: &str = "the server is starting";
@@ -25,6 +26,8 @@ pub(super) struct Outlook {
     pub(super) is_handing_over: bool,
     /// Whether a listed server is making its first copy.
     pub(super) has_newcomer: bool,
+    /// Why servers could not hold every group.
+    pub(super) inabilities: BTreeMap<Digest, String>,
 }
 
 impl Default for Outlook {
@@ -38,6 +41,7 @@ impl Default for Outlook {
             first_readiness: Err(STARTING.to_owned()),
             is_handing_over: false,
             has_newcomer: false,
+            inabilities: BTreeMap::new(),
         }
     }
 }
@@ -81,6 +85,12 @@ impl Outlook {
                 .reports
                 .iter()
                 .any(|(id, report)| report.is_newcomer && view.state.keepers.contains(id)),
+            inabilities: view
+                .state
+                .nodes
+                .iter()
+                .filter_map(|(id, _)| Some((*id, view.check_able(id).err()?)))
+                .collect(),
             is_handing_over: view.is_handing_over(local),
         }
     }
@@ -110,7 +120,21 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
 
 impl Probe for Keeper {
     fn report(&self, report: &mut report::Report) {
-        report.plan = self.role.copies().map(|_| self.plan());
+        if self.role.copies().is_none() {
+            return;
+        }
+        report.plan = Some(self.plan());
+        // Platforms also pace replacements by a report's health, so an incomplete server must not pass.
+        if let Err(why) = self.check_ready() {
+            report.problems.push(report::Problem {
+                is_error: true,
+                kind: problem_kind::UNREADY_SERVER.to_owned(),
+                subject: self.registry.config().subject(),
+                peers: Vec::new(),
+                detail: "this server is not ready".to_owned(),
+                remedy: format!("Stop no other server until this has ended: {why}"),
+            });
+        }
     }
 }
 
@@ -122,10 +146,17 @@ impl Keeper {
             .map(|(at_ms, text)| PlannedStep { at_ms, text })
             .collect();
         if self.role.copies().is_some() {
-            return Plan {
+            let basis = self.state.borrow().basis();
+            let outlook = self.planning.outlook.borrow();
+            let mut plan = Plan {
                 steps,
-                ..self.planning.outlook.borrow().plan.clone()
+                ..outlook.plan.clone()
             };
+            // A server may have been listed since the plan was made.
+            for server in &mut plan.servers {
+                server.may_stop &= outlook.basis == Some(basis);
+            }
+            return plan;
         }
         Plan {
             state: PlanState::Manual,

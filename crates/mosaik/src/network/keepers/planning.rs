@@ -115,10 +115,9 @@ impl Keeper {
         }
         let mut outlook = self.planning.outlook.subscribe();
         let moved = async {
-            // A spare may have become complete since the latest round began. `self` keeps the channel open.
-            for _ in 0..if is_first { 2 } else { 0 } {
-                self.planning.hurry.notify_one();
-                let _ = outlook.changed().await;
+            // A spare may have become complete since the latest round began.
+            if is_first {
+                self.finish_fresh_round().await;
             }
             if is_first && outlook.borrow().is_handing_over {
                 tracing::info!(target: "mosaik::audit", "waiting for the votes to move before stopping");
@@ -152,7 +151,33 @@ impl Keeper {
         tokio::join!(self.measure_disk(), self.follow_plan());
     }
 
-    fn own_report(&self) -> Report {
+    pub(super) fn has_own_fault(&self) -> bool {
+        self.planning.survey.lock().has_own_fault()
+    }
+
+    /// Returns why the spare could not hold every group, by reports that are newer than this call.
+    pub(super) async fn inability(&self, spare: &Digest) -> Option<String> {
+        self.role.copies()?;
+        self.finish_fresh_round().await;
+        self.planning
+            .outlook
+            .borrow()
+            .inabilities
+            .get(spare)
+            .cloned()
+    }
+
+    /// Waits for two rounds, because the first may have begun before this call.
+    async fn finish_fresh_round(&self) {
+        let mut outlook = self.planning.outlook.subscribe();
+        for _ in 0..2 {
+            self.planning.hurry.notify_one();
+            // The rounds end when the node closes.
+            let _ = timeout(3 * TIMEOUT, outlook.changed()).await;
+        }
+    }
+
+    pub(super) fn own_report(&self) -> Report {
         self.planning.survey.lock().report(self)
     }
 

@@ -71,6 +71,7 @@ impl Keeper {
                 .and_then(|()| self.check_oldest())
                 .is_ok()
             && self.check_alive().is_ok()
+            && !self.has_own_fault()
     }
 
     pub(super) fn is_newcomer(&self) -> bool {
@@ -147,7 +148,7 @@ impl Keeper {
         }
     }
 
-    /// Returns each cause of unreadiness after a prefix that names its group, if it has one.
+    /// Applies `look` to the groups that have changed or had findings, until there are about `limit` findings.
     fn find<T>(
         &self,
         patrol: &Mutex<Patrol>,
@@ -193,9 +194,13 @@ impl Keeper {
             || self.is_founding(state, group)
     }
 
+    /// Returns whether an object is too new to count as missing. One that predates the latest change of servers always
+    /// counts, because a departing server may have its only copy.
     pub(super) fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
-        state.directory.objects.get(group).is_some_and(|it| {
-            it.created_at > self.started_at && wall_clock() < it.created_at + FOUNDING_MS
+        let changed_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
+        state.directory.objects.get(group).is_some_and(|object| {
+            object.created_at > self.started_at.max(changed_at)
+                && wall_clock() < object.created_at + FOUNDING_MS
         })
     }
 
@@ -316,4 +321,39 @@ async fn only_a_halt_that_a_restart_ends_fails_the_liveness_probe() {
         keeper.registry.shared().status.lock().halted = Some(halted);
         assert_eq!(keeper.check_alive().is_ok(), is_alive);
     }
+}
+
+#[tokio::test]
+async fn a_servers_own_fault_ends_its_readiness_at_once_and_stays_in_its_report() {
+    use {
+        crate::{
+            collections::Map,
+            groups::Halted,
+            network::{Network, Preset},
+        },
+        mosaik_primitives::Digest,
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let node = Network::builder(Digest::random())
+        .with_preset(Preset::Local)
+        .with_role(super::Role::Server { copies: 1 });
+    let node = node.with_data_dir(directory.path()).build().await.unwrap();
+    let map = Map::<u8, u8>::writer(&node, "orders");
+    let keeper = node.keeper().unwrap();
+    while keeper.check_ready().is_err() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let group = node
+        .groups()
+        .overview_of(&Scope::Only([*map.group_id()].into()))
+        .remove(0);
+    group.shared.status.lock().halted = Some(Halted::Other("a panic".into()));
+    group.shared.ended.send_replace(true);
+    group.shared.note_change();
+    let report = keeper.own_report();
+    assert!(
+        !report.is_complete() && report.objection.is_some(),
+        "{report:?}"
+    );
+    assert!(keeper.check_ready().is_err());
 }

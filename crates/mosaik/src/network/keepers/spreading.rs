@@ -18,7 +18,10 @@ use {
     core::time::Duration,
     futures::future::try_join_all,
     mosaik_primitives::{ShortFmtExt, time},
-    mosaik_state::cluster::spreading::{Activity, Handover, Report, decide},
+    mosaik_state::cluster::{
+        Level,
+        spreading::{Activity, Handover, Report, decide},
+    },
     parking_lot::Mutex,
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -162,7 +165,10 @@ impl Spreader {
                 && unfit_until < Some(now)
                 && !is_retired
                 && keeper.causes(1).next().is_none(),
-            objects: keeper.is_paused() || keeper.item_files.try_read().is_err(),
+            // Below that level, an operator could not pause the handovers.
+            objects: keeper.level() < Level::SECOND
+                || keeper.is_paused()
+                || keeper.item_files.try_read().is_err(),
             declined: offer.keys().copied().collect(),
             pinned: BTreeSet::new(),
         };
@@ -267,17 +273,18 @@ impl Spreader {
         let has_moved = matches!(timeout(limit, moved).await, Ok(Ok(_)));
         group.shared.with_leading(Leading::end_handover);
         let (label, server) = (group.config.subject().label(), node(&to));
-        if has_moved {
+        let is_taken = leadership.borrow().leader == Some(to);
+        if is_taken {
             // The tool shows this target by default.
             tracing::info!(target: "mosaik::audit", "handed the leadership of {label} to server {}, because {reason}", server.short());
-        } else if !*group.shared.ended.borrow() {
+        } else if !has_moved && !*group.shared.ended.borrow() {
             self.failures.lock().insert(to, Instant::now());
             tracing::warn!(
                 "server {} did not take over the leadership of {label} within {limit:?}, and is offered no groups for {PENALTY:?}",
                 server.short()
             );
         }
-        has_moved
+        is_taken
     }
 }
 

@@ -1,7 +1,7 @@
 //! [`Survey`]: compiles this server's report for the planner.
 
 use {
-    super::{Keeper, kept_of},
+    super::Keeper,
     crate::{
         groups::{Halted, Overview, patrol::Patrol},
         util::{
@@ -27,6 +27,10 @@ struct Facts {
     is_copied: bool,
     is_behind: bool,
     is_moving: bool,
+    is_voting: bool,
+    lacks_items: bool,
+    /// Why the group has stopped for good on this server.
+    halt: Option<String>,
     is_weak: bool,
     is_broken: bool,
     is_full: bool,
@@ -51,7 +55,14 @@ impl Survey {
         }
         let scope = self.patrol.next(&keeper.node.groups);
         let mut news = Vec::new();
-        for group in kept_of(&keeper.node.groups, &scope) {
+        for group in keeper.node.groups.overview_of(&scope) {
+            // A group that has halted is still owed a copy, unlike one that the program has closed.
+            let has_ended = *group.shared.ended.borrow();
+            if group.shared.kept.is_none()
+                || has_ended && group.shared.status.lock().halted.is_none()
+            {
+                continue;
+            }
             let id = *group.config.group_id();
             let facts = keeper.facts(&group, &self.keepers, self.groups.get(&id));
             if facts.is_passing {
@@ -65,6 +76,13 @@ impl Survey {
 
     fn count(&self, holds: fn(&Facts) -> bool) -> u32 {
         self.groups.values().filter(|facts| holds(facts)).count() as u32
+    }
+
+    /// Returns whether the latest report has found a fault that no other server's failure explains.
+    pub(super) fn has_own_fault(&self) -> bool {
+        self.count(|facts| {
+            facts.is_broken || facts.is_full || facts.lacks_items || facts.halt.is_some()
+        }) > 0
     }
 
     pub(super) fn report(&mut self, keeper: &Keeper) -> Report {
@@ -94,7 +112,8 @@ impl Survey {
                 .check_rule()
                 .err()
                 .or(refusal)
-                .map(|obstacle| obstacle.detail),
+                .map(|obstacle| obstacle.detail)
+                .or_else(|| self.groups.values().find_map(|facts| facts.halt.clone())),
             is_disputed: keeper.check_undisputed().is_err(),
             is_newcomer: keeper.is_newcomer(),
             is_stopping: keeper.is_stopping(),
@@ -105,6 +124,7 @@ impl Survey {
             copied: self.count(|facts| facts.is_copied),
             behind: self.count(|facts| facts.is_behind) + u32::from(unopened.is_some()),
             moving: self.count(|facts| facts.is_moving),
+            voting: self.count(|facts| facts.is_voting),
             weak: self.count(|facts| facts.is_weak),
             unrecovered,
             awaited: self
@@ -147,6 +167,21 @@ impl Keeper {
             has_recovery: shared.has_history() && self.check_recovered(group).is_ok(),
             ..Facts::default()
         };
+        if let Some(halted) = status.halted.as_ref().filter(|_| *shared.ended.borrow()) {
+            return Facts {
+                halt: Some(format!(
+                    "{} has stopped: {halted}",
+                    group.config.subject().label()
+                )),
+                is_behind: true,
+                is_passing: true,
+                ..facts
+            };
+        }
+        let is_changing_voters = status.is_joint || !status.is_membership_committed;
+        facts.is_voting = shared.has_history()
+            && (status.voters().any(|voter| node(&voter.peer) == self.id)
+                || is_changing_voters && before.is_some_and(|before| before.is_voting));
         let is_due = shared.has_history() || self.exists(id) && !is_new;
         if is_due && !self.waits_for_client(id, &status) {
             let is_online = shared.leadership.borrow().online;
@@ -154,19 +189,16 @@ impl Keeper {
             let is_online =
                 is_online || is_changing && before.is_some_and(|before| before.is_copied);
             facts.is_passing = is_changing;
-            facts.is_copied = is_online
-                && facts.has_recovery
-                && shared
-                    .topic()
-                    .is_none_or(|topic| !topic.incomplete.contains(&self.id));
+            let has_items = shared
+                .topic()
+                .is_none_or(|topic| !topic.incomplete.contains(&self.id));
+            facts.lacks_items = !has_items && is_online && !is_founding;
+            facts.is_copied = is_online && facts.has_recovery && has_items;
             let has_keepers = status.voters().count() == keepers.len()
                 && status
                     .voters()
                     .all(|voter| keepers.contains(&node(&voter.peer)));
-            facts.is_moving = !has_keepers
-                || status.is_joint
-                || !status.is_membership_committed
-                || !status.lost_voters.is_empty();
+            facts.is_moving = !has_keepers || is_changing_voters || !status.lost_voters.is_empty();
             // Clients that keep creating objects must not keep the cluster from ever being whole.
             facts.is_behind = !facts.is_copied && !is_founding;
             if self.leads(group) && !is_founding {

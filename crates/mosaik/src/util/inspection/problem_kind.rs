@@ -319,6 +319,11 @@ kinds! {
             meaning: "The server fails its own or the other servers' rule for servers.",
             remedy: "Follow the message; see [servers and roles](keepers.md).",
         }
+        UNREADY_SERVER = "unready server" {
+            severity: "error",
+            meaning: "A node with the role `server:N` is starting, copying or stopping, or is [not ready](keepers.md#health) for another reason.",
+            remedy: "Stop no other server. The message names the cause.",
+        }
         UNFIT_SPARE = "unfit spare" {
             severity: "error",
             meaning: "The spare cannot replace a server, for example because it states another number of copies, or lacks room.",

@@ -50,6 +50,11 @@ impl View<'_> {
     /// Fails if a spare is no candidate for a reason of its own. The text continues a sentence that begins with its name.
     pub fn check_fit(&self, spare: &Digest) -> Result<&Report, String> {
         self.check_roster(spare)?;
+        self.check_able(spare)
+    }
+
+    /// Fails if a spare could not hold every group, so that even an operator must not choose it.
+    pub fn check_able(&self, spare: &Digest) -> Result<&Report, String> {
         let report = self.reports.get(spare).ok_or("does not answer")?;
         if let Some(objection) = report
             .objection

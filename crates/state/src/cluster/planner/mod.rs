@@ -192,8 +192,13 @@ impl View<'_> {
         let complete = self
             .listed()
             .filter(|(_, report)| report.is_complete() && !report.is_broken && !report.is_full);
-        let is_relieved =
-            2 * complete.count() > self.state.keepers.len() && self.check_moved().is_ok();
+        // The listed servers do not count a new group before they have opened it.
+        let still_votes = self.reports.get(server).is_some_and(|own| {
+            own.voting > 0 && !own.is_broken && !own.is_full && !planted("stops-while-voting")
+        });
+        let is_relieved = 2 * complete.count() > self.state.keepers.len()
+            && self.check_moved().is_ok()
+            && !still_votes;
         !self.state.keepers.contains(server) && (is_relieved || planted("stops-early"))
     }
 

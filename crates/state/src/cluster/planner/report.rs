@@ -36,6 +36,8 @@ pub struct Report {
     pub behind: u32,
     /// The number of groups whose committed voters are not exactly `keepers`.
     pub moving: u32,
+    /// The number of groups that may still need this server's vote, by its own logs.
+    pub voting: u32,
     /// The number of groups that the server leads, and in which a voter does not answer or store.
     pub weak: u32,
     /// The number of groups whose latest recovery the server lacks.

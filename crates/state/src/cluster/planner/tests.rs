@@ -131,6 +131,15 @@ fn no_spare_becomes_ready_while_a_listed_server_lacks_anything() {
 }
 
 #[test]
+fn a_server_stays_while_it_votes_in_a_group_that_the_listed_servers_lack() {
+    assert!(Site::healthy().view().may_stop(&id(3)));
+    check("stops-while-voting", |site| {
+        let site = site.with(3, |report| report.voting = 1);
+        !site.view().may_stop(&id(3)) && site.view().is_handing_over(&id(3))
+    });
+}
+
+#[test]
 fn the_most_complete_spare_replaces_a_missing_server_first() {
     check("spares-in-list-order", |site| {
         site.retiring(0)
