@@ -28,6 +28,12 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const NEEDS_TOKEN: &str =
     "send `Authorization: Bearer TOKEN`, with a token from `mosaik credentials token`";
 
+fn missing_token(detail: impl core::fmt::Display) -> Problem {
+    let mut problem = Kind::Unauthenticated.because(detail);
+    problem.lacks_token = true;
+    problem
+}
+
 /// A caller's id, a kind of handle, and the names that it was opened with.
 type Key = (Digest, &'static str, Vec<String>);
 type Slot = OnceCell<Opened>;
@@ -75,7 +81,7 @@ impl Caller {
         if !self.has_token {
             return gateway::admit_guest(&self.network)
                 .then_some(())
-                .ok_or_else(|| Kind::Unauthenticated.because(NEEDS_TOKEN));
+                .ok_or_else(|| missing_token(NEEDS_TOKEN));
         }
         let holder = self.network.guest_holder().transpose();
         holder.map(drop).map_err(|why| {
@@ -127,11 +133,11 @@ impl Shared {
     /// A gateway that only reports serves exactly those requests without a token that it would serve without credentials.
     pub(crate) fn admit_without_token(&self, head: &Parts) -> Result<(), Problem> {
         if gateway::enforces_credentials(&self.root) {
-            Err(Kind::Unauthenticated.because(NEEDS_TOKEN))
+            Err(missing_token(NEEDS_TOKEN))
         } else if self.config.is_open || self.is_on_loopback && origins::has_local_host(head) {
             Ok(())
         } else {
-            Err(Kind::Unauthenticated.because(format_args!(
+            Err(missing_token(format_args!(
                 "{NEEDS_TOKEN}. Under `report-only`, a request needs none only if the gateway's address and the Host header are on loopback, or with --http-open"
             )))
         }
@@ -140,10 +146,9 @@ impl Shared {
     /// Records a refusal for a missing or invalid token, which no server gets to see.
     pub(crate) fn record(&self, problem: &Problem) {
         if problem.kind == Kind::Unauthenticated {
-            let lacks_token = problem.detail.starts_with(NEEDS_TOKEN);
             gateway::record_refusal(
                 &self.root,
-                if lacks_token {
+                if problem.lacks_token {
                     "it has no token"
                 } else {
                     &problem.detail

@@ -11,7 +11,6 @@ use {
         collections::dynamic::{CollectionType, Search},
         dynamic::{Shape, Value},
         keepers::{self, Cluster, Object, ObjectState, Right, Selection},
-        primitives::ShortFmtExt,
         tickets::TicketValidator,
     },
     std::sync::Arc,
@@ -88,11 +87,8 @@ pub(crate) fn pick<'o>(all: &[&'o Object]) -> Result<Option<&'o Object>, Problem
         )));
     }
     // An untyped one may be there only because a command of the tool has come before the program.
-    let is_untyped = |it: &Object| {
-        it.rules.is_empty()
-            && untyped(&it.kind)
-                .to_string()
-                .ends_with(&format!(" of {}", it.type_name))
+    let is_untyped = |object: &Object| {
+        object.rules.is_empty() && untyped(&object.kind).types() == object.type_name
     };
     match all.iter().copied().filter(|it| !is_untyped(it)).collect::<Vec<_>>()[..] {
         [] => Ok(all.first().copied()),
@@ -106,11 +102,12 @@ pub(crate) fn pick<'o>(all: &[&'o Object]) -> Result<Option<&'o Object>, Problem
 /// Adds the validators that the servers list for `object`.
 fn with_rules(context: &Context, object: &Object) -> Result<CollectionConfig, Problem> {
     let mut config = CollectionConfig::default();
-    for rule in &object.rules {
+    for (index, rule) in object.rules.iter().enumerate() {
         let mut known = context.shared.config.validators.iter();
-        let validator = known.find(|it| rule.ends_with(&format!(" {}", it.signature().short())));
+        let validator =
+            known.find(|validator| object.rule_has_signature(index, &validator.signature()));
         config = match validator.cloned() {
-            Some(it) if rule.starts_with("writer") => config.require_writer_ticket(it),
+            Some(it) if object.is_writer_rule(index) => config.require_writer_ticket(it),
             Some(it) => config.require_ticket(it),
             None => {
                 return Err(Kind::Denied.because(format_args!(

@@ -3,7 +3,13 @@
 use {
     crate::json::{self, object, text},
     core::fmt::Display,
-    mosaik::{collections, dynamic::Value, functions::CallError, keepers, topics},
+    mosaik::{
+        collections,
+        dynamic::Value,
+        functions::CallError,
+        gateway::{Rejection, is_denial},
+        keepers, topics,
+    },
 };
 
 macro_rules! kinds {
@@ -52,6 +58,8 @@ pub(crate) struct Problem {
     pub(crate) kind: Kind,
     pub(crate) detail: String,
     pub(crate) has_run: Option<bool>,
+    /// Whether the request was refused because it has no token.
+    pub(crate) lacks_token: bool,
     extension: Option<(&'static str, Box<Value>)>,
 }
 
@@ -63,6 +71,7 @@ impl Kind {
             kind: self,
             detail,
             has_run: Some(false),
+            lacks_token: false,
             extension: None,
         }
     }
@@ -160,7 +169,7 @@ impl From<keepers::Error> for Problem {
         let kind = match &error {
             keepers::Error::NotFound(_) => Kind::NotFound,
             // Servers of another cluster give this error too.
-            keepers::Error::NotAllowed(why) if why.starts_with("not allowed") => Kind::Denied,
+            keepers::Error::NotAllowed(why) if is_denial(why) => Kind::Denied,
             _ => Kind::Unavailable,
         };
         kind.because(error)
@@ -177,22 +186,22 @@ impl From<CallError<Value>> for Problem {
                     "the handler cannot read the request, or runs mosaik 0.6.0, which takes no calls through gateways",
                 );
             }
-            CallError::Rejected(close) => match &close.reason[..] {
-                b"NotAllowed" => {
+            CallError::Rejected(close) => match Rejection::of(&close.reason) {
+                Rejection::NotAllowed => {
                     return Kind::Denied.because("the function's handlers do not admit the caller");
                 }
-                b"KeyReused" => {
+                Rejection::KeyReused => {
                     return Kind::KeyReused
                         .because("an earlier call with this key had another argument");
                 }
-                b"RequestTooLarge" => Kind::TooLarge,
-                _ if error.is_ticket_mismatch() => Kind::Closed,
-                _ if has_run.is_none() => {
+                Rejection::RequestTooLarge => Kind::TooLarge,
+                Rejection::Other if error.is_ticket_mismatch() => Kind::Closed,
+                Rejection::Other if has_run.is_none() => {
                     return Kind::Panicked
                         .because("the handler has panicked or raised an exception; see its log")
                         .after_running(None);
                 }
-                _ => Kind::Unavailable,
+                Rejection::Other => Kind::Unavailable,
             },
             CallError::Encode(_) => Kind::Misfit,
             CallError::Decode(_) => Kind::Unreadable,

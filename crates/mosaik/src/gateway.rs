@@ -1,4 +1,4 @@
-//! The hooks for `mosaik-http` (ADR 56). Nothing here is stable.
+//! The hooks for `mosaik-http` (ADR 56), some of which the tool and the Python package use too. Nothing here is stable.
 //!
 //! `Network::acting_for` gives handles a caller's rights in place of the node's. The `detach` methods of jobs, claims and
 //! guards turn a lease into data, which the `settle` methods of any node's handles take.
@@ -18,7 +18,8 @@ pub use crate::{
         client::pages::{Page, Piece, Pieces},
         types::lock::LockLease,
     },
+    compat::texts::{MissingType, Rejection, is_denial, is_stranded, is_unanswered},
     credentials::token::TokenInfo,
     topics::client::{detached::TopicLease, reader::Location},
-    util::leases::Action,
+    util::{leases::Action, logged::AlreadyLogged},
 };

@@ -42,6 +42,7 @@
 
 pub mod channels;
 pub mod collections;
+mod compat;
 pub mod credentials;
 pub mod declare;
 pub mod deployments;

@@ -31,8 +31,7 @@ pub(crate) enum Kind {
     WrongType,
 }
 
-/// A collection's error has no reason, so the node adds the reasons from its report.
-pub(crate) const OFFLINE: &str = "no server has accepted the operation for 10 s";
+const OFFLINE: &str = "no server has accepted the operation for 10 s";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
@@ -40,6 +39,8 @@ pub(crate) struct Failure {
     pub(crate) message: String,
     /// Whether the operation has taken effect, or `None` if that is unknown.
     has_run: Option<bool>,
+    /// A collection's `Offline` has no reason, so the node adds the reasons from its report.
+    pub(crate) lacks_reason: bool,
     missed: Option<u64>,
     next: Option<u64>,
     pub(crate) path: String,
@@ -52,6 +53,7 @@ impl Kind {
             kind: self,
             message: message.to_string(),
             has_run: Some(false),
+            lacks_reason: false,
             missed: None,
             next: None,
             path: String::new(),
@@ -133,9 +135,12 @@ impl<T> From<collections::Error<T>> for Failure {
         use collections::Error as E;
         let kind = match &error {
             E::Offline(_) => {
-                return Kind::Unavailable.of(OFFLINE);
+                return Self {
+                    lacks_reason: true,
+                    ..Kind::Unavailable.of(OFFLINE)
+                };
             }
-            E::NotKept(_, why) if why.starts_with(mosaik::inspect::problem_kind::STRANDED_DATA) => {
+            E::NotKept(_, why) if mosaik::gateway::is_stranded(why) => {
                 return Kind::WrongType
                     .of(format_args!(
                         "{error} If this handle did not state its types, open it again"

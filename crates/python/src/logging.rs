@@ -15,8 +15,6 @@ use {
 };
 
 const MAX_RECORDS: usize = 4_096;
-/// Ends the message of an event that Python has logged in more detail.
-pub(crate) const ALREADY_LOGGED: &str = "the Python handler has failed";
 
 /// A level of `logging`, the module, and the message.
 type Record = (i64, &'static str, String);
@@ -48,9 +46,6 @@ impl<S: Subscriber> Layer<S> for Queueing {
                 name => write!(fields, " {name}={value:?}"),
             };
         });
-        if message.trim_end_matches('"').ends_with(ALREADY_LOGGED) {
-            return;
-        }
         // Peers choose some of the text, which must not control a terminal.
         let text = (message + &fields).replace(char::is_control, " ");
         let (records, dropped) = &mut *RECORDS.lock();

@@ -271,7 +271,7 @@ impl Node {
     }
 
     fn explain(&self, mut failure: Failure) -> Failure {
-        if failure.message == crate::failure::OFFLINE {
+        if core::mem::take(&mut failure.lacks_reason) {
             let problems = self
                 .with(|network| Ok(network.inspect().problems))
                 .into_iter()

@@ -11,6 +11,7 @@ const ROOT: &str = "crates/mosaik/src/";
 /// The library's folders by layer, lowest first. Folders in one layer must not use each other.
 const LAYERS: &[&[&str]] = &[
     &["util"],
+    &["compat"],
     &["primitives", "dynamic"],
     &["transport"],
     &["peer"],
@@ -47,7 +48,7 @@ struct Reference {
 }
 
 /// A word or a punctuation character, with its line.
-type Token<'a> = (&'a str, usize);
+pub(super) type Token<'a> = (&'a str, usize);
 
 /// Checks the library's files among `files`, which are pairs of name and content.
 pub(super) fn check(files: &[(String, String)]) -> Vec<Violation> {
@@ -127,7 +128,7 @@ fn module_of(name: &str) -> Option<Vec<String>> {
     (!is_test).then(|| module.into_iter().map(str::to_owned).collect())
 }
 
-fn tokens(code: &str) -> Vec<Token<'_>> {
+pub(super) fn tokens(code: &str) -> Vec<Token<'_>> {
     let mut tokens = Vec::new();
     for (mut rest, line) in code.lines().map(str::trim).zip(1..) {
         while let Some(first) = rest.chars().next() {

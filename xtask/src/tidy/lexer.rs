@@ -44,6 +44,23 @@ pub(crate) fn split(source: &str) -> Views {
     views
 }
 
+/// Returns the code without comments and character literals, and with one `"` for each string.
+pub(crate) fn with_strings_marked(source: &str) -> String {
+    let chars: Vec<char> = source.chars().collect();
+    let (mut code, mut at) = (String::new(), 0);
+    while at < chars.len() {
+        let (kind, len) = next(&chars, at);
+        code.push(match kind {
+            In::Code => chars[at],
+            In::Text if chars[at] != '\'' => '"',
+            In::Text | In::Comment => ' ',
+        });
+        code.extend(chars[at + 1..at + len].iter().filter(|c| **c == '\n'));
+        at += len;
+    }
+    code
+}
+
 /// Returns the kind and length of the token at `at`.
 fn next(chars: &[char], at: usize) -> (In, usize) {
     let rest = &chars[at..];

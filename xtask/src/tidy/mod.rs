@@ -7,6 +7,7 @@ mod lexer;
 mod links;
 mod metrics;
 mod source;
+mod texts;
 
 use {
     crate::{
@@ -47,6 +48,7 @@ pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
         violations.extend(source::check(name, text));
     }
     violations.extend(layers::check(&sources));
+    violations.extend(texts::check(&sources));
     let promises = read(&root.join(guarantees::FILE))?;
     violations.extend(guarantees::check(&promises, &sources));
     let pages = read_all(root, "md")?;

@@ -16,6 +16,7 @@ use {
         dynamic::{Node, Shape, Value},
         functions::{CallError, Caller, Shapes, caller::Builder},
         futures::StreamExt,
+        gateway::Rejection,
         primitives::text,
     },
     std::{
@@ -247,7 +248,7 @@ impl Function<'_> {
                 Failure::timeout(String::from_utf8_lossy(&close.reason))
             }
             CallError::Rejected(ref close)
-                if close.reason == "NotAllowed"
+                if Rejection::of(&close.reason) == Rejection::NotAllowed
                     && self.args.tickets.of_callers().next().is_some() =>
             {
                 let has_tickets = !self.args.network.admission.ticket_files().is_empty();

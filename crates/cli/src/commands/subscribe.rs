@@ -20,6 +20,7 @@ use {
     mosaik::{
         Criteria, Network, StreamId,
         futures::StreamExt,
+        gateway::Rejection,
         streams::{
             Consumer,
             consumer::{Builder, ConsumerEvent, Events, Source, SourceState},
@@ -156,7 +157,8 @@ async fn report_refusals(mut events: Events, has_tickets: bool) {
             ConsumerEvent::Connected { .. } => is_reported = false,
             // If this node refuses the publisher, the reason has more text and the library logs it.
             ConsumerEvent::Refused { producer, reason }
-                if reason.reason == "NotAllowed" && !core::mem::replace(&mut is_reported, true) =>
+                if Rejection::of(&reason.reason) == Rejection::NotAllowed
+                    && !core::mem::replace(&mut is_reported, true) =>
             {
                 let (publisher, why) = (producer.fmt_short(), refusal(has_tickets));
                 warn(format_args!("publisher {publisher} {why}"));

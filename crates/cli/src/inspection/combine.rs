@@ -5,7 +5,9 @@
 use {
     super::{
         activity::{self, Latencies},
-        overview::{Link, Node, NodeState, Overview, Problem, Refusal, Severity, Ticket, Wait},
+        overview::{
+            Link, Node, NodeState, Overview, Problem, Refusal, Severity, Silence, Ticket, Wait,
+        },
         plans,
         roster::{Roster, clean_name, short},
     },
@@ -20,8 +22,6 @@ use {
     },
 };
 
-/// The note of a remote node that fell silent. Nothing shows whether its process has ended.
-pub(super) const VANISHED: &str = "it fell silent, and discovery has dropped it";
 const STILL_RUNNING: &str =
     "The missing voters are running, but are busy or suspended. Wait for them, or resume them.";
 
@@ -32,6 +32,7 @@ pub(super) struct Seen<'w> {
     pub(super) local: Option<&'w LocalNode>,
     pub(super) state: NodeState,
     pub(super) note: Option<String>,
+    pub(super) silence: Option<Silence>,
     /// Whether the node has stopped, or died some time ago. It is shown only while others mention it.
     pub(super) is_history: bool,
     /// How long requests to the node have been failing. The maximum if it was never asked.
@@ -47,6 +48,7 @@ impl Seen<'_> {
             local: None,
             state: NodeState::Uninspected,
             note: None,
+            silence: None,
             is_history: false,
             failing: Duration::MAX,
             latest: None,
@@ -116,12 +118,12 @@ impl Combiner {
 fn problem_of_node(node: &Node) -> Option<Problem> {
     let (severity, kind, remedy) = match node.state {
         // The problem of a group covers a node that only the group misses.
-        NodeState::Silent if node.is_local || node.note.as_ref()?.contains("answer") => (
+        NodeState::Silent if node.is_local || node.silence == Some(Silence::Unanswered) => (
             Severity::Error,
             problem_kind::UNRESPONSIVE_NODE,
             "Its process may be suspended, overloaded, cut off, or blocking its runtime's threads.",
         ),
-        NodeState::Silent if node.note.as_ref()? == VANISHED => (
+        NodeState::Silent if node.silence == Some(Silence::Vanished) => (
             Severity::Warning,
             problem_kind::UNRESPONSIVE_NODE,
             "Check its machine: its process may have ended, or be suspended or cut off.",

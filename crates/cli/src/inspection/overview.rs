@@ -110,6 +110,15 @@ pub(crate) enum NodeState {
     Uninspected,
 }
 
+/// How the watcher knows that a node is [silent](NodeState::Silent).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Silence {
+    /// The answer to a request is overdue or unusable.
+    Unanswered,
+    /// Discovery has dropped the node. Nothing shows whether its process has ended.
+    Vanished,
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Node {
     pub(crate) name: String,
@@ -119,6 +128,8 @@ pub(crate) struct Node {
     pub(crate) state: NodeState,
     /// Why the node is not `Up`.
     pub(crate) note: Option<String>,
+    #[serde(skip)]
+    pub(crate) silence: Option<Silence>,
     /// Whether the node was reached on this machine, not over the network.
     pub(crate) is_local: bool,
     pub(crate) process: Option<u32>,

@@ -199,6 +199,7 @@ impl Roster {
                 .as_ref()
                 .map(|note| clean(note, MAX_TEXT_CHARS))
                 .or(earlier),
+            silence: seen.silence,
             is_local: seen.local.is_some(),
             process: seen
                 .local

@@ -6,13 +6,14 @@
 use {
     super::{
         Overview,
-        combine::{Combiner, Seen, VANISHED},
-        overview::NodeState,
+        combine::{Combiner, Seen},
+        overview::{NodeState, Silence},
         servers,
     },
     core::time::Duration,
     mosaik::{
         Network, NetworkId, PeerId,
+        gateway::is_unanswered,
         inspect::{InspectError, LocalNode, Remote, Report, local_nodes},
     },
     std::collections::{BTreeMap, BTreeSet},
@@ -122,6 +123,8 @@ struct Tracked {
     asked: Option<Instant>,
     /// Why the last request failed, and since when requests have failed in that way.
     failure: Option<(InspectError, Instant)>,
+    /// Whether discovery has dropped the node while it was silent.
+    has_vanished: bool,
 }
 
 struct Nodes {
@@ -139,6 +142,17 @@ impl Tracked {
             .is_none_or(|(known, _)| *known != error)
         {
             self.failure = Some((error, Instant::now()));
+        }
+    }
+
+    /// Returns how a silent node was noticed, or `None` if a request has failed for another reason.
+    fn silence(&self, limit: Duration) -> Option<Silence> {
+        if self.asked.is_some_and(|asked| asked.elapsed() >= limit)
+            || matches!(&self.failure, Some((InspectError::Failed(why), _)) if is_unanswered(why))
+        {
+            Some(Silence::Unanswered)
+        } else {
+            self.has_vanished.then_some(Silence::Vanished)
         }
     }
 
@@ -231,9 +245,13 @@ impl Nodes {
             }
             // Discovery drops a peer that is silent, whereas one that leaves says so first.
             let is_peer = matches!(source, Source::Peer(_));
-            node.fail(match node.state(source.silence()).0 {
+            let (state, _) = node.state(source.silence());
+            node.has_vanished = is_peer && state == NodeState::Silent;
+            node.fail(match state {
                 NodeState::Dead => InspectError::Dead,
-                NodeState::Silent if is_peer => InspectError::Failed(VANISHED.to_owned()),
+                NodeState::Silent if is_peer => {
+                    InspectError::Failed("it fell silent, and discovery has dropped it".to_owned())
+                }
                 _ => InspectError::Stopped,
             });
             node.asked = None;
@@ -285,6 +303,7 @@ impl Nodes {
             return;
         };
         node.asked = None;
+        node.has_vanished = false;
         match report {
             Ok(report) => {
                 node.failure = None;
@@ -323,12 +342,16 @@ impl Nodes {
                     .failure
                     .as_ref()
                     .is_some_and(|(_, at)| at.elapsed() < KEEP_DEAD);
-            let is_gone = state == NodeState::Dead || note.as_deref() == Some(VANISHED);
+            let silence = node
+                .silence(source.silence())
+                .filter(|_| state == NodeState::Silent);
+            let is_gone = state == NodeState::Dead || silence == Some(Silence::Vanished);
             Some(Seen {
                 short_id,
                 local,
                 state,
                 note,
+                silence,
                 is_history: state == NodeState::Stopped || is_gone && !has_just_died,
                 failing: node
                     .failure

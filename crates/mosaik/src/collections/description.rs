@@ -15,7 +15,7 @@ use {
         groups::{
             ConsensusConfig, Groups, keeping::Custody, naming::TOPIC_PREFIX, secrets::GroupSecret,
         },
-        network::keepers::Obstacle,
+        network::keepers::Refusal,
         tickets::TicketValidator,
         util::GroupId,
     },
@@ -27,7 +27,6 @@ use {
 
 /// Leaves room for the longest key and value types that reports show.
 const MAX_BYTES: usize = 20 << 10;
-pub(crate) const OTHER_ORDER: &str = "the servers keep this queue with another order of priorities";
 const EMBED: &str =
     "Open the collection in every keeper's own program, or exempt it with `without_keepers`.";
 
@@ -104,8 +103,8 @@ impl Opening {
     }
 }
 
-fn malformed(why: impl core::fmt::Display) -> Obstacle {
-    Obstacle::refusal(
+fn malformed(why: impl core::fmt::Display) -> Refusal {
+    Refusal::rejected(
         format!("the collection's description is invalid: {why}"),
         "Check its settings, and upgrade the servers before their clients.",
     )
@@ -115,10 +114,10 @@ fn malformed(why: impl core::fmt::Display) -> Obstacle {
 pub(crate) fn validators(
     signatures: &[Digest],
     known: &[Arc<dyn TicketValidator>],
-) -> Result<Vec<Arc<dyn TicketValidator>>, Obstacle> {
+) -> Result<Vec<Arc<dyn TicketValidator>>, Refusal> {
     let find = |signature: &Digest| {
         known.iter().find(|it| it.signature() == *signature).cloned().ok_or_else(|| {
-                Obstacle::refusal(
+                Refusal::rejected(
                     format!("the server lacks the collection's validator {}", signature.short()),
                     "Give every server that rule with --validator. A custom validator needs `Server::with_validator`.",
                 )
@@ -128,13 +127,13 @@ pub(crate) fn validators(
 }
 
 impl Description {
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Obstacle> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
         if bytes.len() > MAX_BYTES {
             let detail = format!(
                 "the collection's description has {} bytes, and the limit is {MAX_BYTES}",
                 bytes.len()
             );
-            return Err(Obstacle::refusal(detail, EMBED));
+            return Err(Refusal::rejected(detail, EMBED));
         }
         if bytes.starts_with(TOPIC_PREFIX) {
             return Err(malformed("its id is reserved for topics"));
@@ -192,7 +191,7 @@ impl Description {
         &self,
         group: &GroupId,
         known: &[Arc<dyn TicketValidator>],
-    ) -> Result<CollectionConfig, Obstacle> {
+    ) -> Result<CollectionConfig, Refusal> {
         self.consensus.validate().map_err(malformed)?;
 
         let config = CollectionConfig {
@@ -213,7 +212,7 @@ impl Description {
         &self,
         config: CollectionConfig,
         visitor: V,
-    ) -> Result<V::Output, Obstacle> {
+    ) -> Result<V::Output, Refusal> {
         let mut opening = Opening::new(self.store, config);
         (opening.name, opening.types) = (Some(self.name.as_str().into()), self.types.clone());
         opening.is_internal = true;
@@ -236,7 +235,7 @@ impl Description {
                 self.open(
                     visitor,
                     opening,
-                    empty.ok_or_else(|| Obstacle::refusal(detail, EMBED))?,
+                    empty.ok_or_else(|| Refusal::rejected(detail, EMBED))?,
                 )
             }
             _ => return Err(malformed("its kind is unknown")),
@@ -258,10 +257,10 @@ fn malformed_and_oversized_descriptions_are_refused() {
         (MAX_BYTES, "is invalid"),
         (MAX_BYTES + 1, "the limit is 20480"),
     ] {
-        let obstacle = Description::decode(&vec![0xff; len]).err().unwrap();
+        let refusal = Description::decode(&vec![0xff; len]).err().unwrap();
         assert!(
-            obstacle.is_refusal && obstacle.detail.contains(text),
-            "{obstacle}"
+            refusal.is_final() && refusal.detail.contains(text),
+            "{refusal}"
         );
     }
 }

@@ -3,6 +3,7 @@
 use {
     super::{Unreadable, state::Schema},
     crate::{
+        compat::texts,
         groups::{CommandError, Halted, QueryError, StateMachine},
         primitives::encoding::EncodeError,
         util::{GroupId, PeerId},
@@ -232,7 +233,7 @@ impl<T> Error<T> {
     }
 
     pub(super) fn of_keepers(item: T, why: String) -> Self {
-        if why.starts_with(crate::credentials::DENIED) {
+        if texts::is_denial(&why) {
             Self::Denied(item, why)
         } else {
             Self::NotKept(item, why)

@@ -18,7 +18,7 @@ pub(crate) struct Site {
     pub(crate) groups: Groups,
     pub(crate) preset: Preset,
     /// Set if the node has the role of a client.
-    pub(crate) keepers: Option<Arc<keepers::Client>>,
+    pub(crate) keepers: Option<Arc<keepers::Registrar>>,
     pub(super) locator: Arc<keepers::Locator>,
     /// Set if the node is a keeper.
     pub(super) keeper: Weak<keepers::Keeper>,

@@ -2,7 +2,7 @@
 
 use {
     super::{Access, Holder, Version, refusals::Refusals},
-    crate::{peer::PeerEntry, tickets::Denial},
+    crate::{compat::texts::DENIED, peer::PeerEntry, tickets::Denial},
     core::{fmt, time::Duration},
     mosaik_state::cluster::{
         grants::{Amount, Grant, Grants, Need, Right, Target, option},
@@ -13,8 +13,6 @@ use {
     tokio::{sync::watch, time::Instant},
 };
 
-/// Starts the text of every refusal. The messages of 0.6.0 have no variant for one, so clients recognize it by this.
-pub(crate) const DENIED: &str = "not allowed: ";
 /// How long the grants count after a majority has confirmed them. This outlasts an election, and ends access within 5 s.
 const VALIDITY: Duration = Duration::from_secs(4);
 const MAX_FINDINGS: usize = 256;

@@ -31,7 +31,7 @@ mod validator;
 pub(crate) use {
     access::{Access, Notice, Version},
     certificate::is_credential,
-    decisions::{DENIED, Refused},
+    decisions::Refused,
     validator::Required,
 };
 pub use {

@@ -324,6 +324,10 @@ impl<M: StateMachine> Bonds<M> {
         revisions
     }
 
+    pub(crate) fn all_have_revision(&self, revision: u8) -> bool {
+        self.now().values().all(|bond| bond.revision() >= revision)
+    }
+
     #[cfg(test)]
     pub(crate) fn pretend_revision(&self, revision: u8) {
         for bond in self.now().values() {

@@ -2,7 +2,7 @@
 
 use {
     super::{cursor::Cursor, index::Index, link::Link, machine::StateMachine},
-    crate::{discovery, primitives::encoding::EncodeError, transport::LinkError},
+    crate::{compat::texts, discovery, primitives::encoding::EncodeError, transport::LinkError},
     core::fmt,
     std::sync::Arc,
 };
@@ -270,18 +270,16 @@ impl<M: StateMachine> fmt::Debug for QueryError<M> {
 }
 
 impl Halted {
-    const RESTART: &str = "; restart this node";
-
     /// Returns a reason that a restart removes.
     pub(crate) fn until_restart(why: &str) -> Self {
-        Self::Other(format!("{why}{}", Self::RESTART).into())
+        Self::Other(texts::until_restart(why).into())
     }
 
     /// Returns whether a restart is the remedy. After a panic of the state machine, it would only repeat the panic.
     pub(crate) fn needs_restart(&self) -> bool {
         match self {
             Self::Storage(_) | Self::CannotStartOver => true,
-            Self::Other(why) => why.ends_with(Self::RESTART),
+            Self::Other(why) => texts::needs_restart(why),
             _ => false,
         }
     }

@@ -8,7 +8,10 @@ use {
         leading::Leading,
         terms::{Intent, Terms},
     },
-    crate::{credentials::Access, util::PeerId},
+    crate::{
+        credentials::Access,
+        util::{PeerId, inspection::report::TopicReport},
+    },
     bytes::Bytes,
     core::sync::atomic::AtomicBool,
     mosaik_protocol::consensus::Keeping,
@@ -16,7 +19,7 @@ use {
     std::{
         collections::{BTreeMap, HashMap},
         io,
-        sync::{Arc, OnceLock},
+        sync::Arc,
     },
     tokio::{sync::Notify, time::Instant},
 };
@@ -49,6 +52,21 @@ pub(crate) struct Signals {
     pub(crate) requested: Notify,
 }
 
+/// What lower layers need from the topic that a group holds. `keepers/topics/replica.rs` implements it.
+pub(crate) trait HeldTopic: Send + Sync {
+    /// Locks the group's status.
+    fn report(&self, group: &Shared) -> TopicReport;
+
+    /// Says who may use the topic.
+    fn describe_access(&self) -> String;
+
+    /// Ends the writes to the topic's files. May block.
+    fn close_files(&self);
+
+    /// Removes the files that the state no longer lists. May block.
+    fn sweep_files(&self) -> io::Result<()>;
+}
+
 /// The most peers whose requests wait in one group. Others repeat theirs.
 const MAX_REQUESTS: usize = 64;
 
@@ -73,12 +91,6 @@ pub(crate) struct Kept {
     pub(crate) is_dropped: AtomicBool,
     /// On a client, whether the keepers have had the group while this member was running.
     pub(crate) was_listed: AtomicBool,
-    /// Ends the writes to files that the group has beside the store. May block.
-    pub(crate) close_files: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    /// Removes those of the files that the state no longer lists. May block.
-    pub(crate) sweep_files: OnceLock<Box<dyn Fn() -> io::Result<()> + Send + Sync>>,
-    /// Says who may use a topic.
-    pub(crate) describe_access: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
     signals: Arc<Signals>,
 }
 
@@ -103,9 +115,6 @@ impl Kept {
             leading: Mutex::default(),
             is_dropped: false.into(),
             was_listed: false.into(),
-            close_files: OnceLock::new(),
-            sweep_files: OnceLock::new(),
-            describe_access: OnceLock::new(),
             signals: Arc::clone(&role.signals),
         })
     }
@@ -151,6 +160,18 @@ impl Shared {
     /// Returns whether this node keeps the group in the role of a keeper.
     pub(crate) fn is_keeper(&self) -> bool {
         self.kept.as_ref().is_some_and(|kept| !kept.is_client)
+    }
+
+    pub(crate) fn has_only_listed_voters(&self) -> bool {
+        let voters: Vec<_> = self
+            .status
+            .lock()
+            .voters()
+            .map(|voter| voter.peer)
+            .collect();
+        self.kept
+            .as_ref()
+            .is_some_and(|kept| voters.iter().all(|voter| kept.lists(voter)))
     }
 
     /// Returns whether this node, `local`, is a client without a vote from before it took its role.

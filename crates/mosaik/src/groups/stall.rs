@@ -2,7 +2,10 @@
 
 use {
     super::status::Role,
-    crate::util::{GroupId, NetworkId, PeerId},
+    crate::{
+        compat::texts::VOTERS_MISSING,
+        util::{GroupId, NetworkId, PeerId},
+    },
     core::fmt,
     mosaik_primitives::ShortFmtExt,
 };
@@ -166,7 +169,7 @@ impl fmt::Display for Stall {
             let names = self.missing.iter().map(|peer| peer.fmt_short().to_string());
             let names = names.collect::<Vec<_>>().join(", ");
             let (missing, voters) = (self.missing.len(), self.voters);
-            write!(f, "{missing} of {voters} voters missing ({names})")?;
+            write!(f, "{missing} of {voters} {VOTERS_MISSING} ({names})")?;
         }
         if let restarted @ 1.. = self.restarted {
             write!(

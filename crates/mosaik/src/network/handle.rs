@@ -82,7 +82,7 @@ pub struct Network {
     pub(crate) collections: OnceLock<Arc<dyn Any + Send + Sync>>,
     /// The same for the handles of topics.
     pub(crate) topics: OnceLock<Arc<dyn Any + Send + Sync>>,
-    pub(crate) keepers: Option<Arc<keepers::Client>>,
+    pub(crate) keepers: Option<Arc<keepers::Registrar>>,
     pub(crate) locator: Arc<keepers::Locator>,
     set_aside: Option<PathBuf>,
     inherited: Arc<Inherited>,

@@ -1,7 +1,9 @@
 //! [`Error`]: why an operation on a topic failed.
 
 use {
-    super::state::Refusal,
+    super::state::Refusal as StoredError,
+    crate::compat::texts::denial,
+    mosaik_state::request::{self, Kind, ObjectError},
     serde::{Deserialize, Serialize},
 };
 
@@ -166,34 +168,99 @@ impl Error {
 }
 
 #[doc(hidden)]
+impl From<StoredError> for Error {
+    fn from(refusal: StoredError) -> Self {
+        match refusal {
+            StoredError::Unavailable(text) => Self::Unavailable(text),
+            StoredError::Unknown(text) => Self::Unknown(text),
+            StoredError::Closed => Self::Closed,
+            StoredError::NotFound => Self::NotFound,
+            StoredError::NoGroup(text) => Self::NoGroup(text),
+            StoredError::NotAllowed(text) => Self::NotAllowed(text),
+            StoredError::Invalid(text) => Self::Invalid(text),
+            StoredError::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
+            StoredError::Full { slowest } => Self::Full { slowest },
+            StoredError::DiskFull(text) => Self::DiskFull(text),
+            StoredError::Overloaded => Self::Overloaded,
+            StoredError::WrongType(text) => Self::WrongType(text),
+            StoredError::Unreadable { offset, reason } => Self::Unreadable { offset, reason },
+            StoredError::Gap { missed, first } => Self::Gap { missed, first },
+            StoredError::Ahead { next } => Self::Ahead { next },
+            StoredError::Stale => Self::Stale,
+            StoredError::Damaged { first, next } => Self::Damaged { first, next },
+        }
+    }
+}
+
+#[doc(hidden)]
+impl From<Error> for StoredError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Unavailable(text) => Self::Unavailable(text),
+            Error::Unknown(text) => Self::Unknown(text),
+            Error::Closed => Self::Closed,
+            Error::NotFound => Self::NotFound,
+            Error::NoGroup(text) => Self::NoGroup(text),
+            Error::NotAllowed(text) => Self::NotAllowed(text),
+            Error::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
+            Error::Full { slowest } => Self::Full { slowest },
+            Error::DiskFull(text) => Self::DiskFull(text),
+            Error::Overloaded => Self::Overloaded,
+            Error::WrongType(text) => Self::WrongType(text),
+            Error::Unreadable { offset, reason } => Self::Unreadable { offset, reason },
+            Error::Gap { missed, first } => Self::Gap { missed, first },
+            Error::Ahead { next } => Self::Ahead { next },
+            Error::Stale => Self::Stale,
+            Error::Damaged { first, next } => Self::Damaged { first, next },
+            other => Self::Invalid(other.to_string()),
+        }
+    }
+}
+
+pub(crate) type Refusal = request::Refusal<Error>;
+
+#[doc(hidden)]
+impl ObjectError for Error {
+    fn may_be_outdated(&self) -> bool {
+        matches!(
+            self,
+            Self::NotAllowed(_) | Self::DiskFull(_) | Self::Damaged { .. }
+        )
+    }
+}
+
+#[doc(hidden)]
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        Self::object(error)
+    }
+}
+
+#[doc(hidden)]
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Unavailable(text) => Self::Unavailable(text),
-            Refusal::Unknown(text) => Self::Unknown(text),
-            Refusal::Closed => Self::Closed,
-            Refusal::NotFound => Self::NotFound,
-            Refusal::NoGroup(text) => Self::NoGroup(text),
-            Refusal::NotAllowed(text) => Self::NotAllowed(text),
-            Refusal::Invalid(text) => Self::Invalid(text),
-            Refusal::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
-            Refusal::Full { slowest } => Self::Full { slowest },
-            Refusal::DiskFull(text) => Self::DiskFull(text),
-            Refusal::Overloaded => Self::Overloaded,
-            Refusal::WrongType(text) => Self::WrongType(text),
-            Refusal::Unreadable { offset, reason } => Self::Unreadable { offset, reason },
-            Refusal::Gap { missed, first } => Self::Gap { missed, first },
-            Refusal::Ahead { next } => Self::Ahead { next },
-            Refusal::Stale => Self::Stale,
-            Refusal::Damaged { first, next } => Self::Damaged { first, next },
+        let text = refusal.to_string();
+        let error = match refusal.kind {
+            Kind::Unreachable | Kind::Unavailable => Self::Unavailable(text),
+            Kind::Rejected | Kind::Excluded => Self::Invalid(text),
+            Kind::Denied | Kind::Untrusted => {
+                Self::NotAllowed(denial(&text).unwrap_or(&text).to_owned())
+            }
+            Kind::Object(error) => error,
+        };
+        if refusal.may_have_run {
+            Self::Unknown(error.to_string())
+        } else {
+            error
         }
     }
 }
 
 fn full(slowest: &str) -> String {
-    match slowest {
-        "" => "it has too many delayed items".to_owned(),
-        _ => format!("consumer group {slowest:?} has not acknowledged its oldest items"),
+    if mosaik_state::compat::is_delayed_items(slowest) {
+        "it has too many delayed items".to_owned()
+    } else {
+        format!("consumer group {slowest:?} has not acknowledged its oldest items")
     }
 }
 

@@ -2,10 +2,10 @@
 
 use {
     super::{
-        envelope::Envelope,
         state::{Command, Operation, Settings, State},
         wire::{Call, Reply},
     },
+    crate::compat::envelope::Envelope,
     bytes::Bytes,
     mosaik_primitives::Datum,
     mosaik_storage::segments::verify,

@@ -24,11 +24,9 @@
 
 pub(crate) mod client;
 mod config;
-pub(crate) mod envelope;
 mod error;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
-pub(crate) mod released;
 pub(crate) mod wire;
 
 pub(crate) use mosaik_state::topics as state;

@@ -3,13 +3,13 @@
 use {
     super::{
         Error, Start,
-        envelope::Envelope,
-        released,
-        state::{
-            Claim, Filter, Operation, Outcome, Place, Rank, Reach, Refusal, Settings, Turn, Type,
-        },
+        state::{Claim, Filter, Operation, Outcome, Place, Rank, Reach, Settings, Turn, Type},
     },
     crate::{
+        compat::{
+            envelope::Envelope,
+            topics::{self as released, Fault},
+        },
         discovery::Discovery,
         functions::{CallError, Caller, Functions},
         groups::naming::TOPICS,
@@ -23,17 +23,19 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
-    mosaik_state::{cluster::Stamp, work::Standing},
+    mosaik_state::{
+        cluster::Stamp,
+        request::{Class, Repeat},
+        work::Standing,
+    },
     serde::{Deserialize, Serialize},
     std::time::SystemTime,
 };
 
+pub(crate) use super::error::Refusal;
+
 /// How long a keeper waits for items before it answers that there are none.
 pub(crate) const POLL: Duration = Duration::from_secs(2);
-
-/// The [`Call::types`] of a greeting. No topic reaches either version, so servers of 0.7.0 treat them alike.
-pub(crate) const GREETING: u64 = u64::MAX;
-pub(crate) const WORKER_GREETING: u64 = u64::MAX - 1;
 
 /// The most requests in one bundle.
 pub(crate) const MAX_BUNDLED: usize = 128;
@@ -75,8 +77,8 @@ pub(crate) async fn call(
         bare,
     ) {
         (Err(CallError::Rejected(why)), Some(bare)) if ProtocolViolation == why => {
-            let Some(request) = released::request(bare.request) else {
-                return Err(CallError::Application(released::outdated().into()));
+            let Some(request) = bare.request.downgraded() else {
+                return Err(CallError::Application(Fault::Refused(released::outdated())));
             };
             Box::pin(calls.call_peer(server, Envelope::Bare(Call { request, ..bare }))).await
         }
@@ -171,12 +173,44 @@ pub(crate) struct Repair {
 }
 
 impl Request {
+    pub(crate) const fn class(&self) -> Class {
+        match self {
+            Self::Hello { .. } | Self::List => Class::Handshake,
+            Self::Status
+            | Self::Seek(_)
+            | Self::Fetch { .. }
+            | Self::Pending(..)
+            | Self::Preview(_) => Class::Read,
+            // A claim whose answer is lost only delays its items until their leases end.
+            Self::Read(_) | Self::Select { .. } | Self::Claim(..) | Self::Lease(..) => Class::Poll,
+            Self::Execute(..) | Self::Repair(..) => Class::Write,
+        }
+    }
+
+    /// Every write has a sequence number in a session.
+    pub(crate) const fn repeat(&self) -> Repeat {
+        if matches!(self.class(), Class::Write) {
+            Repeat::Idempotently
+        } else {
+            Repeat::Freely
+        }
+    }
+
     /// Returns whether the keeper may wait for items.
     pub(crate) const fn waits(&self) -> bool {
-        matches!(
-            self,
-            Self::Read(_) | Self::Select { .. } | Self::Claim(..) | Self::Lease(..)
-        )
+        matches!(self.class(), Class::Poll)
+    }
+
+    /// Returns the nearest request that 0.6.0 knows.
+    fn downgraded(self) -> Option<Self> {
+        match self {
+            Self::Execute(turn, new) => Some(Self::Execute(turn, released::operation(new)?)),
+            Self::Lease(turn, claim, worker) => {
+                worker.filter.is_none().then_some(Self::Claim(turn, claim))
+            }
+            Self::Select { .. } | Self::Pending(..) | Self::Repair(..) | Self::Preview(_) => None,
+            request => Some(request),
+        }
     }
 
     /// Returns whether the request is small, and takes one commit that may be repeated.
@@ -243,7 +277,7 @@ pub(crate) enum Answer {
         at: Place,
         records: Bytes,
     },
-    /// A command's outcome, with the records that a claim has leased, or [the end](encode_end) before a publish.
+    /// A command's outcome, with the records that a claim has leased, or [the end](released::encode_end) before a publish.
     Done(Outcome, Bytes),
     /// The consumer group has acknowledged every item.
     Drained,
@@ -261,59 +295,18 @@ pub(crate) enum Answer {
     Count(u64),
 }
 
-/// Encodes where a topic ended before a publish, which tells new items from repeats. 0.7.0 neither sends nor reads it.
-pub(crate) fn encode_end(end: Option<u64>) -> Bytes {
-    end.map_or_else(Bytes::new, |end| Bytes::copy_from_slice(&end.to_le_bytes()))
-}
-
-pub(crate) fn decode_end(bytes: &[u8]) -> Option<u64> {
-    bytes.first_chunk().copied().map(u64::from_le_bytes)
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Fault {
-    /// The request had no effect, and repeating it would not help.
-    Refused(#[serde(with = "released::error")] Error),
-    /// The request had no effect, but may succeed later or at another keeper.
-    Offline(String),
-    /// The request may have taken effect.
-    Unknown(String),
-}
-
-impl From<Error> for Fault {
-    fn from(error: Error) -> Self {
-        Self::Refused(error)
-    }
-}
-
-impl From<Refusal> for Fault {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal.into())
-    }
-}
-
-impl From<Fault> for Error {
-    fn from(fault: Fault) -> Self {
-        match fault {
-            Fault::Refused(error) => error,
-            Fault::Offline(why) => Self::Unavailable(why),
-            Fault::Unknown(why) => Self::Unknown(why),
-        }
-    }
-}
-
 /// Checks the current tickets of a node.
 pub(crate) async fn admit(
     discovery: &Discovery,
     policy: &Policy,
     peer: &PeerId,
-) -> Result<(), Fault> {
+) -> Result<(), Refusal> {
     if !policy.needs_tickets() {
         return Ok(());
     }
     let info = discovery
         .any_entry(peer)
-        .ok_or_else(|| Fault::Offline("a node's tickets are not known yet".to_owned()))?;
+        .ok_or_else(|| Refusal::offline("a node's tickets are not known yet".to_owned()))?;
     check_tickets(discovery, policy, &info).await
 }
 
@@ -322,7 +315,7 @@ pub(crate) async fn admit_client(
     discovery: &Discovery,
     policy: &Policy,
     client: &PeerInfo,
-) -> Result<(), Fault> {
+) -> Result<(), Refusal> {
     if client.is_guest() {
         check_tickets(discovery, policy, client).await
     } else {
@@ -334,14 +327,14 @@ async fn check_tickets(
     discovery: &Discovery,
     policy: &Policy,
     peer: &PeerInfo,
-) -> Result<(), Fault> {
+) -> Result<(), Refusal> {
     match policy
         .admit_when_decided(peer, discovery.links().limits())
         .await
     {
         Ok(_) => Ok(()),
         Err(why) if why == Denial::UNDECIDED || why == Denial::PENDING => {
-            Err(Fault::Offline(why.to_string()))
+            Err(Refusal::offline(why.to_string()))
         }
         Err(why) => Err(Error::NotAllowed(format!(
             "node {} has no valid ticket ({why})",

@@ -11,6 +11,7 @@ pub(crate) mod inspection;
 pub(crate) mod late;
 pub(crate) mod leases;
 mod log_once;
+pub(crate) mod logged;
 mod meter;
 pub(crate) mod paths;
 pub(crate) mod pinned;

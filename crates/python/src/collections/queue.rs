@@ -159,7 +159,7 @@ impl Queue {
                         node,
                         client: Arc::new(Owned::new(client)),
                         key_outline: of.key_outline().to_owned(),
-                        is_bounded: of.to_string().contains(", at most "),
+                        is_bounded: of.is_bounded(),
                     },
                     key_form,
                 ))

@@ -5,7 +5,6 @@ use {
     crate::{
         codec::{Data, Payload, Raw},
         failure::{Failure, Result},
-        logging::ALREADY_LOGGED,
         node::Node,
         operation::{Operation, Seconds},
         runtime::{self, Owned},
@@ -160,7 +159,7 @@ impl Call {
 
 /// Makes the library answer `HandlerFailure`. Unlike `panic!`, this prints nothing.
 fn fail() -> ! {
-    resume_unwind(Box::new(ALREADY_LOGGED))
+    resume_unwind(Box::new(mosaik::gateway::AlreadyLogged))
 }
 
 impl Drop for Call {

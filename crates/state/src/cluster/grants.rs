@@ -144,6 +144,10 @@ impl Serial {
         Self::new(key, u64::MAX)
     }
 
+    pub const fn is_lasting(self) -> bool {
+        matches!(self.0, [.., 0xff, 0xff])
+    }
+
     pub fn has_expired(self, now: u64) -> bool {
         u64::from(u16::from_be_bytes([self.0[6], self.0[7]])) < now / DAY_MS
     }
@@ -162,13 +166,6 @@ pub enum Change {
     Revoke(Vec<Grant>),
     Limit(String, Amount),
     RevokeCredentials(Serial),
-}
-
-impl Change {
-    /// Returns the change that only ends the warning after a restore. It lifts the limit of an id that no object has.
-    pub fn confirmation() -> Self {
-        Self::Limit(Digest::zero().to_string(), Amount::UNLIMITED)
-    }
 }
 
 pub fn check_service(name: &str) -> Result<(), String> {

@@ -1,7 +1,10 @@
 //! Clusters, epochs and generations, and what clients and servers conclude from them.
 
 use {
-    crate::collections::planted::planted,
+    crate::{
+        collections::planted::planted,
+        request::{NoObject, Refusal},
+    },
     core::fmt,
     serde::{Deserialize, Serialize},
 };
@@ -43,6 +46,16 @@ impl Stamp {
             && (earlier.generation.is_none()
                 || self.generation == earlier.generation
                 || planted("continues-any-generation"))
+    }
+
+    /// Succeeds if a server with this stamp may answer a client that has `expected` other data, or the same.
+    pub fn meets(&self, expected: &Self, is_handshake: bool) -> Result<(), Refusal<NoObject>> {
+        self.follows(expected)?;
+        if is_handshake || self.continues(expected) {
+            Ok(())
+        } else {
+            Err(Refusal::temporary("the data has been restored or replaced"))
+        }
     }
 
     /// Succeeds if a client that has seen `earlier` may use the server with this stamp.
@@ -113,6 +126,21 @@ impl Trust {
 
     pub const fn is_pinned(&self) -> bool {
         self.is_pinned
+    }
+
+    /// Returns the stamp for a request of the handle with this history. Fails if the handle needs a new handshake,
+    /// because another handle has seen a later epoch.
+    pub fn expectation(
+        &self,
+        history: &History,
+        is_handshake: bool,
+    ) -> Result<Option<Stamp>, Distrust> {
+        let generation = history.stamp.and_then(|stamp| stamp.generation);
+        let latest = self.seen.map(|seen| Stamp { generation, ..seen });
+        match history.stamp.zip(latest) {
+            Some((own, latest)) if !is_handshake => own.follows(&latest).map(|()| Some(own)),
+            _ => Ok(latest),
+        }
     }
 
     /// Checks the stamp of a server's reply. The first one decides the cluster.

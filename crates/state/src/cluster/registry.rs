@@ -6,7 +6,11 @@ use {
         grants::{Change, Grants, Target},
         roster::{Amendment, Roster},
     },
-    crate::{collections::planted::planted, topics::DEAD},
+    crate::{
+        collections::planted::planted,
+        compat::{RAISED, UPGRADED},
+        topics::DEAD,
+    },
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::collections::{BTreeMap, BTreeSet, VecDeque},
@@ -24,10 +28,6 @@ pub const MAX_NODES: usize = 64;
 pub const MIN_UNWRITTEN: usize = 64;
 const MIN_UNWRITTEN_OF_PREFIX: u64 = 16;
 const MAX_EPOCHS: usize = 1_024;
-/// Starts a snapshot that has a [`Directory`]. It is no valid length, so 0.6.0 refuses such a snapshot.
-const UPGRADED: &[u8] = &[0xff; 10];
-/// Starts a snapshot above [`Level::FIRST`], before the level. It is no valid length either, so 0.7.0 refuses such a snapshot.
-const RAISED: &[u8] = &[0xfe; 10];
 
 /// Add variants last. Those after `Change` wait until no keeper runs 0.6.0, and `Begin` is the first of them.
 /// Those after `Raise` need [`Level::SECOND`].

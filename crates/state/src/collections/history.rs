@@ -61,6 +61,14 @@ impl Notes {
         }
     }
 
+    pub(super) fn want_changes(&mut self) {
+        self.changes.get_or_insert_default();
+    }
+
+    pub(super) fn last_written(&self) -> Option<&Item> {
+        self.changes.as_ref()?.last()?.items()[1]
+    }
+
     /// Clones `item` for a change notification, or returns `None` if there are no watchers.
     pub fn keep(&self, item: &Item) -> Option<Item> {
         self.changes.is_some().then(|| item.clone())

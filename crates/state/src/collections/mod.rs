@@ -18,6 +18,7 @@ mod queue;
 mod refused;
 mod remark;
 mod schema;
+pub mod sessions;
 mod single;
 pub mod snapshot;
 pub mod succession;

@@ -25,6 +25,11 @@ impl Refused {
         self.indices.push_back(index);
     }
 
+    /// Returns the index of the latest command without effect, or zero.
+    pub fn latest(&self) -> u64 {
+        self.indices.back().copied().unwrap_or(self.forgotten)
+    }
+
     /// Returns whether the command at `index` had an effect, or `None` if it is too old to tell.
     pub fn had_effect(&self, index: u64) -> Option<bool> {
         (index > self.forgotten).then(|| self.indices.binary_search(&index).is_err())

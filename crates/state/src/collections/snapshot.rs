@@ -5,6 +5,7 @@ use {
         Clock, Cx, Declared, Fence, Fences, Fingerprint, Item, Notes, Refused, Remark, Schemas,
         State, Timers, Token,
         merge::Reports,
+        sessions::{self, SESSIONS_REVISION, Sessions, Tag},
         succession::{Succession, Transition},
         timers::Epoch,
     },
@@ -13,7 +14,10 @@ use {
         codec::{EncodeError, try_serialize},
     },
     serde::{Deserialize, Serialize},
-    std::io::{self, Read, Write},
+    std::{
+        io::{self, Read, Write},
+        sync::Arc,
+    },
 };
 
 const FORMAT: u8 = 1;
@@ -25,6 +29,8 @@ const SALTED_FORMAT: u8 = 3;
 /// The format of a state that has had a [`Transition`]: its [`Succession`], followed by one of the
 /// other formats.
 const SUCCESSION_FORMAT: u8 = 4;
+/// The format of a state with [`Sessions`]: those, followed by one of the other formats.
+const SESSIONS_FORMAT: u8 = 5;
 /// The protocol revision that [`Command::Transition`] needs.
 pub const SUCCESSION_REVISION: u8 = 3;
 /// The protocol revision that an [extended](State::is_extended) state needs.
@@ -50,6 +56,8 @@ pub struct Content<S> {
     pub succession: Succession,
     /// Reports of merge conflicts. `digest` omits them, as older mosaik versions do not save them.
     pub reports: Reports,
+    /// `None` until a client has written in a session.
+    pub sessions: Option<Arc<Sessions>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,11 +132,13 @@ impl<S: State> Content<S> {
             fences: Fences::default(),
             succession: Succession::default(),
             reports: Reports::default(),
+            sessions: None,
         }
     }
 
     pub fn clear(&mut self) {
         self.state.clear();
+        self.sessions = None;
         (self.reports, self.succession) = Default::default();
         (self.version, self.refused) = (0, Refused::default());
         (self.schemas, self.fences) = (Schemas::default(), Fences::default());
@@ -141,18 +151,31 @@ impl<S: State> Content<S> {
             return;
         }
         let operations: Vec<S::Operation<'a>> = commands
-            .filter_map(|command| match postcard::from_bytes(command) {
-                Ok(Command::Operate(_, operation) | Command::Fenced(_, _, operation)) => {
-                    Some(operation)
-                }
-                _ => None,
-            })
+            .filter_map(
+                |command| match postcard::from_bytes(sessions::untagged(command)) {
+                    Ok(Command::Operate(_, operation) | Command::Fenced(_, _, operation)) => {
+                        Some(operation)
+                    }
+                    _ => None,
+                },
+            )
             .collect();
         self.state.touch(&operations);
     }
 
     /// Applies a command. A malformed command has no effect.
     pub fn apply(&mut self, bytes: &[u8], cx: Cx, notes: &mut Notes) {
+        if let Some((tag, command)) = Tag::split(bytes) {
+            return self.apply_tagged(&tag, command, cx, notes);
+        }
+        if bytes == sessions::END {
+            self.sessions = None;
+        }
+        self.apply_untagged(bytes, cx, notes);
+    }
+
+    /// Returns whether the command had an effect.
+    pub(super) fn apply_untagged(&mut self, bytes: &[u8], cx: Cx, notes: &mut Notes) -> bool {
         let (command, trailer) = match postcard::take_from_bytes(bytes) {
             Ok((command, trailer)) => (Ok(command), trailer),
             Err(error) => (Err(error), &[][..]),
@@ -213,6 +236,7 @@ impl<S: State> Content<S> {
             }
         }
         self.version = cx.index;
+        has_effect
     }
 
     /// Returns whether the command with this index had an effect; `None` if that is not known.
@@ -229,6 +253,15 @@ impl<S: State> Content<S> {
 
     /// Returns the protocol revision that a member needs to hold this content.
     pub fn revision(&self) -> u8 {
+        if self.sessions.is_some() {
+            SESSIONS_REVISION
+        } else {
+            self.lasting_revision()
+        }
+    }
+
+    /// Like [`Self::revision`], once the sessions have ended.
+    pub fn lasting_revision(&self) -> u8 {
         match self.salt() {
             _ if self.state.is_extended() => EXTENDED_REVISION,
             _ if self.succession.transitions > 0 => SUCCESSION_REVISION,
@@ -242,6 +275,14 @@ impl<S: State> Content<S> {
         let saved =
             (self.succession.transitions > 0).then(|| postcard::to_stdvec(&self.succession));
         saved.transpose().map_err(damaged)
+    }
+
+    fn saved_sessions(&self) -> io::Result<Option<Vec<u8>>> {
+        self.sessions
+            .as_deref()
+            .map(postcard::to_stdvec)
+            .transpose()
+            .map_err(damaged)
     }
 
     fn head(&self) -> io::Result<Vec<u8>> {
@@ -262,6 +303,13 @@ impl<S: State> Content<S> {
         fn part(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
             out.write_all(&(bytes.len() as u32).to_le_bytes())?;
             out.write_all(bytes)
+        }
+        if let Some(sessions) = self
+            .saved_sessions()?
+            .filter(|_| !super::planted::planted("saves-no-sessions"))
+        {
+            out.write_all(&[SESSIONS_FORMAT])?;
+            part(out, &sessions)?;
         }
         if let Some(succession) = self.saved_succession()? {
             out.write_all(&[SUCCESSION_FORMAT])?;
@@ -302,6 +350,12 @@ impl<S: State> Content<S> {
         let mut format = [0];
         from.read_exact(&mut format)?;
         let (mut buffer, mut succession) = (Vec::new(), Succession::default());
+        let mut sessions = None;
+        if format == [SESSIONS_FORMAT] {
+            read_part(from, &mut buffer)?;
+            sessions = Some(Arc::new(postcard::from_bytes(&buffer).map_err(damaged)?));
+            from.read_exact(&mut format)?;
+        }
         if format == [SUCCESSION_FORMAT] {
             read_part(from, &mut buffer)?;
             succession = postcard::from_bytes(&buffer).map_err(damaged)?;
@@ -323,6 +377,7 @@ impl<S: State> Content<S> {
         let mut content = Self::new(empty);
         (content.version, content.refused) = (head.version, head.refused);
         content.succession = succession;
+        content.sessions = sessions;
         content.fences = Fences::restore(head.fences);
         content.restore_clock(head.clock);
         for schema in &head.schemas {
@@ -413,13 +468,13 @@ impl<S: State> Content<S> {
         let end = self.state.is_upgraded().then(Vec::new);
         let salt = self.salt().map(|salt| salt.to_le_bytes().to_vec());
         let parts = timers.chain(self.state.records()).chain(end).chain(salt);
-        let head =
-            parts
-                .chain(self.saved_succession()?)
-                .fold(Digest::hash(&head), |digest, part| {
-                    bytes += part.len();
-                    digest.derive(part)
-                });
+        let head = parts
+            .chain(self.saved_succession()?)
+            .chain(self.saved_sessions()?)
+            .fold(Digest::hash(&head), |digest, part| {
+                bytes += part.len();
+                digest.derive(part)
+            });
         Ok((head.derive(sum), bytes as u64))
     }
 }

@@ -160,22 +160,6 @@ impl Operation {
                 })
         )
     }
-
-    /// Removes these segments, of which no copy is left. Clients leave the list to the keeper. The outcome is
-    /// `Published`, with the offsets that were given up.
-    pub fn accept_loss(lost: impl IntoIterator<Item = super::Segment>) -> Self {
-        // No group has an empty name, so no earlier log has this command.
-        Self::Buried(
-            String::new(),
-            lost.into_iter()
-                .map(|it| (it.start.offset, it.end.offset))
-                .collect(),
-        )
-    }
-
-    pub fn is_accept_loss(&self) -> bool {
-        matches!(self, Self::Buried(group, _) if group.is_empty())
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,7 @@ impl State {
             })
             .collect();
         lost.sort_unstable();
-        Operation::Buried(String::new(), lost)
+        Operation::loss(lost)
     }
 
     /// Gives up kept items, and returns their offsets. A group that has yet to pass one in the log misses it there.

@@ -25,7 +25,10 @@ mod snapshot;
 mod tests;
 
 use {
-    crate::work::{MAX_WORKER_BYTES, clip},
+    crate::{
+        compat::is_loss,
+        work::{MAX_WORKER_BYTES, clip},
+    },
     command::key_hash,
     delays::Line,
     kept::Table,
@@ -327,7 +330,7 @@ impl State {
                     .filter_map(|(it, index)| (!group.settle(it, now)).then_some(index));
                 return Ok(Outcome::Settled(stale.collect()));
             }
-            Operation::Buried(name, lost) if name.is_empty() => return Ok(self.accept_loss(&lost)),
+            Operation::Buried(name, lost) if is_loss(&name) => return Ok(self.accept_loss(&lost)),
             Operation::Buried(name, letters) => {
                 let group = self.group(&name)?;
                 for (offset, token) in letters {

@@ -4,14 +4,12 @@
 //! [`NO_ORIGIN`] for an empty one.
 
 use {
-    crate::collections::Raw,
+    crate::{collections::Raw, compat::NO_ORIGIN},
     serde::{Deserialize, Serialize},
 };
 
 /// The limit on an item's encoded headers: their names and values, with about two more bytes for each.
 pub const MAX_HEADER_BYTES: usize = 4 << 10;
-/// A text of one byte that is not UTF-8.
-const NO_ORIGIN: [u8; 2] = [1, 0xff];
 
 /// The stored form of `mosaik::topics::DeadLetter`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

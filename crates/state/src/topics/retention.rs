@@ -1,6 +1,9 @@
 //! Removes the oldest segments, and refuses items for which that makes no room.
 
-use super::{Refusal, Segment, Settings, State};
+use {
+    super::{Refusal, Segment, Settings, State},
+    crate::compat::DELAYED_ITEMS,
+};
 
 impl State {
     /// Returns the size of the items: the log, and those that are kept outside it.
@@ -40,7 +43,7 @@ impl State {
         let busy = self.groups.iter().filter(|(_, it)| !self.is_drained(it));
         busy.max_by_key(|(_, it)| self.lag(it))
             .filter(|_| self.kept.len > self.kept.waiting)
-            .map_or("", |(name, _)| name)
+            .map_or(DELAYED_ITEMS, |(name, _)| name)
     }
 
     /// Returns the group because of which publishers are refused. The name is empty if delayed items fill the topic.

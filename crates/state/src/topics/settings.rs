@@ -8,7 +8,6 @@ use {
 };
 
 const MAX_VALIDATORS: usize = 16;
-const WORKER_MARK: &[u8; 8] = b"\0worker\0";
 
 /// The stored form of `mosaik::topics::WhenFull`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,20 +27,6 @@ pub struct Rules {
 impl Rules {
     pub fn all(&self) -> impl Iterator<Item = &Digest> {
         self.publishers.union(&self.readers)
-    }
-
-    /// Marks a signature as a rule for workers. A server of 0.6.0 lacks such a validator, and so refuses them.
-    pub fn for_workers(signature: &Digest) -> Digest {
-        let mut bytes = *signature.as_bytes();
-        bytes[32 - WORKER_MARK.len()..].copy_from_slice(WORKER_MARK);
-        Digest::from_bytes(bytes)
-    }
-
-    /// Returns the rules for readers and workers alike, and those for workers only.
-    pub fn readers_and_workers(&self) -> (BTreeSet<Digest>, BTreeSet<Digest>) {
-        self.readers
-            .iter()
-            .partition(|it| !it.as_bytes().ends_with(WORKER_MARK))
     }
 
     /// A program that states no rule for workers keeps running when the topic gets one.

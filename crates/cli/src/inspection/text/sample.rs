@@ -44,6 +44,7 @@ pub(crate) fn overview(count: usize) -> Overview {
             NodeState::Up
         },
         note: (at == 3).then(|| "its process has ended".into()),
+        silence: None,
         is_local: true,
         process: Some(4000 + at as u32),
         version: Some("0.1.0".into()),

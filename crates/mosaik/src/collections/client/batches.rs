@@ -1,4 +1,4 @@
-//! [`Session`]: sends the operations of a handle and its clones in batches.
+//! [`Batcher`]: sends the operations of a handle and its clones in batches.
 //!
 //! One batch of writes is in flight at a time, which keeps their order, and one of reads.
 
@@ -22,13 +22,13 @@ const MAX_YIELDS: usize = 8;
 const MAX_WAITING: usize = 65_536;
 const MAX_WAITING_BYTES: usize = 64 << 20;
 
-pub(super) struct Session {
+pub(super) struct Batcher {
     pub(super) connection: Arc<Connection>,
     /// The hashes of the jobs that this program cannot decode.
     pub(super) skipped: Mutex<Vec<Digest>>,
     reads: Mutex<Lane<Read>>,
     writes: Mutex<Lane<Write>>,
-    finding: Arc<AbortOnDropHandle<()>>,
+    handshakes: Arc<AbortOnDropHandle<()>>,
     /// The timeout that the program has set.
     pub(super) timeout: Option<Duration>,
 }
@@ -58,16 +58,21 @@ impl<T> Default for Lane<T> {
 pub(super) trait Operation: Clone + Send + Sync + 'static {
     const REQUEST: fn(Vec<Self>) -> Request;
 
-    fn lane(session: &Session) -> &Mutex<Lane<Self>>;
+    fn lane(batcher: &Batcher) -> &Mutex<Lane<Self>>;
 
     fn bytes(&self) -> usize;
+
+    /// A server without sessions fails a whole batch that has ids, so writes without one go in other batches.
+    fn has_id(&self) -> bool {
+        false
+    }
 }
 
 impl Operation for Read {
     const REQUEST: fn(Vec<Self>) -> Request = Request::Read;
 
-    fn lane(session: &Session) -> &Mutex<Lane<Self>> {
-        &session.reads
+    fn lane(batcher: &Batcher) -> &Mutex<Lane<Self>> {
+        &batcher.reads
     }
 
     fn bytes(&self) -> usize {
@@ -81,8 +86,12 @@ impl Operation for Read {
 impl Operation for Write {
     const REQUEST: fn(Vec<Self>) -> Request = Request::Write;
 
-    fn lane(session: &Session) -> &Mutex<Lane<Self>> {
-        &session.writes
+    fn lane(batcher: &Batcher) -> &Mutex<Lane<Self>> {
+        &batcher.writes
+    }
+
+    fn has_id(&self) -> bool {
+        self.id.is_some()
     }
 
     fn bytes(&self) -> usize {
@@ -99,7 +108,10 @@ impl<T: Operation> Lane<T> {
     /// Takes the next batch. If that is empty, the sending task must end.
     fn take(&mut self) -> Vec<Waiting<T>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
+        let has_id = |next: &Waiting<T>| next.operation.has_id();
+        let first = self.waiting.front().map(has_id);
         while batch.len() < MAX_BATCH
+            && self.waiting.front().map(has_id) == first
             && bytes < BATCH_BYTES
             && let Some(next) = self.waiting.pop_front()
         {
@@ -112,14 +124,14 @@ impl<T: Operation> Lane<T> {
     }
 }
 
-impl Session {
-    pub(super) fn new(connection: Arc<Connection>, finding: Arc<AbortOnDropHandle<()>>) -> Self {
+impl Batcher {
+    pub(super) fn new(connection: Arc<Connection>, handshakes: Arc<AbortOnDropHandle<()>>) -> Self {
         Self {
             connection,
             skipped: Mutex::default(),
             reads: Mutex::default(),
             writes: Mutex::default(),
-            finding,
+            handshakes,
             timeout: None,
         }
     }
@@ -128,7 +140,7 @@ impl Session {
     pub(super) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout: Some(timeout.min(MAX_TIMEOUT)),
-            ..Self::new(Arc::clone(&self.connection), Arc::clone(&self.finding))
+            ..Self::new(Arc::clone(&self.connection), Arc::clone(&self.handshakes))
         }
     }
 
@@ -157,7 +169,7 @@ impl Session {
         if !is_sending {
             // A closing node waits briefly for this task, so that releases still arrive.
             let sender = Sender::<T> {
-                session: Arc::clone(self),
+                batcher: Arc::clone(self),
                 lane: Some(T::lane),
             };
             self.connection
@@ -176,11 +188,11 @@ impl Session {
     }
 }
 
-type LaneOf<T> = fn(&Session) -> &Mutex<Lane<T>>;
+type LaneOf<T> = fn(&Batcher) -> &Mutex<Lane<T>>;
 
 /// The task that empties a lane. If the node's end cancels the task, the waiting operations fail.
 struct Sender<T> {
-    session: Arc<Session>,
+    batcher: Arc<Batcher>,
     /// `None` once the lane was found empty, and may have another task.
     lane: Option<LaneOf<T>>,
 }
@@ -188,7 +200,7 @@ struct Sender<T> {
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
         if let Some(lane) = self.lane {
-            *lane(&self.session).lock() = Lane::default();
+            *lane(&self.batcher).lock() = Lane::default();
         }
     }
 }
@@ -200,11 +212,11 @@ impl<T: Operation> Sender<T> {
             // Callers that have just been answered get to join the batch, even from other threads.
             for _ in 0..MAX_YIELDS {
                 tokio::task::yield_now().await;
-                if T::lane(&self.session).lock().waiting.len() >= expected {
+                if T::lane(&self.batcher).lock().waiting.len() >= expected {
                     break;
                 }
             }
-            let mut batch = T::lane(&self.session).lock().take();
+            let mut batch = T::lane(&self.batcher).lock().take();
             if batch.is_empty() {
                 self.lane = None;
                 return;
@@ -212,9 +224,9 @@ impl<T: Operation> Sender<T> {
             while let Some(last) = batch.last() {
                 let request = T::REQUEST(batch.iter().map(|it| it.operation.clone()).collect());
                 let answers = self
-                    .session
+                    .batcher
                     .connection
-                    .exchange(&request, last.deadline, self.session.timeout.is_some())
+                    .exchange(&request, last.deadline, self.batcher.timeout.is_some())
                     .await;
                 let mut answers = answers.unwrap_or_else(|fault| vec![Err(fault); batch.len()]);
                 if request.is_write() || answers.len() > batch.len() {
@@ -227,7 +239,7 @@ impl<T: Operation> Sender<T> {
                 {
                     answers.truncate(last + 1);
                 }
-                expected = T::lane(&self.session).lock().waiting.len() + answers.len();
+                expected = T::lane(&self.batcher).lock().waiting.len() + answers.len();
                 for (waiting, answer) in batch.drain(..answers.len()).zip(answers) {
                     // The caller may have been cancelled.
                     let _ = waiting.answer.send(answer);

@@ -1,4 +1,4 @@
-//! [`Connection`]: calls the node that serves a collection, and repeats what is safe to repeat.
+//! [`Connection`]: calls the node that serves a collection.
 
 use {
     super::Excerpt,
@@ -7,7 +7,7 @@ use {
             reading::Access,
             service::{
                 self, Pages,
-                wire::{self, Answer, Call, Fault, Page, Reply, Request, Scan, Types},
+                wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, Types},
             },
             site::Site,
             state::{Item, Schemas, State},
@@ -17,17 +17,21 @@ use {
             GroupConfig,
             naming::{CALL, SCAN},
         },
+        network::keepers::refusals,
         tickets::Policy,
         util::{GroupId, PeerId, leases::history_mark},
     },
     core::{
-        pin::pin,
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
     },
     futures::{StreamExt, TryStreamExt},
     mosaik_primitives::Datum,
-    mosaik_state::cluster::{History, Stamp},
+    mosaik_state::{
+        cluster::{History, Stamp},
+        request::Session,
+        topics::Turn,
+    },
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::{
@@ -41,7 +45,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a server takes to give up.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a call takes before its server is checked, and how long it may go on once another is chosen.
-const SLOW_CALL_THRESHOLD: Duration = Duration::from_millis(500);
+pub(super) const SLOW_CALL_THRESHOLD: Duration = Duration::from_millis(500);
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 pub(in crate::collections) struct Calls {
@@ -79,10 +83,10 @@ pub(super) struct Connection {
     /// A server acknowledges writes, so it needs a writer's tickets.
     pub(super) servers: Policy,
     pub(super) access: Access<Excerpt>,
-    /// The node that has proven that it can serve, which may be this one. `Offline` while there is none.
-    pub(super) server: watch::Sender<Result<PeerId, Fault>>,
-    /// Asks `finding` to check the server.
-    pub(super) doubt: Notify,
+    /// The node that has proven that it can serve, which may be this one. Otherwise, why there is none.
+    pub(super) server: watch::Sender<Result<PeerId, Refusal>>,
+    /// Asks `handshakes` to check the server.
+    pub(super) recheck: Notify,
     /// Why no server that takes writes has been found for a while.
     pub(super) absence: Mutex<Option<String>>,
     /// Why the keepers have come to object to a collection that works.
@@ -93,20 +97,14 @@ pub(super) struct Connection {
     pub(super) history: Mutex<History>,
     pub(super) is_without_keepers: bool,
     pub(super) has_new_meaning: AtomicBool,
+    /// The collection's latest known version, if the chosen server takes writes in sessions.
+    pub(super) session_version: Mutex<Option<u64>>,
+    /// The sessions that no batch is using. Reusing them keeps the servers' table small.
+    pub(super) idle_sessions: Mutex<Vec<Session>>,
 }
 
 fn fault(error: CallError<Fault>) -> Fault {
-    match error {
-        CallError::Application(fault) => fault,
-        error => {
-            tracing::debug!(%error, "a call to a collection's server failed");
-            if error.has_run() == Some(false) {
-                Fault::Offline
-            } else {
-                Fault::Unknown
-            }
-        }
-    }
+    refusals::of_call(error, Refusal::from).into()
 }
 
 impl Connection {
@@ -132,44 +130,48 @@ impl Connection {
         });
     }
 
-    fn expectation(&self, is_greeting: bool) -> Result<Option<Stamp>, Fault> {
+    fn expectation(&self, is_handshake: bool) -> Result<Option<Stamp>, Fault> {
         self.site
             .locator
-            .expectation(&self.history.lock(), is_greeting)
+            .expectation(&self.history.lock(), is_handshake)
             .map_err(|_| Fault::Offline)
     }
 
-    fn as_client(&self, history: Option<Stamp>) -> service::Client {
-        service::Client {
+    fn as_client(&self, history: Option<Stamp>) -> service::Sender {
+        service::Sender {
             peer: self.site.discovery.my_info(),
             history,
         }
     }
 
     /// Checks that a reply is from this node's cluster, and about this handle's data.
-    fn accept(&self, server: PeerId, stamp: Option<Stamp>, is_greeting: bool) -> Result<(), Fault> {
+    fn accept(
+        &self,
+        server: PeerId,
+        stamp: Option<Stamp>,
+        is_handshake: bool,
+    ) -> Result<(), Refusal> {
         let (locator, mut history) = (&self.site.locator, self.history.lock());
         let needs_server = !self.is_without_keepers
             && server != self.local()
             && (self.site.keepers.is_some() || history.stamp.is_some() || locator.is_pinned());
         if stamp.is_some() || needs_server {
-            locator.accept(stamp).map_err(|why| {
-                if is_greeting {
-                    Fault::Invalid(why.to_string())
-                } else {
-                    Fault::Unknown
-                }
-            })?;
+            locator
+                .accept(stamp)
+                .map_err(|why| Refusal::unconfirmed(why.to_string()))?;
         } else if server == self.local() {
             // This node's replica follows the cluster by itself.
             history.stamp = None;
         }
-        if is_greeting && history.greeted(stamp) {
+        if is_handshake && history.greeted(stamp) {
             self.access
                 .store
                 .edit(|content| content.schemas = Schemas::default());
         }
-        history.answered(stamp).then_some(()).ok_or(Fault::Unknown)
+        history
+            .answered(stamp)
+            .then_some(())
+            .ok_or_else(|| Refusal::unconfirmed("the collection has been restored or replaced"))
     }
 
     async fn call<T>(
@@ -178,16 +180,14 @@ impl Connection {
         stamp: Option<u64>,
         history: Option<Stamp>,
         body: T,
-    ) -> Result<Call<T>, Fault> {
+    ) -> Result<Call<T>, Refusal> {
         if let Some(access) = self
             .site
             .discovery
             .access()
             .filter(|_| !self.is_without_keepers)
         {
-            access
-                .check_own()
-                .map_err(|why| Fault::NotKept(why.to_string()))?;
+            access.check_own()?;
             self.site
                 .discovery
                 .any_entry(server)
@@ -210,15 +210,21 @@ impl Connection {
             stamp,
             body,
             history,
+            sequence: None,
         })
     }
 
     /// Sends a request once.
     #[mosaik_macros::precompiled]
-    pub(super) async fn ask(&self, server: PeerId, request: Request) -> Result<Reply, Fault> {
-        let is_greeting = matches!(request, Request::Hello);
-        let history = self.expectation(is_greeting)?;
-        let stamp = (!is_greeting).then(|| self.access.store.read().schemas.stamp());
+    pub(super) async fn ask(
+        &self,
+        server: PeerId,
+        sequence: Option<Turn>,
+        request: Request,
+    ) -> Result<Reply, Refusal> {
+        let is_handshake = matches!(request, Request::Hello);
+        let history = self.expectation(is_handshake)?;
+        let stamp = (!is_handshake).then(|| self.access.store.read().schemas.stamp());
         let mut reply = if server == self.local() {
             let service = self
                 .site
@@ -226,42 +232,61 @@ impl Connection {
                 .get(self.config.group_id())
                 .ok_or(Fault::Offline)?;
             service
-                .reply(&self.site, &self.as_client(history), stamp, request)
+                .reply(
+                    &self.site,
+                    &self.as_client(history),
+                    stamp,
+                    sequence,
+                    request,
+                )
                 .await?
         } else {
             let call = self.call(&server, stamp, history, request).await?;
-            let reply = Box::pin(self.calls.requests.call_peer(&server, call))
-                .await
-                .map_err(fault)?;
+            let reply = Box::pin(
+                self.calls
+                    .requests
+                    .call_peer(&server, Call { sequence, ..call }),
+            )
+            .await
+            .map_err(|error| refusals::of_call(error, |fault| fault.decode(is_handshake)))?;
             if !wire::is_proof(
                 &reply.proof,
                 &wire::proof(&self.config, &server, &self.local()),
             ) {
-                return Err(Fault::Unknown);
+                return Err(
+                    Refusal::unreachable("the node lacks the collection's key").uncertain(true)
+                );
             }
             reply
         };
-        self.accept(server, reply.history, is_greeting)?;
+        self.accept(server, reply.history, is_handshake)?;
         self.has_new_meaning
             .store(reply.has_new_meaning, Ordering::Relaxed);
         self.learn(reply.types.take());
         *self.successor.lock() = reply.successor;
+        if !is_handshake {
+            *self.session_version.lock() = reply.session_version;
+        }
         if reply.answers.is_empty() {
-            Err(Fault::Unknown)
+            Err(Fault::Unknown.into())
         } else if wire::is_declined(&reply.answers) {
-            Err(Fault::Offline)
+            Err(Fault::Offline.into())
         } else {
             Ok(reply)
         }
     }
 
-    pub(super) async fn chosen(&self, deadline: Instant) -> Result<PeerId, Fault> {
+    pub(super) async fn chosen(&self, deadline: Instant) -> Result<PeerId, Refusal> {
         let mut server = self.server.subscribe();
-        let found = timeout_at(deadline, server.wait_for(|it| *it != Err(Fault::Offline))).await;
+        let found = timeout_at(
+            deadline,
+            server.wait_for(|server| server.as_ref().err().is_none_or(Refusal::is_final)),
+        )
+        .await;
         found
             .ok()
             .and_then(Result::ok)
-            .map_or(Err(Fault::Offline), |it| it.clone())
+            .map_or_else(|| Err(Fault::Offline.into()), |server| server.clone())
     }
 
     /// Resolves a moment after another server than `server` has been chosen.
@@ -276,59 +301,12 @@ impl Connection {
         sleep(SLOW_CALL_THRESHOLD).await;
     }
 
-    /// Returns at least one answer. A write is sent again only if it certainly did not run.
-    /// If the deadline `is_strict`, it also ends a call that a server is working on.
-    #[mosaik_macros::precompiled]
-    pub(super) async fn exchange(
-        &self,
-        request: &Request,
-        deadline: Instant,
-        is_strict: bool,
-    ) -> Result<Vec<Result<Answer, Fault>>, Fault> {
-        loop {
-            let server = self.chosen(deadline).await?;
-            let abandoned = pin!(async {
-                sleep(if matches!(request, Request::Wait(_)) {
-                    wire::HEARTBEAT
-                } else {
-                    SLOW_CALL_THRESHOLD
-                })
-                .await;
-                self.doubt.notify_one();
-                self.replaced(server).await;
-            });
-            let outcome = tokio::select! {
-                biased;
-                outcome = self.ask(server, request.clone()) => outcome,
-                () = abandoned => Err(Fault::Unknown),
-                () = tokio::time::sleep_until(deadline), if is_strict => {
-                    self.doubt.notify_one();
-                    return Err(if request.is_write() { Fault::Unknown } else { Fault::Offline });
-                }
-            };
-            match outcome {
-                Ok(reply) => return Ok(reply.answers),
-                Err(fault @ (Fault::Offline | Fault::Unknown)) => {
-                    self.distrust(server);
-                    if fault == Fault::Unknown && request.is_write() {
-                        return Err(fault);
-                    }
-                }
-                Err(fault) => return Err(fault),
-            }
-            if Instant::now() >= deadline {
-                return Err(Fault::Offline);
-            }
-            sleep(RETRY_DELAY).await;
-        }
-    }
-
     /// Holds operations back until a server has answered again.
     pub(super) fn distrust(&self, server: PeerId) {
-        self.server.send_if_modified(|it| {
-            *it == Ok(server) && core::mem::replace(it, Err(Fault::Offline)).is_ok()
+        self.server.send_if_modified(|chosen| {
+            *chosen == Ok(server) && core::mem::replace(chosen, Err(Fault::Offline.into())).is_ok()
         });
-        self.doubt.notify_one();
+        self.recheck.notify_one();
     }
 
     /// Also returns the data that the pages are from.

@@ -15,9 +15,9 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Reads are linearizable. An operation that finds no server for 10 s fails with [`Error::Offline`]. A
-//! write is sent to another server only if it certainly did not run, and otherwise fails with
-//! [`Error::Unknown`]. [`dynamic`](super::dynamic) has the untyped forms.
+//! Reads are linearizable. An operation that finds no server for 10 s fails with [`Error::Offline`].
+//! If a server fails, a write is repeated on another one, and takes effect at most once. Without servers at feature level 2,
+//! it fails with [`Error::Unknown`] instead, unless it certainly did not run. [`dynamic`](super::dynamic) has the untyped forms.
 //!
 //! # Cancel safety
 //! Nothing is sent until a future is polled. Reads, claims and streams are cancel safe. A cancelled write
@@ -26,13 +26,14 @@
 mod batches;
 mod cell;
 mod connection;
-mod finding;
+mod handshakes;
 mod lock;
 mod map;
 pub(crate) mod pages;
 mod problems;
 mod queue;
 mod remote;
+mod route;
 mod set;
 mod streams;
 
@@ -108,6 +109,15 @@ macro_rules! client {
             /// Returns `true` if there is no entry.
             pub async fn is_empty(&self) -> Result<bool, Error<()>> {
                 Ok(self.len().await? == 0)
+            }
+
+            /// Returns a handle for one write, which takes effect at most once, even if another process repeats it with this id.
+            ///
+            /// A repeat returns the first result, and a different write with the id fails with [`Error::Invalid`]. A collection
+            /// remembers the ids of its latest 100,000 such writes that had an effect. Needs servers at feature level 2.
+            #[must_use = "writes of other handles do not carry the id"]
+            pub fn with_write_id(&self, id: impl AsRef<[u8]>) -> Self {
+                Self { remote: self.remote.with_write_id(id.as_ref()), ..self.clone() }
             }
 
             /// Returns a handle whose writes carry a fencing [`Token`]($crate::collections::Token).

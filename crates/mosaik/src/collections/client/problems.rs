@@ -30,7 +30,7 @@ impl Connection {
         while self.site.keepers.is_some() {
             sleep(REFRESH_INTERVAL).await;
             *self.objection.lock() = match self.keepers().await {
-                Err((Fault::NotKept(why), _)) => Some(why),
+                Err(refusal) if refusal.is_final() => Some(refusal.to_string()),
                 Err(_) => continue,
                 Ok(_) => None,
             };
@@ -72,7 +72,7 @@ impl Probe for Connection {
             )
         };
         let server = self.server.borrow().clone();
-        let finding = match server {
+        let finding = match server.map_err(Fault::from) {
             Ok(_) => self
                 .problem_of_content()
                 .or_else(|| self.absence.lock().clone().map(absent)),

@@ -3,9 +3,9 @@
 use {
     super::{
         Excerpt,
-        batches::Session,
+        batches::Batcher,
         connection::{Calls, Connection, RETRY_DELAY},
-        finding::{self, Migrating},
+        handshakes::{self, Migrating},
     },
     crate::{
         collections::{
@@ -19,7 +19,7 @@ use {
                 wire::{Answer, Author, Fault, Read, Request, Type, Write},
             },
             site::Site,
-            state::{Item, KeyHasher},
+            state::{Item, KeyHasher, sessions::WriteId},
         },
         network::Network,
         tickets::Policy,
@@ -43,7 +43,8 @@ const MAX_OPERATION_BYTES: usize = 16 << 20;
 #[derive(Clone)]
 pub(in crate::collections) struct Remote {
     pub(in crate::collections) access: Access<Excerpt>,
-    pub(super) session: Arc<Session>,
+    pub(super) batcher: Arc<Batcher>,
+    write_id: Option<WriteId>,
 }
 
 impl Deref for Remote {
@@ -104,8 +105,9 @@ impl Remote {
                 Fault::Invalid("the collection's secret is empty".to_owned())
             } else {
                 Fault::Offline
-            })),
-            doubt: Notify::new(),
+            }
+            .into())),
+            recheck: Notify::new(),
             absence: Mutex::default(),
             objection: Mutex::default(),
             logged: Mutex::default(),
@@ -113,6 +115,8 @@ impl Remote {
             history: Mutex::default(),
             is_without_keepers: opening.config.is_without_keepers,
             has_new_meaning: false.into(),
+            session_version: Mutex::default(),
+            idle_sessions: Mutex::default(),
         });
         // A guest's mistakes are no problem of this node.
         if site.functions.guest().is_none() {
@@ -124,24 +128,26 @@ impl Remote {
             .is_some()
             .then(|| Box::pin(migrate(site, blueprint)) as Migrating);
         let shared = Arc::clone(&connection);
-        let finding = network.discovery().tasks().spawn_owned(async move {
+        let handshakes = network.discovery().tasks().spawn_owned(async move {
             if !is_unusable {
                 tokio::join!(
-                    finding::run(Arc::clone(&shared), migration),
+                    handshakes::run(Arc::clone(&shared), migration),
                     shared.follow_keepers()
                 );
             }
         });
         Self {
             access,
-            session: Arc::new(Session::new(connection, Arc::new(finding))),
+            batcher: Arc::new(Batcher::new(connection, Arc::new(handshakes))),
+            write_id: None,
         }
     }
 
     pub(in crate::collections) fn with(&self, access: Access<Excerpt>) -> Self {
         Self {
             access,
-            session: Arc::clone(&self.session),
+            batcher: Arc::clone(&self.batcher),
+            write_id: self.write_id,
         }
     }
 
@@ -152,44 +158,52 @@ impl Remote {
         })
     }
 
+    pub(in crate::collections) fn with_write_id(&self, id: &[u8]) -> Self {
+        Self {
+            write_id: Digest::hash(id).as_bytes().first_chunk().copied(),
+            ..self.clone()
+        }
+    }
+
     pub(in crate::collections) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             access: self.access.clone(),
-            session: Arc::new(self.session.with_timeout(timeout)),
+            batcher: Arc::new(self.batcher.with_timeout(timeout)),
+            write_id: self.write_id,
         }
     }
 
     pub(in crate::collections) fn history(&self) -> Option<Stamp> {
-        self.session.connection.history.lock().stamp
+        self.batcher.connection.history.lock().stamp
     }
 
     /// Returns whether a migration has changed the meaning of the values, as of the latest reply.
     pub(in crate::collections) fn has_new_meaning(&self) -> bool {
-        self.session
+        self.batcher
             .connection
             .has_new_meaning
             .load(core::sync::atomic::Ordering::Relaxed)
     }
 
     pub(in crate::collections) fn id(&self) -> &GroupId {
-        self.session.connection.config.group_id()
+        self.batcher.connection.config.group_id()
     }
 
     pub(in crate::collections) fn local(&self) -> PeerId {
-        self.session.connection.local()
+        self.batcher.connection.local()
     }
 
     pub(in crate::collections) fn worker(&self) -> String {
-        self.session.connection.site.worker()
+        self.batcher.connection.site.worker()
     }
 
     pub(in crate::collections) fn tasks(&self) -> &Tasks {
-        self.session.connection.site.discovery.tasks()
+        self.batcher.connection.site.discovery.tasks()
     }
 
     pub(in crate::collections) fn grants(&self) -> Option<watch::Receiver<bool>> {
         Some(
-            self.session
+            self.batcher
                 .connection
                 .site
                 .discovery
@@ -200,23 +214,23 @@ impl Remote {
     }
 
     pub(in crate::collections) fn skipped(&self) -> &Mutex<Vec<Digest>> {
-        &self.session.skipped
+        &self.batcher.skipped
     }
 
     pub(super) async fn unless_closed<T>(
         &self,
-        work: impl Future<Output = Result<T, Fault>>,
+        work: impl Future<Output = Result<T, impl Into<Fault>>>,
     ) -> Result<T, Error<()>> {
         tokio::select! {
             biased;
             () = self.tasks().cancelled() => Err(Error::NetworkDown),
-            outcome = work => Ok(outcome?),
+            outcome = work => outcome.map_err(|failure| failure.into().into()),
         }
     }
 
     /// Resolves when a server is known, and with it the collection's types.
     pub(in crate::collections) async fn connected(&self) -> Result<(), Error<()>> {
-        self.unless_closed(self.session.connection.chosen(self.session.deadline()))
+        self.unless_closed(self.batcher.connection.chosen(self.batcher.deadline()))
             .await
             .map(drop)
     }
@@ -237,10 +251,10 @@ impl Remote {
 
     /// Sends a request that is not batched, because it may take long.
     pub(in crate::collections) async fn call(&self, request: Request) -> Result<Answer, Error<()>> {
-        let answers = self.session.connection.exchange(
+        let answers = self.batcher.connection.exchange(
             &request,
-            self.session.deadline(),
-            self.session.timeout.is_some() && !matches!(request, Request::Wait(_)),
+            self.batcher.deadline(),
+            self.batcher.timeout.is_some() && !matches!(request, Request::Wait(_)),
         );
         Ok(SyncFuture::new(Box::pin(self.unless_closed(answers)))
             .await?
@@ -248,7 +262,7 @@ impl Remote {
     }
 
     pub(in crate::collections) async fn read(&self, read: Read) -> Result<Answer, Error<()>> {
-        self.session.send(read).await
+        self.batcher.send(read).await
     }
 
     pub(in crate::collections) async fn get(&self, key: &[u8]) -> Result<Option<Item>, Error<()>> {
@@ -283,9 +297,12 @@ impl Remote {
                 bytes: it.len(),
                 max: MAX_OPERATION_BYTES,
             }),
-            Ok(it) => Ok(self.session.send(Write {
+            Ok(it) => Ok(self.batcher.send(Write {
                 author: self.author(),
                 operation: it.into(),
+                // A job's verdicts and renewals are not the write that the id stands for.
+                id: self.write_id.filter(|_| claim.is_none()),
+                tag: None,
                 claimed_in: claim.as_ref().and_then(|(.., history)| *history),
                 claim: claim.map(|(number, key, _)| (number, key)),
                 wants_item,

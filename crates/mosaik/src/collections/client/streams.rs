@@ -1,26 +1,27 @@
 //! [`Listing`] and [`Watch`]: the content and the changes of a collection, as a server sends them.
 
 use {
-    super::{Remote, connection::RETRY_DELAY},
+    super::{Remote, route::timeouts},
     crate::{
         collections::{
             Change, Error, Unreadable, Update, Version,
             service::{
                 Pages,
-                wire::{Fault, Page, Part, Scan, Selection, unpack},
+                wire::{Fault, Page, Part, Refusal, Scan, Selection, unpack},
             },
             state::Item,
         },
+        network::keepers::client::{self, Route},
         util::PeerId,
     },
     bytes::Bytes,
-    core::cell::RefCell,
+    core::{cell::RefCell, time::Duration},
     futures::{
         StreamExt,
         stream::{self, BoxStream},
     },
-    mosaik_state::cluster::Stamp,
-    tokio::time::{Instant, sleep},
+    mosaik_state::{cluster::Stamp, request::Repeat},
+    tokio::time::Instant,
 };
 
 /// The entries of one snapshot of a collection. They arrive in pages, as fast as they are taken.
@@ -50,6 +51,71 @@ pub(super) struct Reading {
     pub(super) history: Option<Stamp>,
 }
 
+/// The request for the next page. The scan starts again if its server fails.
+struct PageRoute<'a> {
+    reading: &'a mut Reading,
+    deadline: Instant,
+}
+
+impl Route for PageRoute<'_> {
+    type Answer = Page;
+    type Error = Fault;
+
+    async fn connect(&mut self, _: Duration) -> Result<(PeerId, Repeat), Refusal> {
+        if let Some((server, _)) = &self.reading.source {
+            return Ok((*server, Repeat::Freely));
+        }
+        let connection = &self.reading.remote.batcher.connection;
+        Ok((connection.chosen(self.deadline).await?, Repeat::Freely))
+    }
+
+    async fn send(&mut self, server: PeerId, _: bool) -> Result<Page, Refusal> {
+        let Reading {
+            remote,
+            scan,
+            source,
+            has_begun,
+            content,
+            is_single,
+            history,
+        } = &mut *self.reading;
+        let connection = &remote.batcher.connection;
+        let can_restart = (scan.is_watch || !*has_begun) && (source.is_none() || !*is_single);
+        let next = async {
+            let (mut pages, stamp) = match source.take() {
+                Some((_, pages)) => (pages, *history),
+                None => connection.scan(server, scan.clone()).await?,
+            };
+            Ok((pages.next().await.ok_or(Fault::Offline)??, pages, stamp))
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = next => outcome,
+            () = connection.replaced(server) => Err(Fault::Offline),
+        };
+        match outcome {
+            Ok((mut page, pages, stamp)) => {
+                connection.learn(page.types.take());
+                *history = stamp;
+                *source = Some((server, pages));
+                return Ok(page);
+            }
+            Err(Fault::Offline | Fault::Unknown) => connection.distrust(server),
+            Err(Fault::Overloaded) if scan.is_watch => {}
+            Err(fault) => return Err(fault.into()),
+        }
+        content.clear();
+        Err(if can_restart {
+            Fault::Offline.into()
+        } else {
+            Refusal::object(Fault::Offline)
+        })
+    }
+
+    /// `send` has done so, unless only the watcher was too slow.
+    fn disconnect(&mut self, _: PeerId) {}
+}
+
 impl Reading {
     fn new(remote: &Remote, selection: Selection, is_watch: bool) -> Self {
         Self {
@@ -64,48 +130,12 @@ impl Reading {
     }
 
     pub(super) async fn page(&mut self) -> Result<Page, Error<()>> {
-        let (remote, deadline) = (self.remote.clone(), self.remote.session.deadline());
-        let connection = &remote.session.connection;
-        let page = async {
-            loop {
-                let (server, pages) = match self.source.take() {
-                    Some((server, pages)) => (server, Some(pages)),
-                    None => (connection.chosen(deadline).await?, None),
-                };
-                let (scan, history, is_first) = (&self.scan, self.history, pages.is_none());
-                let next = async {
-                    let (mut pages, history) = match pages {
-                        Some(pages) => (pages, history),
-                        None => connection.scan(server, scan.clone()).await?,
-                    };
-                    Ok((pages.next().await.ok_or(Fault::Offline)??, pages, history))
-                };
-                let outcome = tokio::select! {
-                    biased;
-                    outcome = next => outcome,
-                    () = connection.replaced(server) => Err(Fault::Offline),
-                };
-                match outcome {
-                    Ok((mut page, pages, history)) => {
-                        self.history = history;
-                        connection.learn(page.types.take());
-                        self.source = Some((server, pages));
-                        return Ok(page);
-                    }
-                    Err(Fault::Offline | Fault::Unknown) => connection.distrust(server),
-                    Err(Fault::Overloaded) if self.scan.is_watch => {}
-                    Err(fault) => return Err(fault),
-                }
-                self.content.clear();
-                if self.has_begun && !self.scan.is_watch
-                    || self.is_single && !is_first
-                    || Instant::now() >= deadline
-                {
-                    return Err(Fault::Offline);
-                }
-                sleep(RETRY_DELAY).await;
-            }
+        let (remote, deadline) = (self.remote.clone(), self.remote.batcher.deadline());
+        let mut route = PageRoute {
+            reading: self,
+            deadline,
         };
+        let page = client::request(&mut route, timeouts(deadline, false));
         remote.unless_closed(Box::pin(page)).await
     }
 

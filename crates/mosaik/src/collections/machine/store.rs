@@ -9,6 +9,7 @@ use {
             state::{
                 Census, Cx, History, Item, Notes, State, Step,
                 merge::{self, Findings, Journal, Rewriter},
+                sessions::{self, SESSIONS_REVISION},
                 snapshot::{Command, Content, EXTENDED_REVISION, SUCCESSION_REVISION},
             },
         },
@@ -29,8 +30,12 @@ use {
             Arc, OnceLock,
             atomic::{AtomicBool, AtomicU64, Ordering},
         },
+        time::{Duration, SystemTime, UNIX_EPOCH},
     },
-    tokio::{sync::watch, time::Instant},
+    tokio::{
+        sync::{Notify, watch},
+        time::Instant,
+    },
 };
 
 /// Commands above this size are applied to a copy of the content, to avoid blocking readers.
@@ -64,6 +69,9 @@ pub(crate) struct Store<S> {
     pub(crate) time: Time,
     /// When an upgrade stops waiting for absent members. Shared, so that cancelled calls count.
     pub(crate) upgrade_deadline: Mutex<Option<Instant>>,
+    /// Notified when sessions keep a member from catching up.
+    pub(crate) older_member: Notify,
+    pub(crate) sessions_ended_at: Mutex<Option<SystemTime>>,
     /// Gives reports the age of jobs.
     timeline: Mutex<Timeline>,
 }
@@ -91,6 +99,8 @@ impl<S: State> Store<S> {
             metrics: OnceLock::new(),
             time: Time::default(),
             upgrade_deadline: Mutex::default(),
+            older_member: Notify::new(),
+            sessions_ended_at: Mutex::default(),
             timeline: Mutex::default(),
         }
     }
@@ -172,6 +182,9 @@ impl<S: State> Store<S> {
 
     /// Applies a command, and adds the items that it replaced or depended on to `findings`.
     fn apply(&self, command: &[u8], cx: Cx, findings: &mut Findings) {
+        if command == sessions::END {
+            *self.sessions_ended_at.lock() = UNIX_EPOCH.checked_add(Duration::from_millis(cx.at));
+        }
         let mut content = self.content.write();
         let is_watched = self.is_watched.load(Ordering::Relaxed);
         let mut notes = Notes::new(is_watched);
@@ -310,6 +323,17 @@ impl<S: State> Carrier for Store<S> {
         self.read().revision()
     }
 
+    fn downgrade_for(&self, revision: u8) -> bool {
+        let content = self.read();
+        // Revision 0 also lacks commands that no snapshot makes up for.
+        let is_possible =
+            revision >= content.lasting_revision() && (revision > 0 || content.sessions.is_some());
+        if is_possible {
+            self.older_member.notify_one();
+        }
+        is_possible
+    }
+
     fn is_transition(&self, command: &[u8]) -> bool {
         matches!(
             postcard::from_bytes(command),
@@ -328,6 +352,7 @@ impl<S: State> Carrier for Store<S> {
                 if S::extends(&operation)
         );
         match revision {
+            _ if sessions::is_of_sessions(command) => revision >= SESSIONS_REVISION,
             _ if is_extension => revision >= EXTENDED_REVISION,
             _ if self.is_transition(command) => revision >= SUCCESSION_REVISION,
             0 => merge::is_portable::<S>(command),

@@ -18,6 +18,7 @@ use {
                 succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
             },
         },
+        compat::texts,
         util::{GroupId, inspection::problem_kind},
     },
     core::time::Duration,
@@ -146,9 +147,8 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
         );
         let read = old.refreshed().await;
         // A queue that is opened with another order works, but the copy would keep that order.
-        if let Some(refusal) = old.status().problems.iter().find(|it| {
-            it.kind == problem_kind::NOT_KEPT
-                && it.detail == crate::collections::description::OTHER_ORDER
+        if let Some(refusal) = old.status().problems.iter().find(|problem| {
+            problem.kind == problem_kind::NOT_KEPT && texts::is_other_order(&problem.detail)
         }) {
             return Err(Setback::Final(format!(
                 "{subject}: {}; migrate it with its Rust types",

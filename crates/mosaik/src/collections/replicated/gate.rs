@@ -8,6 +8,7 @@ use {
             state::{State, snapshot::Content, succession::Phase},
             when::{Conditions, Pending},
         },
+        compat::texts,
         groups::{Consistency, Group, Index},
     },
     core::time::Duration,
@@ -173,7 +174,7 @@ impl<S: State> Gate<S> {
         let refusal = self.group.refusal();
         move |error| match (error, refusal()) {
             (Error::Offline(item), Some(why)) => Error::of_keepers(item, why),
-            (Error::NotAllowed(item), Some(why)) if why.starts_with(crate::credentials::DENIED) => {
+            (Error::NotAllowed(item), Some(why)) if texts::is_denial(&why) => {
                 Error::Denied(item, why)
             }
             (error, _) => error,

@@ -19,6 +19,7 @@ use {
         state::{
             State,
             merge::Rules,
+            sessions::{Tag, untagged},
             snapshot::{Command, encode},
             succession::Transition,
         },
@@ -185,18 +186,28 @@ impl<S: State> Replicated<S> {
         item: T,
         operation: Result<S::Operation<'_>, &Refusal>,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
+        self.submit_tagged(item, operation, None)
+    }
+
+    /// Like [`Self::submit`], for a write in a client's session.
+    pub(super) fn submit_tagged<T: Send + Sync + 'static>(
+        &self,
+        item: T,
+        operation: Result<S::Operation<'_>, &Refusal>,
+        tag: Option<&Tag>,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
         let need = operation.as_ref().map_or(Need::Write, S::need);
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
         let grows = operation.as_ref().is_ok_and(S::grows);
         let commands = operation
             .map_err(Refusal::clone)
-            .and_then(|operation| self.commands(operation))
+            .and_then(|operation| self.tagged_commands(operation, tag))
             .inspect_err(|refusal| self.group.count_failed_write(refusal.cause()));
         let done = commands.map(|commands| {
             let added = commands
                 .last()
                 .filter(|_| grows)
-                .map_or(0, |command| command.0.len());
+                .map_or(0, |command| untagged(&command.0).len());
             if !needs_salt
                 && self.gate.has_room(added)
                 && !self.gate.is_waiting()
@@ -237,9 +248,9 @@ impl<S: State> Replicated<S> {
     /// one of them is refused or needs other commands first.
     pub(super) async fn submit_together(
         &self,
-        encoded: Vec<&[u8]>,
+        encoded: Vec<(&[u8], Option<&Tag>)>,
     ) -> Option<Result<Vec<Result<Version, Error<()>>>, Error<()>>> {
-        let largest = encoded.iter().map(|operation| operation.len()).max()?;
+        let largest = encoded.iter().map(|(operation, _)| operation.len()).max()?;
         if self.gate.is_waiting()
             || self.mismatch_of_values().is_some()
             || !self.gate.has_room(largest)
@@ -247,11 +258,11 @@ impl<S: State> Replicated<S> {
             return None;
         }
         let mut commands = Vec::new();
-        for operation in encoded {
+        for (operation, tag) in encoded {
             let operation = postcard::from_bytes(operation)
                 .ok()
                 .filter(|it| !S::Merge::grants(it))?;
-            let [command] = self.commands(operation).ok()?.try_into().ok()?;
+            let [command] = self.tagged_commands(operation, tag).ok()?.try_into().ok()?;
             commands.push(command);
         }
         let done = self.group.execute_many(commands).await;
@@ -290,8 +301,16 @@ impl<S: State> Replicated<S> {
     }
 
     /// Encodes the operation, preceded by the value schema if that is not yet registered.
-    #[inline(never)]
     pub(super) fn commands(&self, operation: S::Operation<'_>) -> Result<Vec<Packed>, Refusal> {
+        self.tagged_commands(operation, None)
+    }
+
+    #[inline(never)]
+    fn tagged_commands(
+        &self,
+        operation: S::Operation<'_>,
+        tag: Option<&Tag>,
+    ) -> Result<Vec<Packed>, Refusal> {
         if !self.permit.is_granted() {
             return Err(Refusal::NotAllowed);
         }
@@ -299,8 +318,10 @@ impl<S: State> Replicated<S> {
             return Err(Refusal::OtherType(mismatch));
         }
         let schema = self.value_type();
-        let pack = |command: &Command<'_, S::Operation<'_>>, remark: &[u8]| {
-            let mut bytes = encode(command).map_err(Refusal::Encoding)?;
+        let pack = |command: &Command<'_, S::Operation<'_>>, tag: Option<&Tag>, remark: &[u8]| {
+            let mut bytes = tag
+                .map_or_else(|| encode(command), |tag| tag.encode(command))
+                .map_err(Refusal::Encoding)?;
             bytes.extend_from_slice(remark);
             Ok::<_, Refusal>(Packed(bytes.into()))
         };
@@ -308,13 +329,13 @@ impl<S: State> Replicated<S> {
             None => Command::Operate(schema.fingerprint, operation),
             Some(token) => Command::Fenced(token.stored(), schema.fingerprint, operation),
         };
-        let operation = pack(&command, self.remark.as_deref().unwrap_or_default())?;
+        let operation = pack(&command, tag, self.remark.as_deref().unwrap_or_default())?;
         let is_known = self.store.read().schemas.has(schema);
         if is_known {
             return Ok(vec![operation]);
         }
         Ok(vec![
-            pack(&Command::Declare(schema.declared()), &[])?,
+            pack(&Command::Declare(schema.declared()), None, &[])?,
             operation,
         ])
     }

@@ -4,8 +4,8 @@ use {
     super::{
         Backend, Outlet, Served,
         wire::{
-            Answer, Author, BATCH_BYTES, Fault, Read, Reply, Request, Scan, Take, Types, Write,
-            is_declined, pack,
+            Answer, Author, BATCH_BYTES, Fault, Read, Refusal, Reply, Request, Scan, Take, Types,
+            Write, is_declined, pack,
         },
     },
     crate::{
@@ -19,6 +19,7 @@ use {
                 Remark, Schema,
                 merge::Rules,
                 planted::planted,
+                sessions::MAX_SUM_BYTES,
                 snapshot::{EXTENDED_REVISION, UPGRADED_REVISION},
             },
         },
@@ -29,15 +30,13 @@ use {
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
     mosaik_state::{
-        cluster::grants::Need,
+        cluster::{Level, grants::Need},
         work::{MAX_ERROR_BYTES, MAX_WORKER_BYTES, clip},
     },
     std::{collections::BTreeSet, sync::Arc},
     tokio::time::timeout,
 };
 
-/// Only the sum of an addition is returned, so a reply cannot be much larger than its request.
-const MAX_SUM_BYTES: usize = 16;
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 type Answers = Vec<Result<Answer, Fault>>;
@@ -63,6 +62,10 @@ impl<S: Served> Backend for Replicated<S> {
         self.store.read().succession.handover().is_some()
     }
 
+    fn offers_sessions(&self, level: Level) -> bool {
+        self.can_use_sessions(level)
+    }
+
     fn shared(&self) -> Arc<Shared> {
         self.group.shared()
     }
@@ -71,14 +74,18 @@ impl<S: Served> Backend for Replicated<S> {
         postcard::from_bytes(operation).map_or(Need::Write, |it| S::need(&it))
     }
 
-    fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Fault>> {
+    fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Refusal>> {
         Box::pin(async move {
             let answers = match request {
                 Request::Hello => vec![Ok(self.greet().await?)],
                 Request::Read(reads) => self.answer_reads(&reads).await?,
-                Request::Write(writes) => self.answer_writes(&writes).await?,
+                Request::Write(writes) => {
+                    let mut answers = self.answer_writes(&writes).await?;
+                    self.recall(&writes, &mut answers);
+                    answers
+                }
                 Request::Take(take) => {
-                    self.refreshed().await?;
+                    self.refreshed().await.map_err(Fault::from)?;
                     vec![self.on_behalf(&take.author)?.take_for(&take).await]
                 }
                 Request::Wait(version) => {
@@ -92,7 +99,7 @@ impl<S: Served> Backend for Replicated<S> {
             };
             // Clients of 0.6.0 look for another server only if the whole request fails.
             if !answers.is_empty() && is_declined(&answers) {
-                return Err(Fault::Offline);
+                return Err(Fault::Offline.into());
             }
             let (leader, content) = (self.group.leader().as_ref().map(node), self.store.read());
             let successor = content.succession.migration().map(|seal| seal.successor);
@@ -101,6 +108,7 @@ impl<S: Served> Backend for Replicated<S> {
                 leader,
                 successor,
                 history: None,
+                session_version: Some(content.version),
                 has_new_meaning: content.succession.has_new_meaning(),
                 types: Types::unless(stamp.filter(|_| !planted("repeats-types")), &content),
                 answers,
@@ -114,7 +122,7 @@ impl<S: Served> Backend for Replicated<S> {
 }
 
 impl<S: Served> Replicated<S> {
-    async fn greet(&self) -> Result<Answer, Fault> {
+    async fn greet(&self) -> Result<Answer, Refusal> {
         let status = self.status();
         // One side of a split may have a leader, but takes no newcomers.
         let ready = if status
@@ -127,7 +135,7 @@ impl<S: Served> Replicated<S> {
             self.gate.barrier().await.map_err(Fault::from)
         };
         match (ready, status.obstacle()) {
-            (Err(Fault::Offline), Some(why)) => return Err(Fault::Invalid(why)),
+            (Err(Fault::Offline), Some(why)) => return Err(Refusal::offline(why)),
             (ready, _) => ready?,
         }
         Ok(Answer {
@@ -224,7 +232,7 @@ impl<S: Served> Replicated<S> {
         }
         let epoch = writes
             .iter()
-            .any(|write| write.wants_item)
+            .any(|write| write.wants_item && write.tag.is_none())
             .then(|| self.store.watch().1);
         let mut submitted = Vec::with_capacity(writes.len());
         for run in writes.chunk_by(|one, next| one.author == next.author) {
@@ -244,7 +252,7 @@ impl<S: Served> Replicated<S> {
                     Some((needed, fault)) if revision(write) >= *needed => Err(fault.clone()),
                     _ => Ok(self
                         .has_claim_of(write)
-                        .then(|| writer.submit((), Ok(operation)))),
+                        .then(|| writer.submit_tagged((), Ok(operation), write.tag.as_ref()))),
                 }
             }));
         }
@@ -297,7 +305,10 @@ impl<S: Served> Replicated<S> {
                 ..Answer::default()
             })
         };
-        let operations = writes.iter().map(|it| &it.operation[..]).collect();
+        let operations = writes
+            .iter()
+            .map(|write| (&write.operation[..], write.tag.as_ref()))
+            .collect();
         Some(
             match self
                 .on_behalf(author)

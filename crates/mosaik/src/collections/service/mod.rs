@@ -1,12 +1,12 @@
 //! Serves this node's replicas to handles that have none (ADR 34).
 //!
-//! Two functions serve all collections of a node: one `answers` requests, and one `scans`.
+//! Two functions serve all collections of a node: one `answers` requests, and one `scans`. Both pass through `admission`.
 
+mod admission;
 mod answers;
-mod grants;
-mod kept;
 mod kinds;
 mod scans;
+mod sessions;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
@@ -31,7 +31,7 @@ use {
         future::BoxFuture,
         stream::{self, BoxStream},
     },
-    mosaik_state::cluster::grants::Need,
+    mosaik_state::cluster::{Level, grants::Need},
     parking_lot::Mutex,
     std::{
         collections::HashMap,
@@ -39,10 +39,10 @@ use {
     },
     tokio::sync::mpsc,
     tokio_util::sync::CancellationToken,
-    wire::{Call, Fault, Page, Reply, Request, Scan},
+    wire::{Call, Fault, Page, Refusal, Reply, Request, Scan},
 };
 
-pub(super) use kept::Client;
+pub(super) use admission::Sender;
 pub(crate) use {super::migration::export::Sink, kinds::Served};
 
 /// The most snapshots that a node sends one client at once. Each keeps replaced entries in memory.
@@ -69,11 +69,12 @@ trait Backend: Send + Sync {
     fn is_kept(&self) -> bool;
 
     fn is_handed_over(&self) -> bool;
+    fn offers_sessions(&self, level: Level) -> bool;
     fn shared(&self) -> Arc<Shared>;
     /// Classifies an encoded operation.
     fn need(&self, operation: &[u8]) -> Need;
 
-    fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Fault>>;
+    fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Refusal>>;
 
     fn scan<'a>(&'a self, scan: Scan, out: &'a Outlet<'a>) -> BoxFuture<'a, Result<(), Fault>>;
 }
@@ -135,6 +136,13 @@ impl Registration {
         if replica.votes && (site.keepers.is_none() || !replica.group.is_founded_once()) {
             site.services.handlers.get_or_init(|| serve(site));
         }
+        if replica.group.is_keeper() {
+            let ending = replica.clone().end_sessions_on_demand(site.groups.clone());
+            let dropped = service.dropped.clone();
+            site.discovery.tasks().spawn(async move {
+                dropped.run_until_cancelled(ending).await;
+            });
+        }
         Self(Arc::clone(site), service)
     }
 }
@@ -167,14 +175,17 @@ fn serve(site: &Arc<Site>) -> Handlers {
         let site = weak.upgrade();
         async move {
             let (site, is_write) = (site.ok_or(Fault::Offline)?, call.body.is_write());
-            let service = admit(&site, &call, &context, is_write).await?;
-            let client = Client {
+            let is_handshake = matches!(call.body, Request::Hello);
+            let service = find(&site, &call, &context)?;
+            let client = Sender {
                 peer: context.caller_info().clone(),
                 history: call.history,
             };
             let reply = tokio::select! {
                 biased;
-                reply = service.reply_as_granted(&site, &client, call.stamp, call.body) => reply?,
+                reply = service.reply(&site, &client, call.stamp, call.sequence, call.body) => {
+                    reply.map_err(|refusal| Fault::encode(refusal, is_handshake))?
+                }
                 () = site.functions.closing(), if !is_write => return Err(Fault::Offline),
             };
             let local = site.discovery.links().local_id();
@@ -193,11 +204,14 @@ fn serve(site: &Arc<Site>) -> Handlers {
         let site = other.upgrade();
         futures::TryFutureExt::try_flatten_stream(async move {
             let site = site.ok_or(Fault::Offline)?;
-            let service = admit(&site, &call, &context, false).await?;
+            let service = find(&site, &call, &context)?;
+            service
+                .admit_scan(&site, context.caller_info(), call.history)
+                .await?;
             Ok(service.scan(
                 site,
                 call.body,
-                Client {
+                Sender {
                     peer: context.caller_info().clone(),
                     history: call.history,
                 },
@@ -210,12 +224,8 @@ fn serve(site: &Arc<Site>) -> Handlers {
         .expect("only this module serves these functions")
 }
 
-async fn admit<T: Sync>(
-    site: &Site,
-    call: &Call<T>,
-    context: &CallContext,
-    is_write: bool,
-) -> Result<Arc<Service>, Fault> {
+/// Returns the call's replica, if the caller proves that it has the group's key.
+fn find<T>(site: &Site, call: &Call<T>, context: &CallContext) -> Result<Arc<Service>, Fault> {
     let (service, client) = (
         site.services.get(&call.group).ok_or(Fault::Offline)?,
         context.caller_info(),
@@ -227,11 +237,6 @@ async fn admit<T: Sync>(
     );
     if !wire::is_proof(&call.proof, &expected) {
         return Err(Fault::NotAllowed);
-    }
-    service.permit(site, client, Need::Read).await?;
-    check(site, &service.readers, client).await?;
-    if is_write {
-        check(site, &service.writers, client).await?;
     }
     Ok(service)
 }
@@ -260,25 +265,27 @@ struct Outlet<'a> {
     site: &'a Site,
     pages: &'a mpsc::Sender<Result<Page, Fault>>,
     service: &'a Service,
-    client: Client,
+    client: Sender,
 }
 
 impl Outlet<'_> {
     async fn send(&self, page: Page) -> Result<(), Fault> {
-        if *self.client.peer.id() != self.site.discovery.links().local_id() {
-            check(self.site, &self.service.readers, &self.client.peer).await?;
-            if self.site.discovery.access().is_some() {
-                // A watch outlasts the ticket with which it began.
-                let current = match &self.client.peer {
-                    guest if guest.is_guest() => guest.clone(),
-                    node => Box::pin(self.site.discovery.resolve(*node.id()))
-                        .await
-                        .ok_or(Fault::Offline)?,
-                };
-                self.service.permit(self.site, &current, Need::Read).await?;
-            }
-        }
-        self.service.check_page(self.site, &self.client).await?;
+        let Sender { peer, history } = &self.client;
+        let discovery = &self.site.discovery;
+        // A watch outlasts the credentials with which it began.
+        let current = if discovery.access().is_none()
+            || peer.is_guest()
+            || *peer.id() == discovery.links().local_id()
+        {
+            peer
+        } else {
+            &Box::pin(discovery.resolve(*peer.id()))
+                .await
+                .ok_or(Fault::Offline)?
+        };
+        self.service
+            .admit_scan(self.site, current, *history)
+            .await?;
         self.pages
             .send_timeout(Ok(page), PAGE_TIMEOUT)
             .await
@@ -288,7 +295,7 @@ impl Outlet<'_> {
 
 impl Service {
     /// Scans in a task of its own, which can time out while nobody polls the stream.
-    pub(super) fn scan(self: Arc<Self>, site: Arc<Site>, scan: Scan, client: Client) -> Pages {
+    pub(super) fn scan(self: Arc<Self>, site: Arc<Site>, scan: Scan, client: Sender) -> Pages {
         let (pages, mut received) = mpsc::channel(1);
         site.discovery.tasks().clone().spawn(async move {
             let out = Outlet {

@@ -81,7 +81,7 @@ impl Subject {
             service.scan(
                 Arc::clone(&self.site),
                 scan,
-                super::Client {
+                super::Sender {
                     peer: self.site.discovery.my_info(),
                     history: None,
                 },

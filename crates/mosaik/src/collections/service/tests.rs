@@ -42,6 +42,7 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
         let read = calls
             .call(Call {
                 history: None,
+                sequence: None,
                 group,
                 proof,
                 stamp,
@@ -51,6 +52,7 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
         let mut pages = scans
             .call_stream(Call {
                 history: None,
+                sequence: None,
                 group,
                 proof,
                 stamp,
@@ -94,6 +96,7 @@ async fn a_write_reaches_only_a_proven_server_and_is_not_repeated_after_a_lost_r
                 Ok::<_, Fault>(Reply {
                     history: None,
                     has_new_meaning: false,
+                    session_version: None,
                     proof,
                     leader: None,
                     successor: None,

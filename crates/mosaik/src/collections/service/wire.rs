@@ -11,16 +11,24 @@ use {
             },
         },
         groups::GroupConfig,
-        network::keepers::Obstacle,
         util::{GroupId, PeerId, inspection::node},
     },
     bytes::Bytes,
     core::{fmt, time::Duration},
     mosaik_primitives::Digest,
-    mosaik_state::cluster::Stamp,
+    mosaik_state::{
+        cluster::Stamp,
+        collections::sessions::{Tag, WriteId},
+        request::{self, Class},
+        topics::Turn,
+    },
     serde::{Deserialize, Deserializer, Serialize, de},
     std::sync::Arc,
 };
+
+pub(crate) use crate::compat::collections::Fault;
+
+pub(crate) type Refusal = request::Refusal<Fault>;
 
 /// The most reads or writes in one request.
 pub(crate) const MAX_BATCH: usize = 1_024;
@@ -87,12 +95,15 @@ pub(crate) struct Call<T> {
     /// The data that the client expects, if it uses a cluster.
     #[serde(default)]
     pub(crate) history: Option<Stamp>,
+    /// The sequence number of a batch of writes that the client may repeat. A server that cannot honour it refuses the batch.
+    #[serde(default)]
+    pub(crate) sequence: Option<Turn>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Asks whether the node can serve. `applied` in the answer tells whether a migration has ended, and `item`
-    /// why the node refuses writes. A node that knows why it cannot serve at all fails with `Invalid`.
+    /// why the node refuses writes.
     Hello,
     Read(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Read>),
     Write(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Write>),
@@ -102,8 +113,17 @@ pub(crate) enum Request {
 }
 
 impl Request {
+    pub(crate) const fn class(&self) -> Class {
+        match self {
+            Self::Hello => Class::Handshake,
+            Self::Read(_) => Class::Read,
+            Self::Wait(_) => Class::Poll,
+            Self::Write(_) | Self::Take(_) => Class::Write,
+        }
+    }
+
     pub(crate) const fn is_write(&self) -> bool {
-        matches!(self, Self::Write(_) | Self::Take(_))
+        matches!(self.class(), Class::Write)
     }
 }
 
@@ -142,6 +162,12 @@ pub(crate) struct Write {
     /// The data in which the claim was granted.
     #[serde(default)]
     pub(crate) claimed_in: Option<Stamp>,
+    /// Counts only in a call with a sequence number.
+    #[serde(default)]
+    pub(crate) id: Option<WriteId>,
+    /// The server derives this from the call's sequence number.
+    #[serde(skip)]
+    pub(crate) tag: Option<Tag>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -172,6 +198,9 @@ pub(crate) struct Reply {
     /// Whether a migration has changed the meaning of the values.
     #[serde(default)]
     pub(crate) has_new_meaning: bool,
+    /// The collection's version, if the server takes writes in sessions.
+    #[serde(default)]
+    pub(crate) session_version: Option<u64>,
 }
 
 /// The fields that do not apply to a request have their defaults.
@@ -294,7 +323,7 @@ impl Scan {
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Since {
-    /// The mark of the data that the version refers to.
+    /// Identifies the epoch and generation that issued `version`.
     pub(crate) history: u64,
     pub(crate) version: u64,
 }
@@ -350,24 +379,6 @@ impl Edit {
     }
 }
 
-/// An [`Error`] on the wire.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Fault {
-    Offline,
-    Unknown,
-    Overloaded,
-    NotAllowed,
-    Fenced,
-    Full,
-    TooLarge(u64, u64),
-    OtherType(String, String, String),
-    OutdatedMember(Digest),
-    Migrated(GroupId),
-    MigrationFailed(String),
-    NotKept(String),
-    Invalid(String),
-}
-
 impl From<Error<()>> for Fault {
     fn from(error: Error<()>) -> Self {
         match error {
@@ -406,25 +417,16 @@ impl From<Fault> for Error<()> {
                 bytes: bytes as usize,
                 max: max as usize,
             },
-            Fault::OtherType(ours, theirs, why) => {
-                Self::OtherType((), Mismatch(Arc::new((ours, theirs, why))))
-            }
+            Fault::OtherType(ours, theirs, why) => Self::OtherType(
+                (),
+                Mismatch(Arc::new((ours.into(), theirs.into(), why.into()))),
+            ),
             Fault::OutdatedMember(id) => PeerId::from_bytes(id.as_bytes())
                 .map_or(Self::Offline(()), |peer| Self::OutdatedMember((), peer)),
             Fault::Migrated(to) => Self::Migrated((), to),
             Fault::MigrationFailed(why) => Self::MigrationFailed((), why),
             Fault::NotKept(why) => Self::of_keepers((), why),
             Fault::Invalid(why) => Self::Invalid((), why),
-        }
-    }
-}
-
-impl From<Obstacle> for Fault {
-    fn from(obstacle: Obstacle) -> Self {
-        if obstacle.is_refusal {
-            Self::NotKept(obstacle.to_string())
-        } else {
-            Self::Offline
         }
     }
 }

@@ -9,6 +9,7 @@ use {
         },
         primitives::Datum,
         transport::close::{Reason, functions::HandlerFailure},
+        util::logged::AlreadyLogged,
     },
     bytes::Bytes,
     core::{any::Any, future::Future, marker::PhantomData, panic::AssertUnwindSafe},
@@ -50,7 +51,9 @@ impl Outcome {
     fn of_panic(panic: &(dyn Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-        tracing::error!(message = text, "a handler panicked");
+        if !panic.is::<AlreadyLogged>() {
+            tracing::error!(message = text, "a handler panicked");
+        }
         Self::Failure(HandlerFailure::REASON)
     }
 }

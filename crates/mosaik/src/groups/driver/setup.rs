@@ -161,7 +161,6 @@ pub(crate) struct StoredState {
     pub(crate) last: LogIndex,
 }
 
-type DescribeTopic = dyn Fn(&Shared) -> TopicReport + Send + Sync;
 type Describe = dyn Fn(&mut GroupReport) + Send + Sync;
 
 /// State that the driver and the applier publish to a group's handles.
@@ -181,7 +180,7 @@ pub(crate) struct Shared {
     pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
     /// Adds a collection's jobs or lock holders to its report.
     pub(crate) describe: OnceLock<Box<Describe>>,
-    pub(crate) topic: OnceLock<Box<DescribeTopic>>,
+    pub(crate) topic: OnceLock<Box<dyn crate::groups::keeping::HeldTopic>>,
     pub(crate) writes: FailedWrites,
     pub(crate) origin: Mutex<Option<crate::groups::origins::Origin>>,
     /// Whether a majority of the voters has another state than this member.
@@ -259,7 +258,7 @@ impl Shared {
 
     /// Returns a report if the group holds a topic. Locks `status`.
     pub(crate) fn topic(&self) -> Option<TopicReport> {
-        Some(self.topic.get()?(self))
+        Some(self.topic.get()?.report(self))
     }
 
     pub(crate) fn is_refused(&self) -> bool {

@@ -61,6 +61,9 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// Returns whether a peer of protocol revision `revision` applies `command` as this node does.
     fn is_portable(&self, command: &[u8], revision: u8) -> bool;
 
+    /// Asks the server to return the state to a form that this revision reads, and to compact the log. Returns `false` if that is impossible.
+    fn downgrade_for(&self, revision: u8) -> bool;
+
     /// Returns about how many separate parts a digest of the state has to hash.
     fn parts(&self) -> u64;
 

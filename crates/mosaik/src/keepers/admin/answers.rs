@@ -3,6 +3,7 @@
 use {
     super::{
         Erasure, Error, Object, ObjectState, RETRY_DELAY, granting,
+        route::Refusal,
         wire::{Answer, Call, Head, Piece, Reply, Request, Target, proof},
     },
     crate::{
@@ -15,7 +16,7 @@ use {
         keepers::{collections::Hosting, topics},
         network::{
             Network,
-            keepers::{Keeper, Obstacle, RoleError},
+            keepers::{Keeper, RoleError},
         },
         peer::PeerInfo,
         util::{GroupId, slots::Slots},
@@ -28,6 +29,10 @@ use {
         Generation,
         grants::Need,
         registry::{Command, Standing, State, name_of},
+    },
+    mosaik_state::{
+        cluster::Stamp,
+        request::{self, Class, Repeat},
     },
     std::sync::Arc,
     tokio::{
@@ -157,57 +162,102 @@ pub(in crate::keepers) fn serve(
     Ok((handlers, admin))
 }
 
-pub(super) fn unknown(obstacle: &Obstacle) -> Error {
-    Error::Unknown(format!("{}; the change may still happen", obstacle.detail))
+pub(super) fn unknown<E>(refusal: &request::Refusal<E>) -> Error {
+    Error::Unknown(format!("{}; the change may still happen", refusal.detail))
+}
+
+/// One request, as admission sees it.
+struct Incoming<'a> {
+    admin: &'a Admin,
+    asker: &'a Asker,
+    request: Request,
+}
+
+impl request::Request for Incoming<'_> {
+    type Answer = Answer;
+    type Error = Error;
+
+    fn class(&self) -> Class {
+        match &self.request {
+            Request::Hello => Class::Handshake,
+            request if request.repeat() == Repeat::Freely => Class::Read,
+            _ => Class::Write,
+        }
+    }
+
+    fn stamp(&self, expected: Option<Stamp>, is_handshake: bool) -> Result<Option<Stamp>, Refusal> {
+        Ok(self.admin.keeper.stamp(None, expected, is_handshake)?)
+    }
+
+    async fn check_grants(&mut self) -> Result<(), Refusal> {
+        let keeper = &self.admin.keeper;
+        keeper.refresh().await?;
+        if !keeper.state.borrow().is_upgraded()
+            && !matches!(self.request, Request::Hello | Request::List(..))
+        {
+            return Err(Refusal::rejected(
+                "this needs every server to run mosaik 0.7.0 or later; upgrade or start the others",
+                "",
+            ));
+        }
+        Ok(granting::permit(keeper, &self.asker.peer, &self.request).await?)
+    }
+
+    /// A request can concern many objects, so its answer checks the rules of each.
+    async fn check_tickets(&mut self) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    async fn execute(&mut self, stamp: Option<Stamp>) -> Result<Answer, Refusal> {
+        stamp.ok_or_else(starting)?;
+        Ok(self.admin.answer(self.request.clone(), self.asker).await?)
+    }
+}
+
+fn starting() -> Error {
+    Error::Unavailable("the server is starting".to_owned())
 }
 
 impl Admin {
     async fn reply(&self, call: Call<Request>, asker: &Asker) -> Result<Reply, Error> {
-        let stamp = self
-            .keeper
-            .stamp(None, call.history, matches!(call.body, Request::Hello))?;
-        self.keeper.refresh().await?;
-        let stamp = stamp.ok_or_else(|| Error::Unavailable("the server is starting".to_owned()))?;
-        if !self.keeper.state.borrow().is_upgraded()
-            && !matches!(call.body, Request::Hello | Request::List(..))
-        {
-            return Err(Error::Invalid(
-                "this needs every server to run mosaik 0.7.0 or later; upgrade or start the others"
-                    .to_owned(),
-            ));
-        }
-        granting::permit(&self.keeper, &asker.peer, &call.body).await?;
-        Ok((
-            stamp,
-            match call.body {
-                Request::Grants => Answer::Grants(granting::list(&self.keeper, &asker.peer)?),
-                Request::Change(change) => granting::change(&self.keeper, &asker.peer, change)
+        let mut incoming = Incoming {
+            admin: self,
+            asker,
+            request: call.body,
+        };
+        let (stamp, answer) = request::admit(&mut incoming, call.history).await?;
+        Ok((stamp.ok_or_else(starting)?, answer))
+    }
+
+    async fn answer(&self, request: Request, asker: &Asker) -> Result<Answer, Error> {
+        Ok(match request {
+            Request::Grants => Answer::Grants(granting::list(&self.keeper, &asker.peer)?),
+            Request::Change(change) => granting::change(&self.keeper, &asker.peer, change)
+                .await
+                .map(|()| Answer::Done)?,
+            Request::Hello => Answer::Done,
+            Request::List(name, after) => self.list(name.as_deref(), after, asker).await,
+            Request::Drop(targets) => {
+                self.drop(&targets, asker).await?;
+                self.erasing()
+            }
+            Request::Purge => {
+                self.keeper
+                    .execute(Command::Purge)
                     .await
-                    .map(|()| Answer::Done)?,
-                Request::Hello => Answer::Done,
-                Request::List(name, after) => self.list(name.as_deref(), after, asker).await,
-                Request::Drop(targets) => {
-                    self.drop(&targets, asker).await?;
-                    self.erasing()
-                }
-                Request::Purge => {
-                    self.keeper
-                        .execute(Command::Purge)
-                        .await
-                        .map_err(|it| unknown(&it))?;
-                    self.keeper
-                        .audit(&asker.peer, format_args!("purged the deleted values"));
-                    self.erasing()
-                }
-                Request::Erased(upto) => self.erased(upto).await,
-                Request::Check(head) => self.check(&head, asker).await.map(|()| Answer::Done)?,
-                Request::Begin(head) => Answer::Begun(self.begin(head, asker).await?),
-                Request::Import(target, commands) => self
-                    .import(target, commands, asker)
-                    .await
-                    .map(|()| Answer::Done)?,
-            },
-        ))
+                    .map_err(|it| unknown(&it))?;
+                self.keeper
+                    .audit(&asker.peer, format_args!("purged the deleted values"));
+                self.erasing()
+            }
+            Request::Erased(upto) => self.erased(upto).await,
+            Request::Check(head) => self.check(&head, asker).await.map(|()| Answer::Done)?,
+            Request::Begin(head) => Answer::Begun(self.begin(head, asker).await?),
+            Request::Import(target, commands) => self
+                .import(target, commands, asker)
+                .await
+                .map(|()| Answer::Done)?,
+        })
     }
 
     fn object(&self, id: GroupId) -> Option<(Object, Option<Description>)> {

@@ -4,7 +4,7 @@ use {
     super::{Error, Grants, Limit, answers::unknown, wire::Request},
     crate::{
         credentials::{Access, Holder},
-        network::keepers::{Keeper, Obstacle},
+        network::keepers::{Keeper, Refusal},
         peer::PeerInfo,
         topics::wire::unix_ms,
         util::GroupId,
@@ -106,7 +106,7 @@ pub(super) async fn permit(
             access
                 .decide(peer, Need::Administer, cluster)
                 .inspect_err(|why| access.record(peer, why))
-                .map_err(Obstacle::from)?;
+                .map_err(Refusal::from)?;
         }
         Request::Check(head) | Request::Begin(head) => {
             let target = Target::described(&head.id, &head.description);

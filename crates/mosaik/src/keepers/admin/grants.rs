@@ -106,10 +106,12 @@ impl Cluster {
     pub async fn revoke_token(&self, token_or_id: &str) -> Result<(), Error> {
         let serial = if let Some(id) = Digest::from_hex(strip_bom(token_or_id).trim()) {
             let serial = Serial::lasting(id.as_bytes());
-            let (own, revoked) = (serial.to_string(), self.grants().await?.revoked);
+            let revoked = self.grants().await?.revoked;
             let lasting = revoked
                 .iter()
-                .filter(|other| other.ends_with("ffff") && **other != own);
+                .filter_map(|other| u64::from_str_radix(other, 16).ok())
+                .map(|number| Serial(number.to_be_bytes()))
+                .filter(|other| other.is_lasting() && *other != serial);
             if lasting.count() >= MAX_LASTING {
                 return Err(Error::Invalid(format!(
                     "at most {MAX_LASTING} tokens can be revoked by their ids; give the token itself, or revoke its file"

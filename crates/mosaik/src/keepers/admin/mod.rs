@@ -8,6 +8,7 @@ mod granting;
 mod grants;
 mod level;
 mod object;
+mod route;
 mod servers;
 mod transfer;
 mod wire;
@@ -16,26 +17,27 @@ use {
     crate::{
         collections::CollectionConfig,
         discovery::Discovery,
-        functions::{CallError, Caller, Functions},
+        functions::{Caller, Functions},
         groups::{
             naming::{ADMIN, EXPORT},
             secrets::GroupSecret,
         },
         network::{
             Network, Secret,
-            keepers::{ClusterId, Located, Locator, Obstacle},
+            keepers::{ClusterId, Locator},
         },
-        util::{Backoff, PeerId, impl_debug},
+        util::{PeerId, impl_debug},
     },
     core::time::Duration,
     mosaik_primitives::{Datum, Digest},
-    mosaik_state::cluster::{Rank, Timing, registry::MAX_GROUPS},
+    mosaik_state::cluster::registry::MAX_GROUPS,
     parking_lot::Mutex,
+    route::failed,
     std::{
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
-    tokio::time::{Instant, sleep, timeout},
+    tokio::time::Instant,
     wire::{Answer, Call, Piece, Reply, Request, Target},
 };
 
@@ -49,11 +51,6 @@ pub use {
     transfer::export_backup,
 };
 
-const TIMING: Timing = Timing {
-    stagger: Duration::from_millis(150),
-    head_start: Duration::ZERO,
-};
-const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -87,21 +84,6 @@ pub struct Cluster {
 }
 
 impl_debug! { Cluster { timeout, .. } }
-
-fn silence(error: &CallError<Error>) -> String {
-    Obstacle::of_call(error).map_or_else(
-        || format!("no server answers ({error})"),
-        |why| format!("no server answers: {why}"),
-    )
-}
-
-fn failed(error: CallError<Error>) -> Error {
-    match error {
-        CallError::Application(error) => error,
-        error if error.has_run() == Some(false) => Error::Unavailable(silence(&error)),
-        error => Error::Unknown(format!("the server has not answered ({error})")),
-    }
-}
 
 fn unexpected() -> Error {
     Error::Unknown("a server has sent a malformed answer".to_owned())
@@ -157,99 +139,6 @@ impl Cluster {
             history: self.locator.greeting(None),
             proof,
             body,
-        }
-    }
-
-    async fn ask(&self, server: PeerId, request: Request) -> Result<Answer, Error> {
-        self.locator.check(server).await?;
-        let (stamp, answer) = self
-            .requests
-            .call_peer(&server, self.call(request))
-            .await
-            .map_err(failed)?;
-        self.locator
-            .accept(Some(stamp))
-            .map_err(|why| Error::Unknown(why.to_string()))?;
-        Ok(answer)
-    }
-
-    async fn server(&self) -> Result<PeerId, Error> {
-        if let Some(server) = *self.server.lock() {
-            return Ok(server);
-        }
-        let servers = self
-            .requests
-            .candidates()
-            .borrow()
-            .keys()
-            .copied()
-            .collect();
-        let Located { answers, foreign } = self
-            .locator
-            .find(TIMING, servers, false, |server, _| async move {
-                if let Err(why) = self.locator.check(server).await {
-                    return (Rank::Silent, Some(why.to_string()));
-                }
-                match timeout(
-                    HELLO_TIMEOUT,
-                    self.requests.call_peer(&server, self.call(Request::Hello)),
-                )
-                .await
-                {
-                    Ok(Ok((stamp, _))) => self.locator.accept(Some(stamp)).map_or_else(
-                        |why| (Rank::Unavailable, Some(why.to_string())),
-                        |()| (Rank::Preferred, None),
-                    ),
-                    Ok(Err(CallError::Application(why))) => {
-                        (Rank::Unavailable, Some(why.to_string()))
-                    }
-                    Ok(Err(error)) => (Rank::Silent, Some(silence(&error))),
-                    Err(_) => (Rank::Silent, Some("no server answers".to_owned())),
-                }
-            })
-            .await;
-        Err(match (foreign, answers.into_iter().next()) {
-            (Some(obstacle), _) if obstacle.is_refusal => Error::NotAllowed(obstacle.to_string()),
-            (Some(obstacle), _) => obstacle.into(),
-            (_, Some((server, None))) => return Ok(*self.server.lock().insert(server)),
-            (_, Some((_, Some(why)))) => Error::Unavailable(why),
-            _ if self.locator.sees_servers() => {
-                Error::Unavailable("the keepers run no server, or one of mosaik 0.6.0".to_owned())
-            }
-            _ => Error::Unavailable(
-                "no server was found; start `mosaik server`, or see `mosaik doctor`".to_owned(),
-            ),
-        })
-    }
-
-    /// Repeats a request until the timeout, unless it is a part of an import.
-    #[mosaik_macros::precompiled]
-    async fn request(&self, request: Request) -> Result<Answer, Error> {
-        let (started, mut is_uncertain) = (Instant::now(), false);
-        let mut delay = Backoff::new(RETRY_DELAY / 10, 10 * RETRY_DELAY);
-        loop {
-            let error = match async { self.ask(self.server().await?, request.clone()).await }.await
-            {
-                Err(error @ (Error::Unavailable(_) | Error::Unknown(_))) => error,
-                outcome => return outcome,
-            };
-            *self.server.lock() = None;
-            is_uncertain |= error.has_run().is_none()
-                && matches!(
-                    request,
-                    Request::Drop(_) | Request::Purge | Request::Change(_) | Request::Begin(_)
-                );
-            if started.elapsed() >= self.timeout
-                || matches!(request, Request::Begin(_) | Request::Import(..))
-                || self.discovery.tasks().is_cancelled()
-            {
-                return Err(if is_uncertain {
-                    Error::Unknown(error.to_string())
-                } else {
-                    Error::Unavailable(error.to_string())
-                });
-            }
-            sleep(delay.next_jittered()).await;
         }
     }
 

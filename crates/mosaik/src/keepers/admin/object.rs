@@ -3,13 +3,14 @@
 use {
     crate::{
         collections::{StoreId, description::Description},
+        compat::texts,
         groups::naming::TOPIC_PREFIX,
-        network::keepers::{ClusterId, Obstacle},
+        network::keepers::ClusterId,
         topics::state::root,
         util::GroupId,
     },
     core::fmt,
-    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_primitives::Digest,
     mosaik_state::cluster::Generation,
     serde::{Deserialize, Serialize},
 };
@@ -44,6 +45,17 @@ pub struct Object {
     /// Whether the object is in use.
     pub state: ObjectState,
     pub(super) generation: Generation,
+    /// What each of a collection's `rules` means. Empty if the server runs 0.7.0.
+    #[serde(default)]
+    pub(super) typed_rules: Vec<Rule>,
+}
+
+/// An access rule of a collection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Rule {
+    /// The validator's signature, or `None` if the rule requires a secret.
+    signature: Option<Digest>,
+    is_for_writers: bool,
 }
 
 /// Whether an [`Object`] is in use.
@@ -92,7 +104,7 @@ pub(in crate::keepers) fn rule_names<'a>(
 ) -> Vec<String> {
     signatures
         .into_iter()
-        .map(|it| format!("{what} {}", it.short()))
+        .map(|signature| texts::rule(what, signature))
         .collect()
 }
 
@@ -130,8 +142,55 @@ impl Object {
             last_used_ms: None,
             state: ObjectState::InUse,
             generation: Generation::ADOPTED,
+            typed_rules: Vec::new(),
         };
         Ok((object, description))
+    }
+
+    /// Lists a collection's access rules.
+    pub(in crate::keepers) fn set_rules(&mut self, description: &Description) {
+        let mut rules = Vec::new();
+        let mut add = |text, signature, is_for_writers| {
+            rules.push((
+                text,
+                Rule {
+                    signature,
+                    is_for_writers,
+                },
+            ));
+        };
+        if description.secret.is_some() {
+            add("secret".to_owned(), None, false);
+        }
+        for signature in &description.tickets {
+            add(texts::rule("ticket", signature), Some(*signature), false);
+        }
+        for signature in &description.writer_tickets {
+            add(
+                texts::rule(texts::WRITER_TICKET, signature),
+                Some(*signature),
+                true,
+            );
+        }
+        (self.rules, self.typed_rules) = rules.into_iter().unzip();
+    }
+
+    /// Returns whether `rules[index]` requires a ticket for the validator with this signature.
+    #[doc(hidden)]
+    pub fn rule_has_signature(&self, index: usize, signature: &Digest) -> bool {
+        self.typed_rules.get(index).map_or_else(
+            || texts::rule_has_signature(&self.rules[index], signature),
+            |rule| rule.signature == Some(*signature),
+        )
+    }
+
+    /// Returns whether `rules[index]` applies only to writers.
+    #[doc(hidden)]
+    pub fn is_writer_rule(&self, index: usize) -> bool {
+        self.typed_rules.get(index).map_or_else(
+            || texts::is_writer_rule(&self.rules[index]),
+            |rule| rule.is_for_writers,
+        )
     }
 
     /// A topic's name includes its dead letters.
@@ -301,17 +360,5 @@ impl Error {
         | Self::File(text)) = &mut self;
         *text = format!("{subject}: {text}");
         self
-    }
-}
-
-impl From<Obstacle> for Error {
-    fn from(obstacle: Obstacle) -> Self {
-        if obstacle.is_denial() {
-            Self::NotAllowed(obstacle.to_string())
-        } else if obstacle.is_refusal {
-            Self::Invalid(obstacle.to_string())
-        } else {
-            Self::Unavailable(obstacle.to_string())
-        }
     }
 }

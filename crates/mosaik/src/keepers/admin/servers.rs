@@ -1,25 +1,14 @@
 //! The methods of [`Cluster`] that show and change its servers.
 
 use {
-    super::{Cluster, Error, answers::unknown, unexpected},
+    super::{Cluster, Error},
     crate::{
-        network::keepers::{
-            Obstacle,
-            orders::{Courier, Order},
-        },
+        network::keepers::{Order, Outcome, client::send_order},
         util::inspection::{millis, plan::Plan},
     },
     core::time::Duration,
     mosaik_primitives::Digest,
 };
-
-pub(super) fn refused_or_unknown(obstacle: Obstacle) -> Error {
-    if obstacle.is_refusal {
-        obstacle.into()
-    } else {
-        unknown(&obstacle)
-    }
-}
 
 /// With credentials, these methods take an admin's. [`Self::feature_level`] lists the servers' ids, and under `server:N`, so does the plan.
 ///
@@ -29,17 +18,17 @@ impl Cluster {
     /// Returns the servers, what they are doing to repair the cluster, and why they wait. The plan reflects every recorded change, but its progress may be a second old.
     #[mosaik_macros::precompiled]
     pub async fn plan(&self) -> Result<Plan, Error> {
-        let (_, outcome) = self.courier().ask_any(Order::Show, self.timeout).await?;
-        Ok(outcome.plan)
+        Ok(self.order(Order::Show).await?.plan)
     }
 
     /// Gives a running spare a vote in all groups, which raises the number of copies by one. Under `server:N`, its role must have the new number.
     pub async fn add_server(&self, new: Digest) -> Result<(), Error> {
-        self.order_once(Order::Change {
+        self.order(Order::Change {
             added: Some(new),
             retired: None,
         })
         .await
+        .map(drop)
     }
 
     /// Takes a server's votes away.
@@ -47,43 +36,43 @@ impl Cluster {
     /// If the servers have the role `server:N`, it keeps them until a spare can replace it. Keep it running until
     /// [`may_stop`](crate::keepers::PlannedServer::may_stop) is set. Under `keeper:N`, or if the others have been restarted with a lower N, the number of copies falls by one.
     pub async fn retire_server(&self, old: Digest) -> Result<(), Error> {
-        self.order_once(Order::Change {
+        self.order(Order::Change {
             added: None,
             retired: Some(old),
         })
         .await
+        .map(drop)
     }
 
     /// Moves the votes of `old`, whether or not it runs, to the running spare `new`.
     pub async fn replace_server(&self, old: Digest, new: Digest) -> Result<(), Error> {
-        self.order_once(Order::Change {
+        self.order(Order::Change {
             added: Some(new),
             retired: Some(old),
         })
         .await
+        .map(drop)
     }
 
     /// Keeps the servers from replacing each other for `duration` from now, instead of any earlier pause. Zero ends the pause.
     pub async fn pause_repairs(&self, duration: Duration) -> Result<(), Error> {
-        self.order_once(Order::Pause {
+        self.order(Order::Pause {
             duration_ms: millis(duration),
         })
         .await
+        .map(drop)
     }
 
-    pub(super) fn courier(&self) -> Courier<'_> {
-        Courier::new(&self.functions, &self.locator)
-    }
-
-    /// Only the search asks several servers. A second server would refuse a change that the first has made, or undo a later one.
     #[mosaik_macros::precompiled]
-    async fn order_once(&self, order: Order) -> Result<(), Error> {
-        let courier = self.courier();
-        let (server, _) = courier.ask_any(Order::Show, self.timeout).await?;
-        let outcome = courier
-            .ask(server, order)
-            .await
-            .map_err(refused_or_unknown)?;
-        outcome.map(drop).ok_or_else(unexpected)
+    pub(super) async fn order(&self, order: Order) -> Result<Outcome, Error> {
+        let outcome =
+            send_order::<Error>(&self.functions, &self.locator, order, self.timeout).await;
+        outcome.map_err(|refusal| {
+            if refusal.may_have_run {
+                super::answers::unknown(&refusal)
+            } else {
+                refusal.into()
+            }
+        })
     }
 }

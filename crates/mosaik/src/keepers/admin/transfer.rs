@@ -2,8 +2,9 @@
 
 use {
     super::{
-        Cluster, Error, HELLO_TIMEOUT, Object, ObjectState, Selection, failed,
+        Cluster, Error, Object, ObjectState, Selection, failed,
         file::{Reader, Writer, damaged},
+        route::HANDSHAKE_TIMEOUT,
         unexpected,
         wire::{Answer, Head, Piece, Request},
     },
@@ -15,7 +16,7 @@ use {
         functions::CallError,
         groups::has_history,
         keepers::{collections::Stored, topics},
-        network::keepers::{Obstacle, stored_registry},
+        network::keepers::{refusals, stored_registry},
         topics::state::Import,
         util::blocking,
     },
@@ -100,7 +101,7 @@ impl Cluster {
         // The call reports a server that has gone.
         drop(
             timeout(
-                HELLO_TIMEOUT,
+                HANDSHAKE_TIMEOUT,
                 candidates.wait_for(|all| all.contains_key(&server)),
             )
             .await,
@@ -209,7 +210,7 @@ impl Cluster {
         };
         if is_protected && !self.locator.has_rule() {
             return Err(Error::NotAllowed(
-                Obstacle::unguarded("this client").to_string(),
+                refusals::unguarded("this client").to_string(),
             ));
         }
         Ok(Self {

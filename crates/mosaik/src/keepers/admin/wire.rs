@@ -8,7 +8,10 @@ use {
     },
     bytes::Bytes,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Generation, Stamp, grants::Change},
+    mosaik_state::{
+        cluster::{Generation, Stamp, grants::Change},
+        request::Repeat,
+    },
     serde::{Deserialize, Serialize},
 };
 
@@ -55,6 +58,18 @@ pub(super) enum Request {
     ),
     Grants,
     Change(Change),
+}
+
+impl Request {
+    pub(super) const fn repeat(&self) -> Repeat {
+        match self {
+            Self::Hello | Self::List(..) | Self::Erased(_) | Self::Check(_) | Self::Grants => {
+                Repeat::Freely
+            }
+            Self::Drop(_) | Self::Purge | Self::Change(_) => Repeat::Idempotently,
+            Self::Begin(_) | Self::Import(..) => Repeat::Never,
+        }
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]

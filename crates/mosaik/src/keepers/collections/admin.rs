@@ -7,8 +7,8 @@ use {
     },
     crate::{
         collections::description::Description,
-        keepers::admin::{Asker, Error, Object, ObjectState, Outlet, rule_names},
-        network::keepers::{Named, Obstacle},
+        keepers::admin::{Asker, Error, Object, ObjectState, Outlet},
+        network::keepers::{Named, Refusal},
         peer::PeerInfo,
         util::GroupId,
     },
@@ -19,11 +19,11 @@ use {
     tokio::sync::mpsc,
 };
 
-fn denied(obstacle: Obstacle) -> Error {
-    if obstacle.is_refusal {
-        Error::NotAllowed(obstacle.to_string())
+fn denied(refusal: Refusal) -> Error {
+    if refusal.is_final() {
+        Error::NotAllowed(refusal.to_string())
     } else {
-        obstacle.into()
+        refusal.into()
     }
 }
 
@@ -112,13 +112,7 @@ impl Hosting {
         description: &Description,
         asker: &Asker,
     ) -> Result<(), Error> {
-        let secret = Vec::from_iter(description.secret.map(|_| "secret".to_owned()));
-        object.rules = [
-            secret,
-            rule_names("ticket", &description.tickets),
-            rule_names("writer ticket", &description.writer_tickets),
-        ]
-        .concat();
+        object.set_rules(description);
         self.check_access(description, &description.tickets, asker)
             .await?;
         description

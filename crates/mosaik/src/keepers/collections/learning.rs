@@ -85,8 +85,8 @@ impl Hosting {
                 .await
         };
         // A server with a full disk must still let the client read.
-        if let Err(obstacle) = done.await {
-            tracing::debug!(%obstacle, "cannot correct a description; the next client tries again");
+        if let Err(refusal) = done.await {
+            tracing::debug!(%refusal, "cannot correct a description; the next client tries again");
         }
     }
 }

@@ -10,6 +10,7 @@ use {
     super::{Server, topics},
     crate::{
         collections::description::{Description, validators},
+        compat::texts,
         discovery::Discovery,
         groups::{
             Groups, WAKING,
@@ -19,7 +20,7 @@ use {
         },
         network::{
             Network,
-            keepers::{Host, Keeper, Named, Obstacle, RoleError},
+            keepers::{CollectionHost, Keeper, Named, Refusal, RoleError, refusals},
         },
         peer::PeerInfo,
         tickets::{Denial, Policy, TicketValidator},
@@ -45,7 +46,7 @@ pub(super) use replica::Stored;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A recorded collection, or why it is not open.
-type Held = Result<(Arc<Description>, Arc<dyn Replica>), Obstacle>;
+type Held = Result<(Arc<Description>, Arc<dyn Replica>), Refusal>;
 
 pub(super) struct Hosting {
     settings: Server,
@@ -166,9 +167,9 @@ impl Hosting {
         }
     }
 
-    async fn opener(&self, group: &GroupId, description: &Description) -> Result<Opener, Obstacle> {
+    async fn opener(&self, group: &GroupId, description: &Description) -> Result<Opener, Refusal> {
         if description.is_protected() && !self.keeper.is_gated() {
-            return Err(Obstacle::unguarded("the server"));
+            return Err(refusals::unguarded("the server"));
         }
         let config = description.config(group, &self.settings.validators.0)?;
         let needed = [&config.tickets[..], &config.writer_tickets].concat();
@@ -182,7 +183,7 @@ impl Hosting {
         who: &str,
         peer: &PeerInfo,
         validators: &[Arc<dyn TicketValidator>],
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let links = self.discovery.links();
         let policy = Policy::new(
             links.network_id(),
@@ -191,11 +192,10 @@ impl Hosting {
             validators,
         );
         let verdict = policy.admit_when_decided(peer, links.limits()).await;
-        verdict.map(drop).map_err(|why| Obstacle {
-            is_exclusion: false,
-            is_refusal: why != Denial::UNDECIDED && why != Denial::PENDING,
-            detail: format!("the {who} has no valid ticket for the collection ({why})"),
-            remedy: format!("Give the {who} a ticket."),
+        verdict.map(drop).map_err(|why| {
+            let detail = format!("the {who} has no valid ticket for the collection ({why})");
+            Refusal::rejected(detail, &format!("Give the {who} a ticket."))
+                .final_if(why != Denial::UNDECIDED && why != Denial::PENDING)
         })
     }
 
@@ -205,14 +205,14 @@ impl Hosting {
         bytes: &[u8],
         client: &PeerInfo,
         exists: bool,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let asked = Description::decode(bytes)?;
         let config = asked.config(&group, &self.settings.validators.0)?;
         let brought = Vec::from_iter(exists.then_some(group));
         if let Some(recorded) = self.recorded(&group) {
             if recorded.order != asked.order {
-                return Err(Obstacle::refusal(
-                    crate::collections::description::OTHER_ORDER,
+                return Err(Refusal::rejected(
+                    texts::OTHER_ORDER,
                     "Use the same type of priorities in all programs, or another name.",
                 ));
             }
@@ -241,7 +241,7 @@ impl Hosting {
     }
 
     /// Succeeds if `peer` meets the validators with these signatures, or is a keeper, which has the files anyway.
-    async fn check_rules(&self, signatures: &[Digest], peer: &PeerInfo) -> Result<(), Obstacle> {
+    async fn check_rules(&self, signatures: &[Digest], peer: &PeerInfo) -> Result<(), Refusal> {
         if signatures.is_empty() || self.keeper.is_keeper(peer).await {
             return Ok(());
         }
@@ -258,14 +258,14 @@ impl Hosting {
     }
 }
 
-impl Host for Hosting {
+impl CollectionHost for Hosting {
     fn admit<'a>(
         &'a self,
         group: GroupId,
         description: &'a [u8],
         client: &'a PeerInfo,
         exists: bool,
-    ) -> BoxFuture<'a, Result<(), Obstacle>> {
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(self.accept(group, description, client, exists))
     }
 
@@ -274,7 +274,7 @@ impl Host for Hosting {
         group: GroupId,
         client: &'a PeerInfo,
         intent: Intent,
-    ) -> BoxFuture<'a, Result<(), Obstacle>> {
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(self.allow(group, client, intent))
     }
 
@@ -282,7 +282,7 @@ impl Host for Hosting {
         Box::pin(self.named(store, client))
     }
 
-    fn failure(&self) -> Option<Obstacle> {
+    fn failure(&self) -> Option<Refusal> {
         let all = || {
             self.keeper
                 .state
@@ -295,16 +295,16 @@ impl Host for Hosting {
         let mut found = self.unopened.lock().find(&self.groups, all, 1, |id| {
             let (state, held) = (self.keeper.state.borrow(), self.held.lock());
             let is_topic = state.descriptions.get(id)?.starts_with(TOPIC_PREFIX);
-            let obstacle = match held.get(id) {
+            let refusal = match held.get(id) {
                 Some(held) => Some(held.as_ref().err()?.clone()),
                 None if is_topic && self.groups.has_joined(id) => return None,
                 None => state
                     .origins
                     .get(id)
-                    .map(|_| Obstacle::passing("the server is starting")),
+                    .map(|_| Refusal::temporary("the server is starting")),
             };
-            let due = obstacle.filter(|_| !self.keeper.is_new(&state, id));
-            Some(Vec::from_iter(due.map(|it| Obstacle {
+            let due = refusal.filter(|_| !self.keeper.is_new(&state, id));
+            Some(Vec::from_iter(due.map(|it| Refusal {
                 detail: format!("group {} is not open: {}", id.short(), it.detail),
                 ..it
             })))

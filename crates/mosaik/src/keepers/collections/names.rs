@@ -7,8 +7,9 @@ use {
             description::Description,
             state::{snapshot, succession::Transition},
         },
+        compat::texts::STRANDED,
         groups::{Overview, terms::Intent},
-        network::keepers::Obstacle,
+        network::keepers::{Refusal, refusals},
         peer::PeerInfo,
         util::{GroupId, PeerId},
     },
@@ -47,8 +48,8 @@ impl View {
     }
 }
 
-fn changing() -> Obstacle {
-    Obstacle::passing("the collections with this name are changing")
+fn changing() -> Refusal {
+    Refusal::temporary("the collections with this name are changing")
 }
 
 impl Hosting {
@@ -57,7 +58,7 @@ impl Hosting {
         &self,
         own: &GroupId,
         description: &Description,
-    ) -> Result<View, Obstacle> {
+    ) -> Result<View, Refusal> {
         let name = description.store.derive(description.kind());
         let listed = || {
             let directory = &self.keeper.state.borrow().directory;
@@ -77,7 +78,7 @@ impl Hosting {
             )
         };
         let unavailable = || {
-            Obstacle::passing(
+            Refusal::temporary(
                 "another collection with this name is unavailable, and may have content",
             )
         };
@@ -132,9 +133,9 @@ impl Hosting {
             .copied()
     }
 
-    fn check_slot(&self, group: &GroupId) -> Result<(), Obstacle> {
+    fn check_slot(&self, group: &GroupId) -> Result<(), Refusal> {
         if let Some(reached) = self.keeper.state.borrow().lacks_slot(group) {
-            return Err(Obstacle::full_prefix(reached));
+            return Err(refusals::full_prefix(reached));
         }
         let limit = self.settings.max_collections;
         let has_slot = self
@@ -150,7 +151,7 @@ impl Hosting {
         {
             Ok(())
         } else {
-            Err(Obstacle::no_slot(limit))
+            Err(refusals::no_slot(limit))
         }
     }
 
@@ -159,7 +160,7 @@ impl Hosting {
         group: GroupId,
         revision: Generation,
         released: Vec<GroupId>,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         self.check_slot(&group)?;
         self.keeper
             .execute(Command::Bind {
@@ -171,7 +172,7 @@ impl Hosting {
             .await
     }
 
-    fn taken(&self, asked: &Description, holder: &GroupId) -> Obstacle {
+    fn taken(&self, asked: &Description, holder: &GroupId) -> Refusal {
         let Some(theirs) = self.recorded(holder) else {
             return changing();
         };
@@ -182,10 +183,10 @@ impl Hosting {
             )
         } else {
             format!(
-                "stranded data: the servers keep this name {difference}, and that collection (group {holder}) is not empty"
+                "{STRANDED}the servers keep this name {difference}, and that collection (group {holder}) is not empty"
             )
         };
-        Obstacle::exclusion(
+        Refusal::excluded(
             detail,
             if asked.is_lock() {
                 "Open it with its own settings, which `mosaik ls` shows, or remove it with `mosaik drop`."
@@ -203,7 +204,7 @@ impl Hosting {
         group: &GroupId,
         asked: &Description,
         predecessors: &[GroupId],
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let own = view.get(group).map(|it| &it.summary);
         let succession = own
             .map(|it| &it.succession)
@@ -225,13 +226,13 @@ impl Hosting {
         holder: &GroupId,
         asked: Option<&Description>,
         client: &PeerInfo,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let theirs = self.recorded(holder).ok_or_else(changing)?;
         self.keeper
             .permit(client, Need::Prepare, &self.keeper.target(holder))
             .await?;
         let refusal = |why: &str| {
-            Obstacle::exclusion(
+            Refusal::excluded(
                 format!(
                     "the servers keep this name with another secret or other validators (group {}), and {why}",
                     holder.short()
@@ -245,7 +246,7 @@ impl Hosting {
         self.check_rules(&theirs.writer_rules(), client)
             .await
             .map_err(|it| {
-                if it.is_refusal {
+                if it.is_final() {
                     refusal(&it.detail)
                 } else {
                     it
@@ -260,7 +261,7 @@ impl Hosting {
         asked: &Description,
         client: &PeerInfo,
         exists: bool,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let exists = exists || self.keeper.exists(group);
         if exists && self.keeper.adopts(group) {
             return Ok(());
@@ -276,7 +277,7 @@ impl Hosting {
             verdict = verdict.and(self.check_right(&holder.id, Some(asked), client).await);
         }
         // A record of the refused copy would keep the servers from ever founding its id.
-        if verdict.as_ref().is_err_and(|it| it.is_refusal)
+        if verdict.as_ref().is_err_and(Refusal::is_final)
             && self.keeper.exists(group)
             && self.is_upgraded()
         {
@@ -291,7 +292,7 @@ impl Hosting {
         group: &GroupId,
         asked: &Description,
         client: &PeerInfo,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         if self.keeper.state.borrow().directory.is_sole_holder(group) {
             return Ok(());
         }
@@ -345,7 +346,7 @@ impl Hosting {
         group: GroupId,
         asked: &Description,
         client: Option<&PeerInfo>,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let replica = |id| {
             self.get(&id)
                 .map(|(_, replica)| replica)
@@ -368,7 +369,7 @@ impl Hosting {
             }
             match step {
                 Step::Write => return Ok(()),
-                Step::Wait => return Err(Obstacle::passing("the collection is being migrated")),
+                Step::Wait => return Err(Refusal::temporary("the collection is being migrated")),
                 Step::Taken(holder) => return Err(self.taken(asked, &holder)),
                 Step::Seal { group, after, seal } => {
                     replica(group)?
@@ -399,7 +400,7 @@ impl Hosting {
         group: GroupId,
         client: &PeerInfo,
         intent: Intent,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let ((asked, replica), object) = self
             .get(&group)
             .zip(self.object(&group))
@@ -446,7 +447,7 @@ impl Hosting {
         group: &Overview,
         peer: PeerId,
         intent: Intent,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let (id, client) = (
             *group.config.group_id(),
             self.discovery.entry(&peer).ok_or_else(changing)?,
@@ -454,7 +455,7 @@ impl Hosting {
         self.keeper.serving()?;
         match self.allow(id, &client, intent).await {
             // A seal tells the replica that its write has had no effect.
-            Err(refusal) if refusal.is_refusal && intent == Intent::Write => {
+            Err(refusal) if refusal.is_final() && intent == Intent::Write => {
                 let (asked, replica) = self.get(&id).ok_or_else(changing)?;
                 let (seal, own) = (
                     names::seal(self.view(&id, &asked).await?.revision),
@@ -493,8 +494,8 @@ impl Hosting {
                 };
                 busy.insert(id);
                 running.push(async move {
-                    if let Err(obstacle) = self.answer_replica(&group, peer, intent).await {
-                        tracing::debug!(group = ?id, "a replica has to wait: {obstacle}");
+                    if let Err(refusal) = self.answer_replica(&group, peer, intent).await {
+                        tracing::debug!(group = ?id, "a replica has to wait: {refusal}");
                     }
                     id
                 });

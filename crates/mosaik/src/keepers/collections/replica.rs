@@ -19,7 +19,7 @@ use {
         },
         groups::{Shared, replay},
         keepers::ObjectState,
-        network::{Network, keepers::Obstacle},
+        network::{Network, keepers::Refusal},
         util::GroupId,
     },
     bytes::Bytes,
@@ -41,7 +41,7 @@ pub(super) trait Replica: Send + Sync {
 
     fn len(&self) -> u64;
 
-    /// Returns the size of the keys and values. Blocks.
+    /// Returns the size of the keys, the values and the remembered ids of writes. Blocks.
     fn bytes(&self) -> u64;
 
     /// Returns the shape of the values that was declared last.
@@ -68,15 +68,15 @@ pub(super) trait Replica: Send + Sync {
 }
 
 impl dyn Replica {
-    pub(super) async fn commit(&self, command: Command<'_, ()>) -> Result<(), Obstacle> {
+    pub(super) async fn commit(&self, command: Command<'_, ()>) -> Result<(), Refusal> {
         let command = encode(&command).expect("numbers can be encoded");
         self.execute(vec![command.into()])
             .await
             .map(drop)
-            .map_err(|why| Obstacle::passing(why.to_string()))
+            .map_err(|why| Refusal::temporary(why.to_string()))
     }
 
-    pub(super) async fn transition(&self, transition: Transition<'_, ()>) -> Result<(), Obstacle> {
+    pub(super) async fn transition(&self, transition: Transition<'_, ()>) -> Result<(), Refusal> {
         self.commit(Command::Transition(transition)).await
     }
 }
@@ -100,7 +100,13 @@ impl<S: Served> Replica for Replicated<S> {
     }
 
     fn bytes(&self) -> u64 {
-        self.store.frozen().bytes() as u64
+        let ids = self
+            .store
+            .read()
+            .sessions
+            .as_ref()
+            .map_or(0, |sessions| sessions.id_bytes());
+        (self.store.frozen().bytes() + ids) as u64
     }
 
     fn value_type(&self) -> Option<String> {

@@ -13,7 +13,7 @@ use {
             patrol::{Patrol, Scope},
         },
         keepers::topics,
-        network::keepers::Obstacle,
+        network::keepers::Refusal,
         util::{GroupId, inspection::problem_kind},
     },
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
@@ -129,7 +129,7 @@ impl Hosting {
     }
 
     /// Tells a collection whether the server or its prefix has reached a limit on bytes.
-    pub(super) async fn mark_full(&self, replica: &Arc<dyn Replica>) -> Result<(), Obstacle> {
+    pub(super) async fn mark_full(&self, replica: &Arc<dyn Replica>) -> Result<(), Refusal> {
         let is_full = self.is_full.load(Relaxed)
             || replica
                 .shared()
@@ -175,7 +175,7 @@ impl Hosting {
         own: &Summary,
         description: &Description,
         all: &[Summary],
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let (group, succession) = (own.id, &own.succession);
         let Some(object) = self.object(&group).filter(|_| self.is_upgraded()) else {
             return Ok(());
@@ -255,7 +255,7 @@ impl Hosting {
         &self,
         (id, description, replica): &Open,
         namesakes: &[Open],
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Refusal> {
         let (own, all): (_, Vec<_>) = (
             replica.summary(),
             namesakes.iter().map(|it| it.2.summary()).collect(),
@@ -267,8 +267,8 @@ impl Hosting {
         }
         if replica.is_leader() {
             self.mark_full(replica).await?;
-            if let Err(obstacle) = self.settle(&own, description, &all).await {
-                tracing::debug!(%obstacle, "cannot settle a name");
+            if let Err(refusal) = self.settle(&own, description, &all).await {
+                tracing::debug!(%refusal, "cannot settle a name");
             }
         }
         let mut split = None;
@@ -277,7 +277,7 @@ impl Hosting {
                 continue;
             }
             // Either replica may merely lag. Read the successor first, because the seal precedes its opening.
-            let offline = |error: Error<()>| Obstacle::passing(error.to_string());
+            let offline = |error: Error<()>| Refusal::temporary(error.to_string());
             namesake.refresh().await.map_err(offline)?;
             let namesake = namesake.summary();
             replica.refresh().await.map_err(offline)?;

@@ -4,7 +4,6 @@ use {
     super::{
         Host,
         replica::{Replica, group_id},
-        requests::Right,
     },
     crate::{
         keepers::admin::{Error, Object, ObjectState, Outlet, rule_names},
@@ -12,11 +11,12 @@ use {
         topics::{
             self,
             state::{Entry, Import, Outcome, check_name, root},
-            wire::Fault,
+            wire::Refusal,
         },
         util::GroupId,
     },
     bytes::Bytes,
+    mosaik_state::cluster::grants::Need,
     std::sync::Arc,
 };
 
@@ -29,20 +29,23 @@ fn decode(command: &[u8]) -> Result<Import, Error> {
         .map_err(|why| Error::Invalid(format!("the export is malformed: {why}")))
 }
 
-impl From<Fault> for Error {
-    fn from(fault: Fault) -> Self {
-        match fault {
-            Fault::Offline(why) => Self::Unavailable(why),
-            Fault::Unknown(why) => Self::Unknown(why),
-            Fault::Refused(topics::Error::NotAllowed(why)) => Self::NotAllowed(why),
-            Fault::Refused(error @ topics::Error::NotFound) => Self::NotFound(error.to_string()),
-            Fault::Refused(error) => Self::Invalid(error.to_string()),
+#[doc(hidden)]
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        match refusal.error() {
+            _ if refusal.may_have_run => Self::Unknown(refusal.to_string()),
+            Some(topics::Error::NotAllowed(why)) => Self::NotAllowed(why.clone()),
+            Some(error @ topics::Error::NotFound) => Self::NotFound(error.to_string()),
+            Some(error) => Self::Invalid(error.to_string()),
+            None if refusal.is_denial() => Self::NotAllowed(refusal.to_string()),
+            None if refusal.is_final() => Self::Invalid(refusal.to_string()),
+            None => Self::Unavailable(refusal.to_string()),
         }
     }
 }
 
 impl Host {
-    async fn current(&self, name: &str) -> Result<Arc<Replica>, Fault> {
+    async fn current(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
         let replica = self.find(name).await?.ok_or(topics::Error::NotFound)?;
         replica.refresh().await?;
         Ok(replica)
@@ -55,7 +58,7 @@ impl Host {
         peer: &PeerInfo,
     ) -> Result<(), Error> {
         let rules = self
-            .authorize(&object.name, Right::Either, peer)
+            .authorize(&object.name, Need::See, peer)
             .await?
             .unwrap_or_default();
         let (readers, workers) = rules.readers_and_workers();
@@ -100,9 +103,11 @@ impl Host {
         if is_open && !self.node.keeper.is_gated() {
             return Ok(());
         }
-        match self.authorize(name, Right::Both, peer).await {
-            Ok(_) | Err(Fault::Refused(topics::Error::NotFound)) => Ok(()),
-            Err(fault) => Err(fault.into()),
+        match self.authorize(name, Need::Manage, peer).await {
+            Err(refusal) if refusal.error() != Some(&topics::Error::NotFound) => {
+                Err(refusal.into())
+            }
+            _ => Ok(()),
         }
     }
 
@@ -112,12 +117,12 @@ impl Host {
         peer: &PeerInfo,
         out: &Outlet,
     ) -> Result<(), Error> {
-        self.authorize(name, Right::Read, peer).await?;
+        self.authorize(name, Need::Read, peer).await?;
         let replica = self.current(name).await?;
         let ([first, last], segments) = {
             let state = Some(replica.store.state.read())
                 .filter(|it| it.exists)
-                .ok_or(Fault::from(topics::Error::NotFound))?;
+                .ok_or(Refusal::from(topics::Error::NotFound))?;
             let files = state.files().map(|it| (it, state.export_file(it)));
             (state.export(), files.collect::<Vec<_>>())
         };
@@ -128,7 +133,7 @@ impl Host {
             if replica.store.state.read().segment(segment.id()).is_none() {
                 return Err(Error::Unavailable("retention has removed items during the export; try again, or export from a backup".to_owned()));
             }
-            let records = replica.whole(segment, false).await.map_err(Fault::from)?;
+            let records = replica.whole(segment, false).await.map_err(Refusal::from)?;
             out.send(encode(&step(records))).await?;
         }
         for step in last {
@@ -164,8 +169,8 @@ impl Host {
         ) else {
             return Err(Error::Invalid("the export is malformed".to_owned()));
         };
-        self.check_settings(&settings).map_err(Fault::from)?;
-        self.check_rules(&settings.rules.unwrap_or_default(), Right::Both, peer)
+        self.check_settings(&settings).map_err(Refusal::from)?;
+        self.check_rules(&settings.rules.unwrap_or_default(), Need::Manage, peer)
             .await?;
         self.check_manager(name, peer).await
     }
@@ -184,11 +189,11 @@ impl Host {
         peer: &PeerInfo,
     ) -> Result<(), Error> {
         let replica = self.current(name).await?;
-        self.authorize(name, Right::Both, peer).await?;
+        self.authorize(name, Need::Manage, peer).await?;
         for command in commands {
-            replica.check_room().map_err(Fault::from)?;
+            replica.check_room().map_err(Refusal::from)?;
             if let Outcome::Refused(why) = replica.submit(Entry::Import(decode(command)?)).await? {
-                return Err(Fault::from(why).into());
+                return Err(Refusal::from(why).into());
             }
         }
         Ok(())

@@ -6,11 +6,11 @@
 use {
     super::Host,
     crate::{
+        compat::{envelope::Envelope, topics::Fault},
         peer::PeerInfo,
         topics::{
             Error,
-            envelope::Envelope,
-            wire::{Call, Fault, MAX_BUNDLED, Replies},
+            wire::{Call, MAX_BUNDLED, Refusal, Replies},
         },
     },
     bytes::Bytes,
@@ -27,7 +27,7 @@ const MAX_REPLY_BYTES: usize = 4 << 20;
 
 /// Runs the requests together. Those that are left out may have taken effect.
 async fn gather(
-    requests: impl Iterator<Item = impl Future<Output = Result<Bytes, Fault>>>,
+    requests: impl Iterator<Item = impl Future<Output = Result<Bytes, Refusal>>>,
 ) -> Replies {
     let mut running: FuturesUnordered<_> = requests
         .enumerate()
@@ -41,14 +41,10 @@ async fn gather(
         replies[index] = Some(reply);
         next = timeout_at(deadline, running.next()).await.ok().flatten();
     }
-    let left_out = || {
-        Err(Fault::Unknown(
-            "the topic has not answered in time".to_owned(),
-        ))
-    };
+    let left_out = || Err(Refusal::unconfirmed("the topic has not answered in time"));
     replies
         .into_iter()
-        .map(|it| it.unwrap_or_else(left_out))
+        .map(|reply| reply.unwrap_or_else(left_out).map_err(Fault::encode))
         .collect()
 }
 
@@ -57,8 +53,8 @@ impl Host {
         &self,
         calls: Vec<Bytes>,
         client: &PeerInfo,
-    ) -> Result<Replies, Fault> {
-        let malformed = || Fault::from(Error::invalid("malformed request"));
+    ) -> Result<Replies, Refusal> {
+        let malformed = || Refusal::from(Error::invalid("malformed request"));
         if calls.len() > MAX_BUNDLED {
             return Err(malformed());
         }
@@ -70,7 +66,7 @@ impl Host {
                 .await?;
             reply
                 .encode()
-                .map_err(|error| Fault::Unknown(error.to_string()))
+                .map_err(|error| Refusal::unconfirmed(error.to_string()))
         });
         Ok(gather(requests).await)
     }

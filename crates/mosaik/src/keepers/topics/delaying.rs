@@ -6,7 +6,7 @@ use {
         replica::Replica,
         resting::{INTERVAL, Rest},
     },
-    crate::topics::{Error, state::Operation, wire::Fault},
+    crate::topics::{Error, state::Operation, wire::Refusal},
     core::time::Duration,
     tokio::time::{sleep, timeout},
 };
@@ -36,8 +36,8 @@ impl Replica {
                 None => news.await,
                 Some(Duration::ZERO) => match self.commit(Operation::Tick).await {
                     Ok(()) => sleep(TICK_GAP).await,
-                    Err(fault) => {
-                        tracing::debug!(?fault, "cannot release a topic's delayed items");
+                    Err(refusal) => {
+                        tracing::debug!(?refusal, "cannot release a topic's delayed items");
                         sleep(INTERVAL).await;
                     }
                 },
@@ -62,8 +62,8 @@ impl Replica {
                     match outcome {
                         Ok(has_worked) => is_busy |= has_worked,
                         // Missing items and a missing majority are reported as problems.
-                        Err(fault) => {
-                            tracing::debug!(?fault, "cannot free a topic's log");
+                        Err(refusal) => {
+                            tracing::debug!(?refusal, "cannot free a topic's log");
                             has_failed = true;
                         }
                     }
@@ -72,7 +72,7 @@ impl Replica {
         }
     }
 
-    async fn shelve(&self) -> Result<bool, Fault> {
+    async fn shelve(&self) -> Result<bool, Refusal> {
         let items = self.store.state.read().to_shelve();
         if items.is_empty() {
             return Ok(false);
@@ -86,7 +86,7 @@ impl Replica {
         Ok(true)
     }
 
-    async fn advance_idle(&self) -> Result<bool, Fault> {
+    async fn advance_idle(&self) -> Result<bool, Refusal> {
         let names: Vec<_> = {
             let state = self.store.state.read();
             let idle = state.groups.iter().filter(|(_, it)| state.needs_scan(it));
@@ -96,14 +96,14 @@ impl Replica {
         for name in names {
             match self.advance(&name).await {
                 Ok(()) => has_worked = true,
-                Err(fault) => failure = Some(fault),
+                Err(refusal) => failure = Some(refusal),
             }
         }
         failure.filter(|_| !has_worked).map_or(Ok(has_worked), Err)
     }
 
     /// Brings a group's next items into its window.
-    pub(super) async fn advance(&self, name: &str) -> Result<(), Fault> {
+    pub(super) async fn advance(&self, name: &str) -> Result<(), Refusal> {
         match self.scan(name, None).await {
             (scan, Err(error))
                 if scan.from.covers(&scan.to) && !matches!(error, Error::Gap { .. }) =>

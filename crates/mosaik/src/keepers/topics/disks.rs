@@ -5,12 +5,13 @@
 use {
     super::{Host, replica::Replica},
     crate::{
+        compat::topics::Fault,
         functions::{CallError, Caller, Functions},
         groups::naming::DISKS,
         topics::{
             Error,
             state::{Operation, Segment},
-            wire::{Fault, admit},
+            wire::{Refusal, admit},
         },
         util::PeerId,
     },
@@ -129,7 +130,7 @@ impl Host {
         self: Arc<Self>,
         question: Question,
         peer: &PeerId,
-    ) -> Result<Account, Fault> {
+    ) -> Result<Account, Refusal> {
         admit(&self.node.discovery, &self.node.keeper.rule, peer).await?;
         if !self.node.keeper.connected().contains(peer) {
             return Err(Error::NotAllowed("only keepers may ask".to_owned()).into());
@@ -192,7 +193,7 @@ impl Replica {
                 "{why}; lower the retention of its topics, or raise it with `mosaik limit`"
             )));
         }
-        if let Some(why) = self.store.files.trouble.lock().clone() {
+        if let Some(why) = self.store.files.trouble_text() {
             return Err(Error::DiskFull(why));
         }
         let troubled = self.node.disks.others.lock().clone();

@@ -23,7 +23,17 @@ use {
 /// The space that topics leave free. Without it, no command could commit, including one that deletes items.
 const HEADROOM_BYTES: u64 = 128 << 20;
 
-const LOW_SPACE: &str = "less than 128 MiB of the disk are free";
+/// Why a topic's files take no more items.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Trouble {
+    #[error("less than 128 MiB of the disk are free")]
+    LowSpace,
+    #[error("writing items fails: {0}")]
+    Failed(io::Error),
+    #[error("writing items takes more than {0:?}")]
+    Slow(core::time::Duration),
+}
+
 /// A segment is verified in parts of this size, because fresh memory for a whole one costs more than the check.
 const CHECKED_BYTES: usize = 96 << 10;
 
@@ -61,7 +71,7 @@ pub(super) struct Files {
     /// Held while writing. Lock it before `unwritten` and `shelves`.
     writer: Mutex<Writer>,
     /// Why the disk should get no further items.
-    pub(super) trouble: Mutex<Option<String>>,
+    pub(super) trouble: Mutex<Option<Trouble>>,
     /// Why only a restart helps, which writes the items again from the log.
     pub(super) failure: OnceLock<String>,
 }
@@ -212,20 +222,24 @@ impl Files {
         let failure = self
             .write_queued(&mut self.writer.lock())
             .err()
-            .map(|error| format!("writing items fails: {error}"));
+            .map(Trouble::Failed);
         let trouble = failure.or_else(|| self.low_space());
         *self.trouble.lock() = trouble;
     }
 
-    fn low_space(&self) -> Option<String> {
+    pub(super) fn trouble_text(&self) -> Option<String> {
+        self.trouble.lock().as_ref().map(ToString::to_string)
+    }
+
+    fn low_space(&self) -> Option<Trouble> {
         (crate::util::space::free_bytes(&self.directory)? < HEADROOM_BYTES)
-            .then(|| LOW_SPACE.to_owned())
+            .then_some(Trouble::LowSpace)
     }
 
     /// Updates `trouble` from the free space, unless it has another cause. Does not wait for a running write.
     pub(super) fn measure(&self) {
         let (low, mut trouble) = (self.low_space(), self.trouble.lock());
-        if trouble.as_deref().is_none_or(|why| why == LOW_SPACE) {
+        if matches!(*trouble, None | Some(Trouble::LowSpace)) {
             *trouble = low;
         }
     }

@@ -55,7 +55,7 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
 }
 
 /// Describes an administrative operation, up to the topic's name.
-pub(super) fn deed(operation: &Operation) -> Option<String> {
+pub(super) fn action(operation: &Operation) -> Option<String> {
     Some(match operation {
         Operation::Configure(settings) => configured(settings),
         Operation::Delete => "deleted".to_owned(),
@@ -121,7 +121,7 @@ pub(super) fn summary(rules: &Rules, has_grants: bool) -> String {
         .into_iter()
         .zip([false, true])
         .filter_map(|(who, has_ticket)| {
-            let deeds: Vec<_> = needs
+            let actions: Vec<_> = needs
                 .iter()
                 .filter(|it| it.1 == has_ticket)
                 .map(|it| {
@@ -132,7 +132,7 @@ pub(super) fn summary(rules: &Rules, has_grants: bool) -> String {
                     }
                 })
                 .collect();
-            (!deeds.is_empty()).then(|| format!("{who}: {}", deeds.join(", ")))
+            (!actions.is_empty()).then(|| format!("{who}: {}", actions.join(", ")))
         });
     // Otherwise, the text would be that of a topic whose readers may all work.
     let apart = (!readers.is_empty() && !workers.is_empty())

@@ -56,8 +56,8 @@ impl Replica {
             };
             if is_due && self.group.is_leader() {
                 ticked_at = Instant::now();
-                if let Err(fault) = self.commit(Operation::Tick).await {
-                    tracing::debug!(?fault, "cannot advance a topic's clock");
+                if let Err(refusal) = self.commit(Operation::Tick).await {
+                    tracing::debug!(?refusal, "cannot advance a topic's clock");
                 }
             }
         }

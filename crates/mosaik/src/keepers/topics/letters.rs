@@ -16,7 +16,7 @@ use {
                 Annex, Burial, Closed, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin,
                 Place, Settings, hash,
             },
-            wire::{Fault, Seek},
+            wire::{Refusal, Seek},
         },
         util::inspection::problem_kind,
     },
@@ -101,7 +101,7 @@ impl Host {
         group: &str,
         from: Option<u64>,
         end: Option<u64>,
-    ) -> Result<Search, Fault> {
+    ) -> Result<Search, Refusal> {
         let Some(dead) = self.find(&format!("{}{DEAD}", replica.name)).await? else {
             return Ok(Search::default());
         };
@@ -169,10 +169,10 @@ impl Replica {
                 .and(failing_since.or_else(|| Some(Instant::now())));
             let detail = failure
                 .filter(|_| failing_since.is_some_and(|at| at.elapsed() > GRACE))
-                .map(|fault| {
+                .map(|refusal| {
                     format!(
                         "dead letters cannot be moved to their topic: {}",
-                        Error::from(fault)
+                        Error::from(refusal)
                     )
                 });
             self.show(
@@ -241,7 +241,7 @@ impl Replica {
         group: String,
         letters: Vec<Burial>,
         closed: &Closed,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), Refusal> {
         let target = host.create(&format!("{}{DEAD}", self.name)).await?;
         target.refresh().await?;
         if !target.store.state.read().exists {

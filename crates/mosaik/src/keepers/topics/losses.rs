@@ -7,7 +7,7 @@ use {
         topics::{
             Error,
             state::{MAX_BATCH, Outcome, Segment, Turn},
-            wire::Fault,
+            wire::Refusal,
         },
     },
     std::collections::BTreeMap,
@@ -15,7 +15,7 @@ use {
 
 impl Replica {
     /// Returns the segments that this keeper lacks, after reading the files of the `suspects` again.
-    pub(super) async fn missing(&self, suspects: &[Segment]) -> Result<Vec<Segment>, Fault> {
+    pub(super) async fn missing(&self, suspects: &[Segment]) -> Result<Vec<Segment>, Refusal> {
         self.refresh().await?;
         for suspect in suspects.iter().take(MAX_BATCH) {
             let known = self.store.state.read().segment(suspect.id());
@@ -33,7 +33,7 @@ impl Replica {
 
     /// Returns the segments that any keeper lacks, each with whether all do. The answers also prove that every
     /// keeper knows the command, which 0.6.0 would ignore.
-    async fn survey(&self, suspects: Vec<Segment>) -> Result<Vec<(Segment, bool)>, Fault> {
+    async fn survey(&self, suspects: Vec<Segment>) -> Result<Vec<(Segment, bool)>, Refusal> {
         let mut lists = vec![self.missing(&suspects).await?];
         let bonds = self.group.bonds();
         let mut peers = [self.voters(), bonds.all_peers()].concat();
@@ -47,7 +47,9 @@ impl Replica {
                     .ask(peer, question)
                     .await
                     .map_err(|error| match error {
-                        CallError::Application(fault) => Error::from(fault).to_string(),
+                        CallError::Application(fault) => {
+                            Error::from(fault.decode::<Error>()).to_string()
+                        }
                         error => error.to_string(),
                     })
             } else {
@@ -72,7 +74,7 @@ impl Replica {
             .collect())
     }
 
-    pub(super) async fn accept_loss(&self, turn: Turn) -> Result<Outcome, Fault> {
+    pub(super) async fn accept_loss(&self, turn: Turn) -> Result<Outcome, Refusal> {
         let suspects = self
             .survey(Vec::new())
             .await?

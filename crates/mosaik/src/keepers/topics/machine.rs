@@ -227,7 +227,7 @@ impl StateMachine for Machine {
             _ => {
                 let why = files
                     .failure
-                    .get_or_init(|| format!("items cannot be written: {:?}", files.trouble.lock()));
+                    .get_or_init(|| format!("items cannot be written: {:?}", files.trouble_text()));
                 panic!("{why}")
             }
         }

@@ -4,6 +4,7 @@
 //! records for the `files`. Clients do not join that group: they send `requests`.
 
 mod admin;
+mod admission;
 mod bundles;
 mod delaying;
 mod disks;
@@ -22,6 +23,7 @@ mod replica;
 mod report;
 mod requests;
 mod resting;
+mod rules;
 mod scanning;
 mod shares;
 pub(crate) mod stored;
@@ -31,6 +33,7 @@ mod upkeep;
 use {
     super::Server,
     crate::{
+        compat::{envelope::Envelope, topics::Fault},
         discovery::Discovery,
         functions::Functions,
         groups::{
@@ -40,13 +43,12 @@ use {
         },
         network::{
             Network,
-            keepers::{Keeper, Obstacle, RoleError},
+            keepers::{Keeper, RoleError},
         },
         tickets::{Policy, TicketValidator},
         topics::{
             Error,
-            envelope::Envelope,
-            wire::{self, Call, Calls, Fault},
+            wire::{self, Call, Calls, Refusal},
         },
         util::inspection::report::Subject,
     },
@@ -111,18 +113,8 @@ fn topic_names<'a>(
         .collect()
 }
 
-fn fault(obstacle: &Obstacle) -> Fault {
-    if obstacle.is_denial() {
-        Error::NotAllowed(obstacle.to_string()).into()
-    } else if obstacle.is_refusal {
-        Error::invalid(obstacle).into()
-    } else {
-        Fault::Offline(obstacle.to_string())
-    }
-}
-
-fn stopping() -> Fault {
-    Fault::Offline("the server is stopping".to_owned())
+fn stopping() -> Refusal {
+    Refusal::offline("the server is stopping")
 }
 
 pub(super) fn host(
@@ -194,8 +186,10 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
             .serve(move |call: Envelope<Call>, context| {
                 let host = weak.upgrade();
                 async move {
-                    let host = host.ok_or_else(stopping)?;
-                    Box::pin(host.reply(call, context.caller_info(), true)).await
+                    let host = host.ok_or_else(stopping).map_err(Fault::encode)?;
+                    Box::pin(host.reply(call, context.caller_info(), true))
+                        .await
+                        .map_err(Fault::encode)
                 }
             });
     let (weak, bundles) = (
@@ -207,8 +201,10 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
         .serve(move |calls, context| {
             let host = weak.upgrade();
             async move {
-                let host = host.ok_or_else(stopping)?;
-                host.reply_to_all(calls, context.caller_info()).await
+                let host = host.ok_or_else(stopping).map_err(Fault::encode)?;
+                host.reply_to_all(calls, context.caller_info())
+                    .await
+                    .map_err(Fault::encode)
             }
         });
     let weak = Arc::downgrade(host);
@@ -220,11 +216,10 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
             .serve(move |question, context| {
                 let host = weak.upgrade();
                 async move {
-                    Box::pin(
-                        host.ok_or_else(stopping)?
-                            .account(question, context.caller().id()),
-                    )
-                    .await
+                    let host = host.ok_or_else(stopping).map_err(Fault::encode)?;
+                    Box::pin(host.account(question, context.caller().id()))
+                        .await
+                        .map_err(Fault::encode)
                 }
             });
     let _handlers = handler
@@ -304,8 +299,8 @@ impl Host {
     }
 
     /// Returns every topic that any keeper has recorded.
-    async fn all(&self) -> Result<Vec<Arc<Replica>>, Fault> {
-        self.node.keeper.refresh().await.map_err(|it| fault(&it))?;
+    async fn all(&self) -> Result<Vec<Arc<Replica>>, Refusal> {
+        self.node.keeper.refresh().await?;
         let (mut names, mut all) = (
             topic_names(&self.node.keeper.state.borrow().descriptions),
             Vec::new(),
@@ -323,12 +318,12 @@ impl Host {
             .then_some(replica)
     }
 
-    async fn find(&self, name: &str) -> Result<Option<Arc<Replica>>, Fault> {
+    async fn find(&self, name: &str) -> Result<Option<Arc<Replica>>, Refusal> {
         if let Some(replica) = self.get(name) {
             return Ok(Some(replica));
         }
         let keeper = &self.node.keeper;
-        keeper.refresh().await.map_err(|it| fault(&it))?;
+        keeper.refresh().await?;
         let (id, mut copies) = (replica::group_id(name), keeper.changed.subscribe());
         let opened = timeout(wire::POLL, async {
             while keeper.state.borrow().descriptions.contains_key(&id) {
@@ -342,17 +337,16 @@ impl Host {
         });
         opened
             .await
-            .map_err(|_| Fault::Offline("the server is opening the topic".to_owned()))
+            .map_err(|_| Refusal::offline("the server is opening the topic"))
     }
 
-    async fn create(&self, name: &str) -> Result<Arc<Replica>, Fault> {
+    async fn create(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
         if self.get(name).is_none() {
             let description = [TOPIC_PREFIX, name.as_bytes()].concat();
             self.node
                 .keeper
                 .describe(replica::group_id(name), description, self.max_groups)
-                .await
-                .map_err(|it| fault(&it))?;
+                .await?;
         }
         let replica = self.find(name).await?.ok_or(Error::NotFound)?;
         self.give_slot(&replica).await?;
@@ -360,21 +354,20 @@ impl Host {
     }
 
     /// Creates a topic that holds no slot yet, because a worker's mistyped name must not use up those of publishers.
-    async fn create_tentatively(&self, name: &str) -> Result<Arc<Replica>, Fault> {
+    async fn create_tentatively(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
         let description = [TOPIC_PREFIX, name.as_bytes()].concat();
         self.node
             .keeper
             .describe_tentatively(replica::group_id(name), description, self.max_groups)
-            .await
-            .map_err(|obstacle| fault(&obstacle))?;
+            .await?;
         Ok(self.find(name).await?.ok_or(Error::NotFound)?)
     }
 
-    async fn give_slot(&self, replica: &Replica) -> Result<(), Fault> {
+    async fn give_slot(&self, replica: &Replica) -> Result<(), Refusal> {
         let given = self
             .node
             .keeper
             .give_slot(replica.group.id(), self.max_groups);
-        given.await.map_err(|obstacle| fault(&obstacle))
+        Ok(given.await?)
     }
 }

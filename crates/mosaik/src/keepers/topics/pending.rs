@@ -5,7 +5,7 @@ use {
     crate::topics::{
         Error,
         state::{Consumers, Grant, Kept, Listed, MAX_CLAIMED, Rank, Reach, State},
-        wire::{Answer, Cursor, Fault, Unfinished},
+        wire::{Answer, Cursor, Refusal, Unfinished},
     },
     core::mem::discriminant,
     mosaik_state::work::Standing,
@@ -33,7 +33,7 @@ impl Host {
         replica: &Replica,
         group: &str,
         mut cursor: Cursor,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<Answer, Refusal> {
         replica.refresh().await?;
         replica.with_group(group, |_, _| ())?;
         // A listing with few items takes one request.

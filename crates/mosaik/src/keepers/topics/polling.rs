@@ -5,7 +5,7 @@ use {
     crate::topics::{
         Error,
         state::{Claim, Filter, Operation, Outcome, Place, Scan, Turn},
-        wire::{Answer, Fault, POLL},
+        wire::{Answer, POLL, Refusal},
     },
     bytes::Bytes,
     tokio::time::{Instant, timeout_at},
@@ -18,7 +18,7 @@ enum Step {
 }
 
 impl Replica {
-    pub(super) async fn read(&self, at: Place) -> Result<Answer, Fault> {
+    pub(super) async fn read(&self, at: Place) -> Result<Answer, Refusal> {
         let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
         while self.store.state.read().end.offset <= at.offset {
             if timeout_at(deadline, changed.changed()).await.is_err() {
@@ -73,7 +73,7 @@ impl Replica {
         &self,
         group: &str,
         ours: &Filter,
-    ) -> Result<Option<Outcome>, Fault> {
+    ) -> Result<Option<Outcome>, Refusal> {
         let other = || {
             let theirs = self.with_group(group, |_, it| it.filter().cloned()).ok()?;
             (theirs.as_ref() != Some(ours)).then_some(Outcome::OtherFilter(theirs))
@@ -91,7 +91,7 @@ impl Replica {
         claim: Claim,
         worker: String,
         may_wait: bool,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<Answer, Refusal> {
         let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
         let (mut waking, mut is_confirmed) = (None, false);
         let with_scan = loop {

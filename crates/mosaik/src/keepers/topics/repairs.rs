@@ -5,7 +5,7 @@ use {
     crate::topics::{
         Error,
         state::{Letter, Operation, Outcome, Resolution, Turn},
-        wire::{Action, Answer, Fault, POLL, Repair},
+        wire::{Action, Answer, POLL, Refusal, Repair},
     },
     mosaik_state::work::Stage,
     tokio::time::timeout,
@@ -23,7 +23,7 @@ fn answer(outcome: Outcome, rest: Option<Repair>) -> Answer {
 
 impl Replica {
     /// Brings the item at `offset` into the group's window, if it is still to come.
-    async fn reach(&self, name: &str, offset: u64) -> Result<(), Fault> {
+    async fn reach(&self, name: &str, offset: u64) -> Result<(), Refusal> {
         for _ in 0..MAX_SCANS {
             let (is_ahead, is_full) = self.with_group(name, |state, group| {
                 let is_in_log = (group.next.offset..state.end.offset).contains(&offset);
@@ -53,7 +53,7 @@ impl Replica {
     }
 
     /// Gives the dead letters that the group has now a moment to reach their topic.
-    async fn await_burials(&self, name: &str) -> Result<(), Fault> {
+    async fn await_burials(&self, name: &str) -> Result<(), Refusal> {
         let latest = self.with_group(name, |_, it| it.dead().map(|it| it.token).max())?;
         let is_over = |(): &()| {
             let left = self.with_group(name, |_, it| it.dead().any(|it| Some(it.token) <= latest));
@@ -62,8 +62,8 @@ impl Replica {
         let mut changed = self.store.changed.subscribe();
         match timeout(POLL, changed.wait_for(is_over)).await {
             Ok(_) => Ok(()),
-            Err(_) => Err(Fault::Offline(
-                "the group's latest dead letters have not reached their topic yet".to_owned(),
+            Err(_) => Err(Refusal::offline(
+                "the group's latest dead letters have not reached their topic yet",
             )),
         }
     }
@@ -75,7 +75,7 @@ impl Host {
         replica: &Replica,
         turn: Turn,
         repair: Repair,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<Answer, Refusal> {
         replica.refresh().await?;
         let Repair { group, action, .. } = repair.clone();
         let earlier = replica.store.state.read().sessions.recall(&turn);
@@ -100,7 +100,7 @@ impl Host {
         replica: &Replica,
         turn: Turn,
         repair: Repair,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<Answer, Refusal> {
         if repair.end.is_none() {
             replica.await_burials(&repair.group).await?;
         }

@@ -6,11 +6,11 @@ use {
         machine::{Machine, Store, wall_clock},
     },
     crate::{
+        compat::topics as released,
         groups::{ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Shared},
         topics::{
-            released,
             state::{Command, Entry, Operation, Outcome, Turn},
-            wire::Fault,
+            wire::Refusal,
         },
         util::{
             GroupId,
@@ -83,6 +83,43 @@ impl Drop for Replica {
     }
 }
 
+/// The part of a topic that its group refers to. A reference to the [`Replica`] would form a cycle.
+struct Attachment {
+    name: String,
+    store: Arc<Store>,
+    local: Digest,
+    access: Option<Arc<crate::credentials::Access>>,
+}
+
+impl crate::groups::keeping::HeldTopic for Attachment {
+    fn report(&self, group: &Shared) -> TopicReport {
+        report(&self.name, &self.store, group, self.local)
+    }
+
+    fn describe_access(&self) -> String {
+        if mosaik_state::topics::root(&self.name) != self.name {
+            return "as its topic".to_owned();
+        }
+        let rules = self.store.state.read().settings.rules.clone();
+        super::grants::summary(
+            &rules.unwrap_or_default(),
+            self.access.as_ref().is_some_and(|access| access.enforces()),
+        )
+    }
+
+    fn close_files(&self) {
+        self.store.files.close();
+    }
+
+    fn sweep_files(&self) -> io::Result<()> {
+        if self.store.is_current() {
+            self.store.sweep()
+        } else {
+            Err(io::Error::other("a topic is catching up"))
+        }
+    }
+}
+
 impl Replica {
     pub(super) fn open(local: &Arc<Node>, name: &str) -> Self {
         let store = Arc::new(Store::new(local.directory.join(group_id(name).to_string())));
@@ -96,46 +133,14 @@ impl Replica {
             .with_consensus_config(consensus())
             .with_state_machine(Machine::new(Arc::clone(&store)))
             .join_gated(&local.keeper.rules);
-        let (own_name, own_store, id) =
-            (name.to_owned(), Arc::clone(&store), node(&group.local_id()));
-        group
-            .shared()
-            .topic
-            .get_or_init(|| Box::new(move |shared| report(&own_name, &own_store, shared, id)));
-        if let Some(kept) = &group.shared().kept {
-            let (ruled, access, is_dead) = (
-                Arc::clone(&store),
-                local.keeper.access().cloned(),
-                mosaik_state::topics::root(name) != name,
-            );
-            kept.describe_access.get_or_init(|| {
-                Box::new(move || {
-                    if is_dead {
-                        return "as its topic".to_owned();
-                    }
-                    let rules = ruled
-                        .state
-                        .read()
-                        .settings
-                        .rules
-                        .clone()
-                        .unwrap_or_default();
-                    super::grants::summary(&rules, access.as_ref().is_some_and(|it| it.enforces()))
-                })
-            });
-            let (closed, swept) = (Arc::clone(&store), Arc::clone(&store));
-            kept.close_files
-                .get_or_init(|| Box::new(move || closed.files.close()));
-            kept.sweep_files.get_or_init(|| {
-                Box::new(move || {
-                    if swept.is_current() {
-                        swept.sweep()
-                    } else {
-                        Err(io::Error::other("a topic is catching up"))
-                    }
-                })
-            });
-        }
+        group.shared().topic.get_or_init(|| {
+            Box::new(Attachment {
+                name: name.to_owned(),
+                store: Arc::clone(&store),
+                local: node(&group.local_id()),
+                access: local.keeper.access().cloned(),
+            })
+        });
         Self {
             name: name.to_owned(),
             sessions: parking_lot::Mutex::default(),
@@ -166,11 +171,11 @@ impl Replica {
     }
 
     /// Waits until the state has every acknowledged command.
-    pub(super) async fn refresh(&self) -> Result<(), Fault> {
+    pub(super) async fn refresh(&self) -> Result<(), Refusal> {
         self.group
             .query((), Consistency::Strong)
             .await
-            .map_err(|_| Fault::Offline(self.offline()))?;
+            .map_err(|_| Refusal::offline(self.offline()))?;
         if !self.store.is_current.swap(true, Ordering::AcqRel) {
             self.store.wake();
         }
@@ -178,7 +183,7 @@ impl Replica {
     }
 
     /// Like `refresh`, but free for a member that has caught up and has a leader.
-    pub(super) async fn follow(&self) -> Result<(), Fault> {
+    pub(super) async fn follow(&self) -> Result<(), Refusal> {
         if self.store.is_current() && self.group.leader().is_some() {
             return Ok(());
         }
@@ -189,7 +194,7 @@ impl Replica {
         &self,
         turn: Option<Turn>,
         operation: Operation,
-    ) -> Result<Outcome, Fault> {
+    ) -> Result<Outcome, Refusal> {
         if let Err(refusal) = self.store.state.read().check_proposal(&operation) {
             return Ok(Outcome::Refused(refusal));
         }
@@ -221,27 +226,27 @@ impl Replica {
     }
 
     /// Executes a command that must precede a request. If that fails, the request has had no effect.
-    async fn prepare(&self, operation: Operation) -> Result<(), Fault> {
+    async fn prepare(&self, operation: Operation) -> Result<(), Refusal> {
         let executed = self.group.execute(Command(None, operation).into()).await;
         executed
             .map(drop)
-            .map_err(|_| Fault::Offline(self.offline()))
+            .map_err(|_| Refusal::offline(self.offline()))
     }
 
-    pub(super) async fn submit(&self, entry: Entry) -> Result<Outcome, Fault> {
+    pub(super) async fn submit(&self, entry: Entry) -> Result<Outcome, Refusal> {
         match self.group.execute_with_result(entry).await {
             Ok(Some(outcome)) => Ok(outcome),
-            Err(error) if error.is_surely_not_done() => Err(Fault::Offline(self.offline())),
-            _ => Err(Fault::Unknown(self.offline())),
+            Err(error) if error.is_surely_not_done() => Err(Refusal::offline(self.offline())),
+            _ => Err(Refusal::unconfirmed(self.offline())),
         }
     }
 
     /// Executes a keeper's own command, which is safe to repeat.
-    pub(super) async fn commit(&self, operation: Operation) -> Result<(), Fault> {
+    pub(super) async fn commit(&self, operation: Operation) -> Result<(), Refusal> {
         // Boxed, so that the duties of an idle topic do not carry the size of this future.
         match Box::pin(self.execute(None, operation)).await? {
             Outcome::Refused(error) | Outcome::Published(_, Some(error)) => Err(error.into()),
-            Outcome::Undeclared => Err(Fault::Offline("the topic's types have changed".to_owned())),
+            Outcome::Undeclared => Err(Refusal::offline("the topic's types have changed")),
             _ => Ok(()),
         }
     }

@@ -5,7 +5,7 @@ use {
     crate::topics::{
         Error,
         state::{Filter, Listed, Place, Reach, Scan},
-        wire::{Answer, Fault, POLL},
+        wire::{Answer, POLL, Refusal},
     },
     mosaik_storage::segments::Record,
     tokio::time::{Instant, timeout_at},
@@ -69,7 +69,7 @@ impl Replica {
         mut next: Place,
         end: u64,
         filter: &Filter,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<Answer, Refusal> {
         let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
         let (mut records, mut last) = (Vec::new(), None);
         // Beyond the first match, the search goes on only for a while, and waits for nothing.

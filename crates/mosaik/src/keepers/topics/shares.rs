@@ -8,7 +8,7 @@ use {
         topics::{
             Error,
             state::{Consumers, MAX_CLAIMED, Operation, Turn},
-            wire::Fault,
+            wire::Refusal,
         },
         util::{GroupId, PeerId, inspection::problem_kind},
     },
@@ -46,11 +46,11 @@ impl Sessions {
 }
 
 impl Replica {
-    pub(super) fn check_session(&self, turn: &Turn, peer: &PeerId) -> Result<(), Fault> {
+    pub(super) fn check_session(&self, turn: &Turn, peer: &PeerId) -> Result<(), Refusal> {
         // An idle worker polls without ever being recorded.
         let is_new = turn.number == 1 && !self.store.state.read().sessions.contains(turn.session);
         self.sessions.lock().admit(*peer, is_new, Instant::now()).then_some(()).ok_or_else(|| {
-            Fault::Offline(format!("this node has used its share of {MAX_NEW_SESSIONS} new sessions in {PERIOD:?}; reuse its publishers and workers"))
+            Refusal::offline(format!("this node has used its share of {MAX_NEW_SESSIONS} new sessions in {PERIOD:?}; reuse its publishers and workers"))
         })
     }
 

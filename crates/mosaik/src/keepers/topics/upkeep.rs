@@ -186,7 +186,7 @@ impl Replica {
 
     pub(super) fn show_trouble(&self) {
         let files = &self.store.files;
-        let trouble = files.trouble.lock().clone();
+        let trouble = files.trouble_text();
         let failure = files.failure.get().cloned();
         if self.node.disks.note(&self.name, trouble.clone()) {
             self.store.wake();
@@ -214,8 +214,7 @@ impl Replica {
             {
                 let mut flushed = pin!(self.blocking(|store| store.files.flush()));
                 if timeout(WRITE_TIMEOUT, &mut flushed).await.is_err() {
-                    *files.trouble.lock() =
-                        Some(format!("writing items takes more than {WRITE_TIMEOUT:?}"));
+                    *files.trouble.lock() = Some(super::files::Trouble::Slow(WRITE_TIMEOUT));
                     self.show_trouble();
                     flushed.await;
                 }
@@ -391,8 +390,8 @@ impl Replica {
                     Some(holder) if !is_listed => Operation::Holds(holder, None),
                     _ => Operation::Holds(own.0, (!is_listed).then_some(own.1)),
                 };
-                if let Err(fault) = self.commit(operation).await {
-                    tracing::debug!(?fault, "cannot tell the keepers about this copy");
+                if let Err(refusal) = self.commit(operation).await {
+                    tracing::debug!(?refusal, "cannot tell the keepers about this copy");
                 }
             }
             rest.pause(INTERVAL, is_due).await;

@@ -18,7 +18,7 @@ use {
         groups::{Groups, Overview},
         network::{
             inspect::Inspector,
-            keepers::{Keeper, KeepersOverview, Obstacle},
+            keepers::{Keeper, KeepersOverview, Refusal},
             store::Opened,
         },
         primitives::Datum,
@@ -295,11 +295,11 @@ impl Control {
             .keeper
             .as_ref()
             .ok_or_else(|| Refused::new("the node is no keeper"))?;
-        let failed = |obstacle: Obstacle| {
-            if obstacle.is_refusal {
-                Refused::new(obstacle)
+        let failed = |refusal: Refusal| {
+            if refusal.is_final() {
+                Refused::new(refusal)
             } else {
-                Refused(format!("{}; the change may still happen", obstacle.detail))
+                Refused(format!("{}; the change may still happen", refusal.detail))
             }
         };
         if request.added.or(request.member).is_some() {

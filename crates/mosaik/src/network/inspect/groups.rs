@@ -6,6 +6,7 @@ use {
         problems::{error, list, warning},
     },
     crate::{
+        compat::texts,
         discovery::{Discovery, waiting::Need},
         groups::{Durability, GroupStatus, Groups, Halted, Overview, is_forming},
         network::control::{GroupOverview, MemberOverview},
@@ -34,9 +35,9 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
             topic: group.shared.topic(),
             access: group
                 .shared
-                .kept
-                .as_ref()
-                .and_then(|it| Some(it.describe_access.get()?()))
+                .topic
+                .get()
+                .map(|topic| topic.describe_access())
                 .unwrap_or_default(),
             key_type,
             value_type,
@@ -174,14 +175,8 @@ pub(super) fn diagnose(
             (problem_kind::LOST_MAJORITY, detail)
         };
         // The first sentence of the message may repeat the detail.
-        let sentences = stall.message.split_once(". ");
-        let rest = sentences.filter(|(first, _)| first.contains("voters missing"));
-        let problem = error(
-            kind,
-            subject,
-            detail,
-            rest.map_or(&stall.message, |(_, rest)| rest),
-        );
+        let remedy = texts::without_missing_voters(&stall.message);
+        let problem = error(kind, subject, detail, remedy);
         return Some(problem.involving(stall.missing.clone()));
     }
     // Only the leader is connected to every voter for certain.

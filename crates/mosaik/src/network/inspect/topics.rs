@@ -6,6 +6,7 @@ use {
         problems::{error, list, warning},
     },
     crate::util::inspection::problem_kind,
+    mosaik_state::compat::is_delayed_items,
 };
 
 const MAX_NAMED: usize = 8;
@@ -25,7 +26,7 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     if group.role != "leader" {
         return;
     }
-    if topic.blocked_by.as_deref() == Some("") {
+    if topic.blocked_by.as_deref().is_some_and(is_delayed_items) {
         let detail = "it refuses items, because delayed ones fill it";
         let remedy = "Raise the topic's max_bytes, or cancel some of them.";
         problems.push(error(

@@ -1,59 +1,42 @@
 //! Plays a node's [`Role`] in all of its groups (ADR 32).
 //!
-//! The keepers replicate the `registry`, and each `keeper` steers its groups by that state. A `client`
-//! is no member of the registry, and reaches it through one function (`wire`, `requests`). Every node finds servers through its `locator`.
-//! Under the role `server:N`, `planning` repairs the cluster from each server's `survey`.
-//! The servers themselves are in the top-level folder `keepers`, because they build on collections and topics.
+//! The `client` finds servers and sends them requests. The `server` replicates the `registry`, and steers the node's groups by its state.
+//! `wire` has the messages between the two, and `copies` records which generation of each object this node stores.
+//! The rules are in `mosaik_state`. Topics, collections and administration are answered in higher layers; see `docs/internals/servers.md`.
 
-mod client;
-mod cluster;
+pub(crate) mod client;
 mod copies;
-mod describing;
-mod erasing;
-mod grants;
-mod keeper;
-mod level;
-mod locator;
-mod noting;
-mod objects;
-pub(super) mod offsite;
 mod operator;
-pub(crate) mod orders;
-mod plan;
-mod planning;
-mod problems;
-mod readiness;
-mod recoveries;
+pub(crate) mod refusals;
 mod registry;
-mod requests;
-mod rivals;
 mod role;
-mod spreading;
-mod survey;
+mod server;
 mod wire;
 
 use {
     super::inspect::Inspector,
-    crate::groups::{Groups, Overview, patrol::Scope},
+    crate::{
+        compat::Features,
+        groups::{Groups, Overview, patrol::Scope},
+        peer::Ticket,
+    },
     core::time::Duration,
     std::sync::Arc,
 };
 
 pub(crate) use {
-    client::Client,
-    keeper::Keeper,
-    locator::{Located, Locator},
+    client::{Located, Locator, Registrar},
+    refusals::Refusal,
     registry::stored_registry,
-    requests::Host,
-    wire::{Named, Obstacle},
+    server::{CollectionHost, Keeper},
+    wire::{Named, Order, Outcome},
 };
+pub(super) use {copies::Copies, role::Settings, server::offsite, wire::function};
 pub use {
-    cluster::ClusterId,
-    level::{FeatureLevel, ServerLevel},
     operator::{KeeperNode, KeepersOverview, KeptGroup},
     role::{Role, RoleError},
+    server::{ClusterId, FeatureLevel, ServerLevel},
 };
-pub(super) use {copies::Copies, role::Settings, wire::function};
 
 #[cfg(any(test, fuzzing))]
 pub(crate) use wire::fuzz;
@@ -67,7 +50,7 @@ pub(super) fn start(
     node: &Arc<Inspector>,
     locator: &Arc<Locator>,
     stored: Copies,
-) -> (Option<Arc<Keeper>>, Option<Arc<Client>>) {
+) -> (Option<Arc<Keeper>>, Option<Arc<Registrar>>) {
     let Some(role) = settings.role else {
         return (None, None);
     };
@@ -77,6 +60,10 @@ pub(super) fn start(
     if role == Role::Client {
         return (None, Some(client::start(node, locator, stored)));
     }
+    node.discovery.add_ticket(Ticket::new(
+        Features::CLASS.into(),
+        Features::OWN.encode().to_vec().into(),
+    ));
     (
         Some(Keeper::start(node, role, settings, locator, stored)),
         None,

@@ -1,15 +1,10 @@
 //! The function through which clients reach the keepers.
 
 use {
-    super::orders::{Order, Outcome},
-    crate::{
-        credentials::{DENIED, Refused},
-        functions::CallError,
-        transport::close::functions::NotAllowed,
-        util::{FunctionId, GroupId},
-    },
+    super::{FeatureLevel, Refusal},
+    crate::util::{FunctionId, GroupId, inspection::plan::Plan},
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Distrust, Stamp, grants::Need},
+    mosaik_state::cluster::{Stamp, grants::Need},
     serde::{Deserialize, Serialize},
 };
 
@@ -50,7 +45,8 @@ pub(crate) struct Reply {
     pub(crate) keepers: Vec<Digest>,
     /// Whether the group has been founded or adopted.
     pub(crate) exists: bool,
-    pub(crate) obstacle: Option<Obstacle>,
+    #[serde(rename = "obstacle", with = "crate::compat::registry")]
+    pub(crate) refusal: Option<Refusal>,
     /// Has a generation if the keepers have the group.
     #[serde(default)]
     pub(crate) stamp: Option<Stamp>,
@@ -77,6 +73,27 @@ pub(crate) struct Reply {
     pub(super) outcome: Option<Box<Outcome>>,
 }
 
+/// What an administrator asks of the cluster as a whole.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Order {
+    Show,
+    Raise,
+    Change {
+        added: Option<Digest>,
+        retired: Option<Digest>,
+    },
+    Pause {
+        duration_ms: u64,
+    },
+}
+
+/// The cluster after an order.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    pub(crate) level: FeatureLevel,
+    pub(crate) plan: Plan,
+}
+
 /// A collection that a lookup has found.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Named {
@@ -90,112 +107,6 @@ pub(crate) struct Named {
     /// Whether only readers have opened the collection, so that its types must not guide this client.
     #[serde(default)]
     pub(crate) is_tentative: bool,
-}
-
-/// Why a group is not kept as it should be.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{detail}. {remedy}")]
-pub(crate) struct Obstacle {
-    /// Whether a program or a setting must change, as opposed to a node starting or catching up.
-    pub(crate) is_refusal: bool,
-    pub(crate) detail: String,
-    pub(crate) remedy: String,
-    /// Whether the client must not use its own copy either.
-    #[serde(default)]
-    pub(crate) is_exclusion: bool,
-}
-
-impl Obstacle {
-    pub(crate) fn waiting(detail: impl Into<String>, remedy: &str) -> Self {
-        Self {
-            is_refusal: false,
-            is_exclusion: false,
-            detail: detail.into(),
-            remedy: remedy.to_owned(),
-        }
-    }
-
-    pub(crate) fn refusal(detail: impl Into<String>, remedy: &str) -> Self {
-        Self {
-            is_refusal: true,
-            ..Self::waiting(detail, remedy)
-        }
-    }
-
-    pub(crate) fn exclusion(detail: impl Into<String>, remedy: &str) -> Self {
-        Self {
-            is_exclusion: true,
-            ..Self::refusal(detail, remedy)
-        }
-    }
-
-    pub(crate) fn no_slot(limit: u32) -> Self {
-        Self::refusal(
-            format!("the servers have reached their limit of {limit} collections"),
-            "Remove unused ones with `mosaik drop`, or raise --max-collections. For many locks, use one `Locks` collection.",
-        )
-    }
-
-    pub(crate) fn full_prefix((pattern, max): (String, u64)) -> Self {
-        Self::refusal(
-            format!("{pattern:?} has reached its limit of {max} objects"),
-            "Remove unused ones with `mosaik drop`, or raise it with `mosaik limit`.",
-        )
-    }
-
-    /// Explains a call that a server has rejected because it does not admit this node to the network. A new ticket may be on its way, so this is no refusal.
-    pub(crate) fn of_call<E>(error: &CallError<E>) -> Option<Self> {
-        matches!(error, CallError::Rejected(close) if NotAllowed == *close).then(|| {
-            Self::waiting(
-                "the servers do not admit this node",
-                "Give it a valid credentials file (--credentials, MOSAIK_CREDENTIALS_FILE), or the network's ticket.",
-            )
-        })
-    }
-
-    /// Returns whether the client lacks a grant or valid credentials.
-    pub(crate) fn is_denial(&self) -> bool {
-        self.is_refusal && self.detail.starts_with(DENIED)
-    }
-
-    /// An obstacle that the keepers' own reports explain, should it last.
-    pub(crate) fn passing(detail: impl Into<String>) -> Self {
-        Self::waiting(
-            detail,
-            "If this lasts, run `mosaik inspect` on the keepers' machines.",
-        )
-    }
-
-    /// `who` has no rule for keepers, and so cannot handle a protected collection's key.
-    pub(crate) fn unguarded(who: &str) -> Self {
-        Self::refusal(
-            format!(
-                "the collection has a secret or validators, but {who} would accept any node as a keeper"
-            ),
-            "Give clients and servers --require-keeper-ticket or --keeper-id (`require_keeper_ticket`, \
-             `with_keeper_ids`).",
-        )
-    }
-}
-
-impl From<Distrust> for Obstacle {
-    fn from(why: Distrust) -> Self {
-        Self::waiting(
-            why.to_string(),
-            "`mosaik keeper list` shows a server's cluster.",
-        )
-    }
-}
-
-impl From<Refused> for Obstacle {
-    fn from(why: Refused) -> Self {
-        match why {
-            Refused::Unconfirmed => Self::passing(why.to_string()),
-            Refused::Denied { detail, remedy } => {
-                Self::exclusion(format!("{DENIED}{detail}"), &remedy)
-            }
-        }
-    }
 }
 
 #[cfg(any(test, fuzzing))]

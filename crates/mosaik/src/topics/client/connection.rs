@@ -1,23 +1,22 @@
-//! [`Connection`]: finds a keeper of a topic, and repeats requests until one answers.
+//! [`Connection`]: a topic handle's handshake, and the route of its requests.
 
 use {
-    super::{
-        courier::{self, Courier},
-        types::Types,
-    },
+    super::{multiplexer::Multiplexer, types::Types},
     crate::{
-        credentials::DENIED,
+        compat::topics::handshake_types,
         discovery::Discovery,
         dynamic::Shape,
-        functions::CallError,
         network::{
             Network,
-            keepers::{Located, Locator},
+            keepers::{
+                Located, Locator,
+                client::{self, Route},
+            },
         },
         topics::{
             Error, Start,
             state::{Operation, Outcome, Place, Settings, Turn, check_name, hash},
-            wire::{self, Answer, Call, Fault, POLL, Reply, Request},
+            wire::{self, Answer, Call, POLL, Refusal, Reply, Request},
         },
         util::{
             Backoff, PeerId,
@@ -33,10 +32,13 @@ use {
         time::Duration,
     },
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{History, Rank, Timing},
+    mosaik_state::{
+        cluster::{History, Rank, Timing},
+        request::{self, Class, Kind, Repeat, Timeouts},
+    },
     parking_lot::Mutex,
     std::sync::Arc,
-    tokio::time::{Instant, sleep, timeout},
+    tokio::time::{Instant, timeout},
 };
 
 /// How long the first attempt at a request may take. Later ones get longer, for slow links.
@@ -53,14 +55,12 @@ const TIMING: Timing = Timing {
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long requests fail before that is a problem.
 const PROBLEM_DELAY: Duration = Duration::from_secs(4);
-/// How long a refusal that may be out of date is not believed, such as that of a ticket which is on its way.
-const REFUSAL_RETRY_PERIOD: Duration = Duration::from_secs(2);
 /// How long a problem is reported after it last occurred. An idle handle cannot tell whether it has ended.
 const PROBLEM_LIFETIME: Duration = Duration::from_secs(75);
 
 const ABSENT: &str =
     "no server was found. Topics need `mosaik server`; if one runs, see `mosaik doctor`";
-pub(super) const SILENT: &str = "no server answers";
+const SILENT: &str = "no server answers";
 
 /// Everything that identifies a topic and reaches its keepers.
 #[derive(Clone)]
@@ -72,9 +72,8 @@ pub(super) struct Target {
     pub(super) shape: Option<Arc<Shape>>,
     pub(super) discovery: Discovery,
     is_for_guest: bool,
-    /// Tells the servers whether the handle is a worker.
-    greeting: u64,
-    courier: Arc<Courier>,
+    is_worker: bool,
+    multiplexer: Arc<Multiplexer>,
     locator: Arc<Locator>,
 }
 
@@ -87,15 +86,15 @@ impl Target {
             shape: None,
             discovery: network.discovery().clone(),
             is_for_guest: network.functions().guest().is_some(),
-            greeting: wire::GREETING,
-            courier: Courier::of(network),
+            is_worker: false,
+            multiplexer: Multiplexer::of(network),
             locator: Arc::clone(&network.locator),
         }
     }
 
     pub(super) fn connect_worker(&self) -> Arc<Connection> {
         let mut target = self.clone();
-        target.greeting = wire::WORKER_GREETING;
+        target.is_worker = true;
         target.connect(true)
     }
 
@@ -104,7 +103,7 @@ impl Target {
             target: self.clone(),
             may_create: create,
             has_greeted: false.into(),
-            is_brisk: false.into(),
+            may_bundle: false.into(),
             server: Mutex::default(),
             version: AtomicU64::new(0),
             history: Mutex::default(),
@@ -126,7 +125,7 @@ pub(super) struct Connection {
     may_create: bool,
     has_greeted: AtomicBool,
     /// Whether the latest request was executed by the leader, so that the next is unlikely to hold up a bundle.
-    is_brisk: AtomicBool,
+    may_bundle: AtomicBool,
     /// The keeper in use, and when it was chosen.
     server: Mutex<Option<(PeerId, Instant)>>,
     version: AtomicU64,
@@ -175,58 +174,50 @@ impl Connection {
         server: PeerId,
         request: Request,
         resets: Option<u64>,
-        limit: Duration,
-    ) -> Result<Reply, Fault> {
+    ) -> Result<Reply, Refusal> {
         let Target {
             name,
-            courier,
+            multiplexer,
             locator,
             ..
         } = &self.target;
         locator
             .check(server)
             .await
-            .map_err(|why| Fault::Offline(format!("{SILENT}: {}", why.detail)))?;
-        let (is_greeting, known) = (
-            matches!(request, Request::Hello { .. } | Request::List),
-            *self.history.lock(),
-        );
+            .map_err(|why| Refusal::unreachable(format!("{SILENT}: {}", why.detail)))?;
+        let is_handshake = request.class() == Class::Handshake;
+        let known = *self.history.lock();
         if resets.is_some_and(|resets| resets != known.resets) {
             return Err(Error::Stale.into());
         }
-        let is_bundled = request.fits_a_bundle() && self.is_brisk.load(Relaxed);
+        let is_bundled = request.fits_a_bundle() && self.may_bundle.load(Relaxed);
         let call = Call {
             topic: name.clone(),
             // Other data may have other types under the same version.
-            types: if is_greeting {
-                self.target.greeting
+            types: if is_handshake {
+                handshake_types(self.target.is_worker)
             } else {
                 self.types().version
             },
             request,
         };
         let expected = locator
-            .expectation(&known, is_greeting)
-            .map_err(|why| Fault::Offline(why.to_string()))?;
-        let reply = async {
-            if is_bundled {
-                courier.send(server, expected, call).await
-            } else {
-                courier.send_alone(server, expected, call).await
-            }
+            .expectation(&known, is_handshake)
+            .map_err(|why| Refusal::offline(why.to_string()))?;
+        let (stamp, mut reply) = if is_bundled {
+            multiplexer.send(server, expected, call).await?
+        } else {
+            multiplexer.send_alone(server, expected, call).await?
         };
-        let (stamp, mut reply) = timeout(limit, reply)
-            .await
-            .unwrap_or_else(|_| Err(courier::fault(CallError::Timeout)))?;
         locator
             .accept(stamp)
-            .map_err(|why| Fault::Unknown(why.to_string()))?;
+            .map_err(|why| Refusal::unconfirmed(why.to_string()))?;
         let mut history = self.history.lock();
-        if is_greeting {
+        if is_handshake {
             history.greeted(stamp);
         } else if !history.answered(stamp) {
-            return Err(Fault::Unknown(
-                "the topic has been restored or replaced".to_owned(),
+            return Err(Refusal::unconfirmed(
+                "the topic has been restored or replaced",
             ));
         }
         self.version.store(reply.version, Relaxed);
@@ -242,10 +233,10 @@ impl Connection {
         request: &Request,
         avoided: Option<PeerId>,
         limit: Duration,
-    ) -> Result<(PeerId, Reply), Fault> {
+    ) -> Result<(PeerId, Reply), Refusal> {
         let servers = self
             .target
-            .courier
+            .multiplexer
             .calls
             .candidates()
             .borrow()
@@ -256,43 +247,33 @@ impl Connection {
             .target
             .locator
             .find(TIMING, servers, false, |server, _| async move {
-                let reply = self.ask(server, request.clone(), None, limit).await;
+                let reply = timeout(limit, self.ask(server, request.clone(), None)).await;
+                let reply = reply.unwrap_or_else(|_| Err(Refusal::unreachable(SILENT)));
                 let rank = match &reply {
                     Ok(reply) if reply.is_preferred => Rank::Preferred,
                     Ok(_) if Some(server) == avoided => Rank::Impaired,
                     Ok(_) => Rank::Usable(None),
-                    Err(Fault::Refused(_)) => Rank::Refused,
-                    Err(Fault::Offline(why) | Fault::Unknown(why)) if why.starts_with(SILENT) => {
-                        Rank::Silent
-                    }
+                    Err(refusal) if refusal.is_final() => Rank::Refused,
+                    Err(refusal) if refusal.kind == Kind::Unreachable => Rank::Silent,
                     Err(_) => Rank::Unavailable,
                 };
                 (rank, reply)
             });
         let Located { answers, foreign } = located.await;
         match (foreign, answers.into_iter().next()) {
+            (Some(refusal), _) if refusal.is_denial() => Err(refusal.into()),
+            (Some(refusal), _) if refusal.is_final() && !self.has_greeted() => {
+                Err(Error::Unavailable(refusal.to_string()).into())
+            }
             // A handle that has been served waits for its cluster's return.
-            (Some(obstacle), _) if obstacle.is_denial() => {
-                Err(Error::NotAllowed(obstacle.to_string()).into())
-            }
-            (Some(obstacle), _) if obstacle.is_refusal && !self.has_greeted() => {
-                Err(Error::Unavailable(obstacle.to_string()).into())
-            }
-            (Some(obstacle), _) => Err(Fault::Offline(obstacle.to_string())),
-            (_, None) => Err(Fault::Offline(ABSENT.to_owned())),
-            (_, Some((_, Err(Fault::Unknown(why))))) => Err(Fault::Offline(why)),
+            (Some(refusal), _) => Err(refusal.final_if(false).into()),
+            (_, None) => Err(Refusal::unreachable(ABSENT)),
             (_, Some((server, reply))) => Ok((server, reply?)),
         }
     }
 
-    async fn server(
-        &self,
-        avoided: Option<PeerId>,
-        limit: Duration,
-    ) -> Result<(PeerId, Instant), Fault> {
-        if let Some(server) = *self.server.lock() {
-            return Ok(server);
-        }
+    /// Chooses a server, and has the topic created at first contact.
+    async fn handshake(&self, avoided: Option<PeerId>, limit: Duration) -> Result<PeerId, Refusal> {
         let Target {
             name,
             declared,
@@ -331,120 +312,52 @@ impl Connection {
                 "the topic keeps its retention, although the program declares another; change it with `mosaik topic configure`"
             );
         }
-        Ok(*self.server.lock().insert((server, Instant::now())))
-    }
-
-    /// `is_uncertain` is set if the request may take effect without an answer.
-    async fn attempt(
-        &self,
-        request: &Request,
-        resets: Option<u64>,
-        tried: &mut Option<PeerId>,
-        limit: Duration,
-        is_uncertain: &mut bool,
-    ) -> Result<Answer, Fault> {
-        if matches!(request, Request::List) {
-            return Ok(self.ask_all(request, None, limit).await?.1.answer);
-        }
-        let (server, since) = self.server(*tried, limit).await?;
-        *tried = Some(server);
-        let was_uncertain = core::mem::replace(is_uncertain, true);
-        let reply = self.ask(server, request.clone(), resets, limit).await;
-        *is_uncertain = was_uncertain || matches!(reply, Err(Fault::Unknown(_)));
-        let is_brisk = |it: &Reply| it.is_preferred && matches!(it.answer, Answer::Done(..));
-        self.is_brisk
-            .store(reply.as_ref().is_ok_and(is_brisk), Relaxed);
-        if !reply
-            .as_ref()
-            .is_ok_and(|reply| reply.is_preferred || since.elapsed() < LEADER_SEARCH_INTERVAL)
-        {
-            *self.server.lock() = None;
-        }
-        Ok(reply?.answer)
+        *self.server.lock() = Some((server, Instant::now()));
+        Ok(server)
     }
 
     pub(super) async fn request(&self, request: Request) -> Result<Answer, Error> {
-        self.request_after(None, request).await
+        self.request_unless_reset(None, request).await
     }
 
     /// Sends a request that has offsets or tokens from after this number of [`resets`](Self::resets).
     #[mosaik_macros::precompiled]
-    pub(super) async fn request_after(
+    pub(super) async fn request_unless_reset(
         &self,
         resets: Option<u64>,
         request: Request,
     ) -> Result<Answer, Error> {
-        let started = Instant::now();
-        let mut limit = ATTEMPT_TIMEOUT;
-        let mut delay = RETRY_DELAY;
-        let mut tried = None;
-        let mut is_uncertain = false;
-        let mut failure = Error::Unavailable(SILENT.to_owned());
-        let attempts = async {
-            let mut report_after = PROBLEM_DELAY;
-            let mut refused_at = None;
-            loop {
-                let began = Instant::now();
-                failure = match Box::pin(self.attempt(
-                    &request,
-                    resets,
-                    &mut tried,
-                    limit.delay(),
-                    &mut is_uncertain,
-                ))
-                .await
-                {
-                    Ok(answer) => return Ok(answer),
-                    Err(Fault::Offline(why) | Fault::Unknown(why)) => Error::Unavailable(why),
-                    Err(Fault::Refused(Error::NotAllowed(why))) if why.starts_with(DENIED) => {
-                        return Err(Error::NotAllowed(why[DENIED.len()..].to_owned()));
-                    }
-
-                    Err(Fault::Refused(
-                        error @ (Error::NotAllowed(_) | Error::DiskFull(_) | Error::Damaged { .. }),
-                    )) if refused_at.get_or_insert_with(Instant::now).elapsed()
-                        < REFUSAL_RETRY_PERIOD =>
-                    {
-                        error
-                    }
-                    Err(Fault::Refused(error)) => return Err(error),
-                };
-                if began.elapsed() >= limit.delay() {
-                    limit.double();
-                }
-                if started.elapsed() > PROBLEM_DELAY {
-                    *self.failing.lock() = Some((Instant::now(), failure.to_string()));
-                }
-                if started.elapsed() > report_after {
-                    report_after *= 2;
-                    tracing::warn!(topic = self.target.name, "still trying: {failure}");
-                }
-                sleep(delay.next_jittered()).await;
-            }
+        let timeouts = Timeouts {
+            total: self
+                .target
+                .timeout
+                .saturating_add(POLL * u32::from(request.waits())),
+            is_strict: true,
+            attempt: ATTEMPT_TIMEOUT,
+            retry_delay: RETRY_DELAY,
         };
-        let waits = request.waits();
+        let mut route = TopicRoute {
+            connection: self,
+            request,
+            resets,
+            tried: None,
+            listed: None,
+            log_after: PROBLEM_DELAY,
+        };
         let outcome = tokio::select! {
-            outcome = timeout(self.target.timeout.saturating_add(POLL * u32::from(waits)), attempts) => outcome,
+            outcome = client::request(&mut route, timeouts) => outcome,
             () = self.target.discovery.tasks().cancelled() => return Err(Error::Closed),
         };
-        if outcome.is_ok() {
+        if outcome.as_ref().err().is_none_or(Refusal::is_final) {
             *self.failing.lock() = None;
-        } else {
-            *self.server.lock() = None;
         }
-        let is_uncertain =
-            is_uncertain && matches!(request, Request::Execute(..) | Request::Repair(..));
-        match outcome.unwrap_or(Err(failure)) {
-            Ok(Answer::Done(Outcome::Forgotten, _)) if is_uncertain => Err(Error::Unknown(
-                "the servers no longer remember the first attempt".to_owned(),
-            )),
+        match outcome {
             Ok(Answer::Done(Outcome::Refused(refusal), _)) => Err(refusal.into()),
             Ok(Answer::Done(Outcome::Moved(next), _)) => Err(Error::Conflict { next }),
             Ok(Answer::Done(Outcome::OtherFilter(theirs), _)) => Err(Error::OtherFilter(
                 theirs.map_or_else(|| "all items".to_owned(), |it| it.to_string()),
             )),
-            Err(error) if is_uncertain => Err(Error::Unknown(error.to_string())),
-            outcome => outcome,
+            outcome => Ok(outcome?),
         }
     }
 
@@ -458,9 +371,89 @@ impl Connection {
     pub(super) fn session(self: &Arc<Self>) -> Session {
         Session {
             connection: Arc::clone(self),
-            id: hash(Digest::random().as_bytes()),
-            number: 0,
+            sequence: request::Session::new(hash(Digest::random().as_bytes())),
             resets: None,
+        }
+    }
+}
+
+struct TopicRoute<'a> {
+    connection: &'a Connection,
+    request: Request,
+    resets: Option<u64>,
+    /// The server of the previous attempt.
+    tried: Option<PeerId>,
+    /// A listing names no topic, and serves as its own handshake.
+    listed: Option<Answer>,
+    log_after: Duration,
+}
+
+impl Route for TopicRoute<'_> {
+    type Answer = Answer;
+    type Error = Error;
+
+    async fn connect(&mut self, per_server: Duration) -> Result<(PeerId, Repeat), Refusal> {
+        let connection = self.connection;
+        let chosen = *connection.server.lock();
+        let server = match chosen {
+            Some((server, _)) => server,
+            None if matches!(self.request, Request::List) => {
+                let (server, reply) =
+                    Box::pin(connection.ask_all(&self.request, None, per_server)).await?;
+                self.listed = Some(reply.answer);
+                server
+            }
+            None => Box::pin(connection.handshake(self.tried, per_server)).await?,
+        };
+        self.tried = Some(server);
+        Ok((server, self.request.repeat()))
+    }
+
+    async fn send(&mut self, server: PeerId, is_repeat: bool) -> Result<Answer, Refusal> {
+        if let Some(listed) = self.listed.take() {
+            return Ok(listed);
+        }
+        let connection = self.connection;
+        let reply = connection
+            .ask(server, self.request.clone(), self.resets)
+            .await;
+        let from_leader = reply.as_ref().ok().filter(|reply| reply.is_preferred);
+        connection.may_bundle.store(
+            from_leader.is_some_and(|reply| matches!(reply.answer, Answer::Done(..))),
+            Relaxed,
+        );
+        if from_leader.is_none() {
+            connection
+                .server
+                .lock()
+                .take_if(|(_, since)| reply.is_err() || since.elapsed() >= LEADER_SEARCH_INTERVAL);
+        }
+        match reply?.answer {
+            Answer::Done(Outcome::Forgotten, _) if is_repeat => Err(Refusal::rejected(
+                "the servers no longer remember the first attempt",
+                "",
+            )),
+            answer => Ok(answer),
+        }
+    }
+
+    fn disconnect(&mut self, _: PeerId) {
+        self.connection.may_bundle.store(false, Relaxed);
+        *self.connection.server.lock() = None;
+    }
+
+    fn report(&mut self, latest: &Refusal, elapsed: Duration) {
+        if elapsed <= PROBLEM_DELAY {
+            return;
+        }
+        let failure = Error::from(latest.clone().uncertain(false));
+        *self.connection.failing.lock() = Some((Instant::now(), failure.to_string()));
+        if elapsed > self.log_after {
+            self.log_after *= 2;
+            tracing::warn!(
+                topic = self.connection.target.name,
+                "still trying: {failure}"
+            );
         }
     }
 }
@@ -504,10 +497,9 @@ impl Probe for Connection {
 /// A sequence of requests, each of which takes effect at most once, however often it is sent.
 pub(super) struct Session {
     pub(super) connection: Arc<Connection>,
-    id: u128,
-    /// See [`Connection::request_after`].
+    sequence: request::Session,
+    /// See [`Connection::request_unless_reset`].
     pub(super) resets: Option<u64>,
-    number: u64,
 }
 
 impl Session {
@@ -516,15 +508,12 @@ impl Session {
         request: impl Fn(Turn) -> Request,
     ) -> Result<Answer, Error> {
         loop {
-            self.number += 1;
-            let turn = Turn {
-                session: self.id,
-                number: self.number,
-                after: self.connection.version.load(Relaxed),
-            };
+            let turn = self
+                .sequence
+                .attempt(self.connection.version.load(Relaxed), false);
             match self
                 .connection
-                .request_after(self.resets, request(turn))
+                .request_unless_reset(self.resets, request(turn))
                 .await?
             {
                 // The session has been idle for long. The reply has brought the current version.

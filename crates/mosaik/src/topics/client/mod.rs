@@ -2,11 +2,11 @@
 
 mod batches;
 mod connection;
-mod courier;
 pub(crate) mod detached;
 mod held;
 pub(super) mod item;
 pub(super) mod job;
+mod multiplexer;
 mod outbox;
 pub(super) mod publish;
 pub(super) mod publisher;
@@ -19,11 +19,12 @@ pub(super) mod worker;
 
 use {
     super::{
-        Config, Error, Publisher, Reader, Start, Worker, released,
+        Config, Error, Publisher, Reader, Start, Worker,
         state::{DEAD, Operation, Outcome, Settings},
         wire::{Answer, Request},
     },
     crate::{
+        compat::topics as released,
         dynamic::{Shape, Value},
         network::Network,
         util::{impl_debug, inspection::report::TopicReport},

@@ -9,11 +9,12 @@ use {
     },
     crate::{
         collections::state::{Raw, Schema},
+        compat::topics::decode_end,
         dynamic::Value,
         topics::{
             Error,
             state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
-            wire::{Answer, Request, decode_end},
+            wire::{Answer, Request},
         },
     },
     bytes::Bytes,

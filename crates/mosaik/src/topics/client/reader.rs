@@ -237,7 +237,7 @@ async fn fetch(
                 end,
                 filter,
             });
-        match connection.request_after(Some(resets), request).await {
+        match connection.request_unless_reset(Some(resets), request).await {
             Ok(Answer::Selected {
                 records,
                 next: after,
@@ -302,7 +302,7 @@ async fn fetch(
 
 async fn time_of(connection: &Connection, resets: u64, place: Place) -> Result<Option<u64>, Error> {
     match connection
-        .request_after(Some(resets), Request::Read(place))
+        .request_unless_reset(Some(resets), Request::Read(place))
         .await
     {
         Ok(Answer::Records { records, .. }) => Record::decode(&records)

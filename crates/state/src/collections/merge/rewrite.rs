@@ -59,6 +59,11 @@ impl<S: State> Rewriter<S> {
                 earlier.last().map(|(_, item)| item.clone())
             };
             spare += command.len();
+            // Sessions belong to one side's log. A skipped repeat had no effect, and so is not carried.
+            let command = match crate::collections::sessions::untagged(command) {
+                crate::collections::sessions::END => &[][..],
+                command => command,
+            };
             // First try to include the items that the write replaced (`found`). If the result does
             // not fit in `spare`, try again without them.
             let mut attempts = [found.as_deref(), None].into_iter().map(|found| {

@@ -4,14 +4,15 @@
 
 use {
     super::{Queue, Repair},
-    crate::collections::{Notes, Priority},
+    crate::{
+        collections::{Notes, Priority},
+        compat::SCHEDULE_MARK,
+    },
     imbl::{OrdMap, OrdSet},
     std::sync::Arc,
 };
 
 const MAX_RELEASED_PER_COMMAND: usize = 1_000;
-/// Starts the record of a schedule. No key is long enough to start a job's record like this.
-const MARK: [u8; 5] = [0xff, 0xff, 0xff, 0xff, 0x0f];
 
 /// The jobs that are not due, with their Unix times.
 #[derive(Clone, Debug, Default)]
@@ -87,16 +88,16 @@ impl<P: Priority> Queue<P> {
     /// The first record only says that the queue has had such operations. Released versions refuse it.
     pub(super) fn saved_schedule(&self) -> impl Iterator<Item = Vec<u8>> {
         let jobs = self.schedule.by_key.iter();
-        let jobs = jobs.map(|(key, due)| [&MARK[..], &due.to_le_bytes(), key].concat());
+        let jobs = jobs.map(|(key, due)| [&SCHEDULE_MARK[..], &due.to_le_bytes(), key].concat());
         self.is_extended
-            .then(|| MARK.to_vec())
+            .then(|| SCHEDULE_MARK.to_vec())
             .into_iter()
             .chain(jobs)
     }
 
     /// Returns `None` for the record of another kind, and otherwise whether it is valid.
     pub(super) fn restore_schedule(&mut self, record: &[u8]) -> Option<bool> {
-        let job = record.strip_prefix(&MARK)?;
+        let job = record.strip_prefix(&SCHEDULE_MARK)?;
         self.is_extended = true;
         let Some((due, key)) = job.split_first_chunk() else {
             return Some(job.is_empty());

@@ -100,6 +100,22 @@ struct Follower {
     met: BTreeMap<SocketAddr, PeerId>,
 }
 
+/// Why a seed did not lead to a node.
+struct Failure {
+    why: String,
+    /// Whether the address seems to be a load balancer's.
+    is_balanced: bool,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            is_balanced: false,
+        }
+    }
+}
+
 impl Follower {
     async fn run(mut self, status: watch::Sender<SeedStatus>, first: Step) {
         let links = self.introducer.transport.links().clone();
@@ -107,12 +123,13 @@ impl Follower {
         let (mut first, mut warned) = (Some(first), None::<(Instant, bool)>);
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
-            let problem = self.round(&mut first).await.err();
+            let failure = self.round(&mut first).await.err();
+            let is_balanced = failure.as_ref().is_some_and(|failure| failure.is_balanced);
+            let problem = failure.map(|failure| failure.why);
             let peers: BTreeSet<_> = self.met.values().copied().collect();
             let is_alone = peers.iter().all(|peer| *peer == links.local_id());
             if let Some(problem) = &problem
                 && is_alone
-                && let is_balanced = problem.ends_with(BALANCED)
                 && warned.is_none_or(|(at, was_balanced)| {
                     at.elapsed() >= WARNING_INTERVAL || is_balanced && !was_balanced
                 })
@@ -140,7 +157,7 @@ impl Follower {
     }
 
     /// Resolves the name and contacts its addresses. Drops `first` once a peer has sent its catalog.
-    async fn round(&mut self, first: &mut Option<Step>) -> Result<(), String> {
+    async fn round(&mut self, first: &mut Option<Step>) -> Result<(), Failure> {
         let before = core::mem::take(&mut self.met);
         let routes = resolve::routes(self.seed.host().unwrap_or_default(), &self.bound).await;
         if let (Err(_), Some(id)) = (&routes, self.seed.id())
@@ -178,8 +195,9 @@ impl Follower {
                     first.take_if(|_| peer != local);
                     met.insert(address, peer);
                 }
-                Err(why) => {
-                    failed.insert(address.is_ipv6(), format!("{address}: {why}"));
+                Err(mut failure) => {
+                    failure.why = format!("{address}: {}", failure.why);
+                    failed.insert(address.is_ipv6(), failure);
                 }
             }
         }
@@ -203,7 +221,7 @@ impl Follower {
         from: IpAddr,
         address: SocketAddr,
         before: Option<PeerId>,
-    ) -> Result<PeerId, String> {
+    ) -> Result<PeerId, Failure> {
         let catalog = self.introducer.state.snapshot();
         let announces_it = |peer: &PeerId| {
             catalog
@@ -234,9 +252,12 @@ impl Follower {
                 .await
         {
             return Err(if leads_to_others(from, address, peer).await {
-                BALANCED.to_owned()
+                Failure {
+                    why: BALANCED.to_owned(),
+                    is_balanced: true,
+                }
             } else {
-                why
+                why.into()
             });
         }
         Ok(peer)

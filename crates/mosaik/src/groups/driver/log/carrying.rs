@@ -218,6 +218,13 @@ impl Member {
     }
 
     fn withhold(&mut self, peer: PeerKey) {
+        if self.shared.is_keeper()
+            && self
+                .older(&peer)
+                .is_some_and(|(revision, carrier)| carrier.downgrade_for(revision))
+        {
+            return;
+        }
         let withheld = &mut self.log.carrying.withheld;
         if !withheld.contains(&peer) {
             withheld.retain(|peer| self.membership.peers().any(|known| known == peer));

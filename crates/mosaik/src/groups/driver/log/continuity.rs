@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        credentials::DENIED,
+        compat::texts,
         discovery::Obstacle,
         groups::{
             driver::{
@@ -109,8 +109,8 @@ impl Member {
             .blocked
             .borrow()
             .not_kept
-            .as_ref()
-            .is_some_and(|why| why.starts_with(DENIED))
+            .as_deref()
+            .is_some_and(texts::is_denial)
     }
 
     /// Publishes why the group cannot continue, if that has changed. A full disk takes precedence:

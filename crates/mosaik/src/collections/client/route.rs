@@ -1,0 +1,181 @@
+//! The route of a collection's requests. A batch of writes may be repeated if its server offers sessions.
+
+use {
+    super::connection::{Connection, RETRY_DELAY, SLOW_CALL_THRESHOLD},
+    crate::{
+        collections::service::wire::{Answer, Fault, HEARTBEAT, Refusal, Request},
+        compat::Features,
+        network::keepers::client::{self, Route},
+        util::{Backoff, PeerId},
+    },
+    core::time::Duration,
+    mosaik_primitives::Digest,
+    mosaik_state::request::{Repeat, Session, Timeouts},
+    tokio::time::{Instant, sleep},
+};
+
+const NO_SESSIONS: &str = "a write with an id needs servers at feature level 2 (`mosaik cluster upgrade`), no replica of mosaik 0.7.0 in the last minute, and no writer's replica on this client";
+
+type Answers = Vec<Result<Answer, Fault>>;
+
+/// An attempt has no timeout of its own. It ends with its call, or when another server has been chosen.
+pub(super) fn timeouts(deadline: Instant, is_strict: bool) -> Timeouts {
+    Timeouts {
+        total: deadline.saturating_duration_since(Instant::now()),
+        is_strict,
+        attempt: Backoff::new(Duration::MAX, Duration::MAX),
+        retry_delay: Backoff::new(RETRY_DELAY / 2, RETRY_DELAY / 2),
+    }
+}
+
+struct CollectionRoute<'a> {
+    connection: &'a Connection,
+    request: &'a Request,
+    deadline: Instant,
+    /// The collection's version, if this attempt is in a session.
+    version: Option<u64>,
+    session: Option<Session>,
+}
+
+impl Connection {
+    /// Returns at least one answer. If the deadline `is_strict`, it also ends a call that a server is working on.
+    #[mosaik_macros::precompiled]
+    pub(super) async fn exchange(
+        &self,
+        request: &Request,
+        deadline: Instant,
+        is_strict: bool,
+    ) -> Result<Answers, Fault> {
+        let mut route = CollectionRoute {
+            connection: self,
+            request,
+            deadline,
+            version: None,
+            session: None,
+        };
+        let answers = client::request(&mut route, timeouts(deadline, is_strict)).await;
+        if let Some(session) = route.session {
+            self.idle_sessions.lock().push(session);
+        }
+        Ok(answers?)
+    }
+
+    fn take_session(&self) -> Session {
+        let random = || {
+            u128::from_le_bytes(
+                *Digest::random()
+                    .as_bytes()
+                    .first_chunk()
+                    .expect("a digest has 32 bytes"),
+            )
+        };
+        self.idle_sessions
+            .lock()
+            .pop()
+            .unwrap_or_else(|| Session::new(random()))
+    }
+}
+
+impl Route for CollectionRoute<'_> {
+    type Answer = Answers;
+    type Error = Fault;
+
+    /// The handle's task makes the handshakes, so that an idle handle has a server too.
+    async fn connect(&mut self, _: Duration) -> Result<(PeerId, Repeat), Refusal> {
+        let connection = self.connection;
+        let server = connection.chosen(self.deadline).await?;
+        let Request::Write(writes) = self.request else {
+            return Ok((
+                server,
+                if self.request.is_write() {
+                    Repeat::Never
+                } else {
+                    Repeat::Freely
+                },
+            ));
+        };
+        let version = *connection.session_version.lock();
+        self.version = version.filter(|_| {
+            connection
+                .site
+                .locator
+                .features(&server)
+                .has(Features::SESSIONS)
+        });
+        match self.version {
+            Some(_) => Ok((server, Repeat::Idempotently)),
+            None if writes.iter().any(|write| write.id.is_some()) => {
+                Err(Fault::Invalid(NO_SESSIONS.to_owned()).into())
+            }
+            None => Ok((server, Repeat::Never)),
+        }
+    }
+
+    async fn send(&mut self, server: PeerId, is_repeat: bool) -> Result<Answers, Refusal> {
+        let Self {
+            connection,
+            request,
+            ..
+        } = *self;
+        let sequence = self.version.map(|version| {
+            self.session
+                .get_or_insert_with(|| connection.take_session())
+                .attempt(version, is_repeat)
+        });
+        let abandoned = async {
+            sleep(if matches!(request, Request::Wait(_)) {
+                HEARTBEAT
+            } else {
+                SLOW_CALL_THRESHOLD
+            })
+            .await;
+            connection.recheck.notify_one();
+            connection.replaced(server).await;
+        };
+        let mut answers = tokio::select! {
+            biased;
+            reply = connection.ask(server, sequence, request.clone()) => reply?.answers,
+            () = abandoned => return Err(Fault::Unknown.into()),
+        };
+        if sequence.is_some() {
+            settle(&mut answers, is_repeat)?;
+        }
+        Ok(answers)
+    }
+
+    fn disconnect(&mut self, server: PeerId) {
+        self.connection.distrust(server);
+    }
+}
+
+/// Fails if repeating a session's batch could tell more about any of its writes.
+fn settle(answers: &mut Answers, is_repeat: bool) -> Result<(), Fault> {
+    for fault in answers
+        .iter_mut()
+        .filter_map(|answer| answer.as_mut().err())
+    {
+        if *fault == Fault::Unknown || is_repeat && *fault == Fault::Offline {
+            return Err(Fault::Unknown);
+        }
+        // This attempt was refused, but an earlier one may still be committed.
+        if is_repeat {
+            *fault = Fault::Unknown;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn no_repeated_write_is_reported_as_not_run() {
+    for (fault, first, repeat) in [
+        (Fault::Unknown, None, None),
+        (Fault::Offline, Some(Fault::Offline), None),
+        (Fault::Full, Some(Fault::Full), Some(Fault::Unknown)),
+    ] {
+        for (is_repeat, expected) in [(false, first), (true, repeat)] {
+            let mut answers = vec![Ok(Answer::default()), Err(fault.clone())];
+            let settled = settle(&mut answers, is_repeat).ok();
+            assert_eq!(settled.and_then(|()| answers.pop()?.err()), expected);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The server's side of the sessions in which clients write (ADR 62).
+
+use {
+    super::{
+        Served,
+        wire::{Answer, Fault, Request, Write, pack},
+    },
+    crate::{
+        collections::{
+            machine::Packed,
+            replicated::Replicated,
+            state::{
+                Item,
+                sessions::{END, Effect, Recall, SESSIONS_REVISION, Tag},
+            },
+        },
+        groups::{Groups, patrol::Scope},
+        util::PeerId,
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_primitives::Digest,
+    mosaik_state::{cluster::Level, topics::Turn},
+};
+
+/// How long sessions stay off after they have ended. Otherwise, a server that does not see the older replica would begin them again.
+const PAUSE: Duration = Duration::from_mins(1);
+
+/// Tags the writes of a call that has a sequence number.
+pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Turn>) -> Request {
+    if let (
+        Request::Write(writes),
+        Some(Turn {
+            session,
+            number,
+            after,
+        }),
+    ) = (&mut request, sequence)
+    {
+        // Replicas can read the tags, and must not be able to write in another client's session.
+        let key = Digest::from_bytes(*client.as_bytes()).derive(session.to_le_bytes());
+        let session = *key.as_bytes().first_chunk().expect("a digest has 32 bytes");
+        for (write, position) in writes.iter_mut().zip(0..) {
+            write.tag = Some(Tag {
+                session,
+                number,
+                after,
+                position,
+                id: write.id,
+                wants_sum: write.wants_item,
+            });
+        }
+    }
+    request
+}
+
+impl<S: Served> Replicated<S> {
+    /// The level vouches for the servers, but not for clients' replicas, which may even vote until they have been adopted.
+    pub(super) fn can_use_sessions(&self, level: Level) -> bool {
+        level >= Level::SECOND
+            && self
+                .store
+                .sessions_ended_at
+                .lock()
+                .is_none_or(|at| at.elapsed().is_ok_and(|since| since >= PAUSE))
+            && self.group.bonds().all_have_revision(SESSIONS_REVISION)
+            && (self.store.read().sessions.is_some()
+                || self.group.shared().has_only_listed_voters())
+    }
+
+    /// Corrects the answers to tagged writes by the state's records, because the commands of a repeat were skipped.
+    pub(super) fn recall(&self, writes: &[Write], answers: &mut [Result<Answer, Fault>]) {
+        let content = self.store.read();
+        for (write, answer) in writes.iter().zip(answers) {
+            let Some(tag) = &write.tag else { return };
+            *answer = match content.recall(tag) {
+                Recall::Known(_, Effect::IdReused) => Err(Fault::Invalid(
+                    "a different write has already had this id".to_owned(),
+                )),
+                Recall::Known(version, effect) => Ok(Answer {
+                    version,
+                    applied: effect != Effect::Unchanged,
+                    is_fenced_out: write
+                        .author
+                        .token
+                        .is_some_and(|token| content.fences.is_stale(token.stored())),
+                    item: match effect {
+                        Effect::Sum(schema, sum) => Some(pack(&Item::new(schema, &[], &sum))),
+                        _ => None,
+                    },
+                    ..Answer::default()
+                }),
+                // This attempt had no effect. Only the client knows whether there was an earlier one.
+                Recall::Forgotten if answer.as_ref().is_ok_and(|answer| !answer.applied) => {
+                    Err(Fault::Offline)
+                }
+                Recall::New | Recall::Forgotten => continue,
+            };
+        }
+    }
+
+    /// Lets a replica of 0.7.0 catch up, which can read neither the sessions nor the tagged commands in the log.
+    pub(super) async fn end_sessions_on_demand(self, groups: Groups) {
+        loop {
+            self.store.older_member.notified().await;
+            let has_sessions = self.store.read().sessions.is_some();
+            if has_sessions {
+                if let Err(error) =
+                    Box::pin(self.group.execute(Packed(Bytes::from_static(END)))).await
+                {
+                    // The leader's next attempt to replicate asks again.
+                    tracing::debug!(%error, "cannot end a collection's sessions");
+                    continue;
+                }
+                tracing::warn!(collection = %self.group, "a replica runs mosaik 0.7.0 or earlier, so the ids of writes are forgotten, and clients repeat no write while it runs");
+            }
+            for group in groups.overview_of(&Scope::Only([*self.id()].into())) {
+                Box::pin(group.compact()).await;
+            }
+        }
+    }
+}

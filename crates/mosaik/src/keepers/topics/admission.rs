@@ -1,0 +1,200 @@
+//! Passes a call to a topic through [`admit`].
+
+use {
+    super::{Host, grants, replica::Replica},
+    crate::{
+        compat::{envelope::Envelope, topics as released},
+        peer::PeerInfo,
+        topics::{
+            Error,
+            state::{Outcome, check_name},
+            wire::{Answer, Call, Refusal, Reply, Request, admit_client},
+        },
+    },
+    bytes::Bytes,
+    mosaik_state::{
+        cluster::{
+            Stamp,
+            grants::{Need, Target},
+        },
+        request::{self, Class, admit},
+    },
+    std::sync::Arc,
+};
+
+/// One request, as admission sees it.
+struct Incoming<'a> {
+    host: &'a Host,
+    client: &'a PeerInfo,
+    topic: String,
+    types: u64,
+    /// `None` once the request has been executed.
+    request: Option<Request>,
+    class: Class,
+    need: Need,
+    target: Target,
+    is_alone: bool,
+    /// `None` before the topic is open, and for a listing.
+    replica: Option<Arc<Replica>>,
+    /// Whether an earlier attempt at the request has succeeded.
+    is_done: bool,
+}
+
+impl request::Request for Incoming<'_> {
+    type Answer = Answer;
+    type Error = Error;
+
+    fn class(&self) -> Class {
+        self.class
+    }
+
+    fn stamp(&self, expected: Option<Stamp>, is_handshake: bool) -> Result<Option<Stamp>, Refusal> {
+        let group = self.replica.as_ref().map(|replica| replica.group.id());
+        Ok(self.host.node.keeper.stamp(group, expected, is_handshake)?)
+    }
+
+    async fn check_grants(&mut self) -> Result<(), Refusal> {
+        // A listing leaves out the topics that the client may not see.
+        if matches!(self.request, Some(Request::List)) {
+            return Ok(());
+        }
+        check_name(&self.topic)?;
+        Ok(self
+            .host
+            .node
+            .keeper
+            .permit(self.client, self.need, &self.target)
+            .await?)
+    }
+
+    async fn open(&mut self) -> Result<(), Refusal> {
+        if matches!(self.request, Some(Request::List)) {
+            return Ok(());
+        }
+        let Self {
+            host,
+            client,
+            topic,
+            ..
+        } = &*self;
+        let replica = match (host.find(topic).await?, &self.request) {
+            (Some(replica), _) => replica,
+            (
+                None,
+                Some(Request::Hello {
+                    declared,
+                    create: true,
+                }),
+            ) => {
+                Box::pin(host.check_creation(topic, declared, client)).await?;
+                if released::is_workers_handshake(self.types) || !host.may_write(topic, client) {
+                    Box::pin(host.create_tentatively(topic)).await?
+                } else {
+                    Box::pin(host.create(topic)).await?
+                }
+            }
+            _ => return Err(Error::NotFound.into()),
+        };
+        self.replica = Some(replica);
+        Ok(())
+    }
+
+    async fn check_tickets(&mut self) -> Result<(), Refusal> {
+        let Some(replica) = &self.replica else {
+            return Ok(());
+        };
+        let node = &self.host.node;
+        match &self.request {
+            // A handshake may set the rules, and checks them in the same step.
+            Some(Request::Hello { .. }) => return Ok(()),
+            Some(Request::Fetch { .. }) => {
+                return admit_client(&node.discovery, &node.keeper.rule, self.client).await;
+            }
+            // A repeated request may be the one that has changed the rules.
+            Some(Request::Execute(turn, _))
+                if replica.store.state.read().sessions.recall(turn) == Some(Outcome::Done) =>
+            {
+                self.is_done = true;
+                return Ok(());
+            }
+            // Both the rules and the answer must reflect every acknowledged write.
+            Some(Request::Status | Request::Seek(_) | Request::Preview(_)) => {
+                replica.refresh().await?;
+            }
+            _ => {}
+        }
+        self.host.require(replica, self.need, self.client).await
+    }
+
+    async fn execute(&mut self, _: Option<Stamp>) -> Result<Answer, Refusal> {
+        let request = self.request.take().expect("a request is executed once");
+        let Some(replica) = &self.replica else {
+            return Box::pin(self.host.list(self.client)).await;
+        };
+        if self.is_done {
+            return Ok(Answer::Done(Outcome::Done, Bytes::new()));
+        }
+        self.host
+            .node
+            .keeper
+            .touch(replica.group.id(), matches!(request, Request::Fetch { .. }));
+        self.host
+            .answer(replica, request, self.client, self.is_alone)
+            .await
+    }
+}
+
+impl Host {
+    /// Answers a call. It `is_alone` unless it is part of a bundle.
+    pub(super) async fn reply(
+        &self,
+        call: Envelope<Call>,
+        client: &PeerInfo,
+        is_alone: bool,
+    ) -> Result<Envelope<Reply>, Refusal> {
+        let is_bare = matches!(call, Envelope::Bare(_));
+        let (
+            expected,
+            Call {
+                topic,
+                types,
+                request,
+            },
+        ) = call.open();
+        let (need, target) = grants::need(&topic, &request);
+        let mut incoming = Incoming {
+            host: self,
+            client,
+            topic,
+            types,
+            class: request.class(),
+            request: Some(request),
+            need,
+            target,
+            is_alone,
+            replica: None,
+            is_done: false,
+        };
+        let (stamp, answer) = admit(&mut incoming, expected).await?;
+        let mut reply = Reply {
+            is_preferred: true,
+            answer,
+            ..Reply::default()
+        };
+        if let Some(replica) = &incoming.replica {
+            let state = replica.store.state.read();
+            reply.is_preferred =
+                replica.group.is_leader() && replica.store.files.trouble.lock().is_none();
+            reply.version = state.version;
+            reply.types =
+                (types != state.types_version).then(|| (state.types_version, state.types.clone()));
+        }
+        if !is_bare {
+            return Ok(Envelope::Stamped(stamp, reply));
+        }
+        if let Answer::Reports(reports) = &reply.answer {
+            reply.answer = Answer::Topics(released::from_reports(reports));
+        }
+        Ok(Envelope::Bare(reply))
+    }
+}

@@ -1,0 +1,23 @@
+//! How a node reaches the servers.
+//!
+//! The `driver` sends a request of any protocol until it has an answer. The `locator` chooses servers of the node's cluster.
+//! `orders` is the route of requests about the cluster itself.
+//! On a node with the role `client`, `registration` asks the servers to keep its groups, and `redialing` finds them again.
+
+mod driver;
+mod locator;
+mod orders;
+mod redialing;
+mod registration;
+
+use super::{
+    ClusterId, Copies, INTERVAL, Named, Refusal, Role, Settings, copies, kept, refusals, role,
+    server::advertised_by, wire,
+};
+pub(super) use registration::start;
+pub(crate) use {
+    driver::{Route, request},
+    locator::{Located, Locator},
+    orders::send_order,
+    registration::Registrar,
+};

@@ -1,0 +1,103 @@
+//! The refusals that several protocols share, and how a group shows one as a problem.
+
+use {
+    crate::{
+        compat::texts::DENIED, credentials::Refused, functions::CallError, groups::Overview,
+        transport::close::functions::NotAllowed, util::inspection::report::Problem,
+    },
+    core::time::Duration,
+    mosaik_state::request::{self, Kind, NoObject},
+    tokio::time::Instant,
+};
+
+/// A refusal that concerns the cluster or the registry.
+pub(crate) type Refusal = request::Refusal<NoObject>;
+
+/// Starting, bootstrapping and electing normally take less than this.
+const PROBLEM_DELAY: Duration = Duration::from_secs(4);
+
+pub(crate) fn no_slot(limit: u32) -> Refusal {
+    Refusal::rejected(
+        format!("the servers have reached their limit of {limit} collections"),
+        "Remove unused ones with `mosaik drop`, or raise --max-collections. For many locks, use one `Locks` collection.",
+    )
+}
+
+pub(crate) fn full_prefix((pattern, max): (String, u64)) -> Refusal {
+    Refusal::rejected(
+        format!("{pattern:?} has reached its limit of {max} objects"),
+        "Remove unused ones with `mosaik drop`, or raise it with `mosaik limit`.",
+    )
+}
+
+/// `who` has no rule for keepers, and so cannot handle a protected collection's key.
+pub(crate) fn unguarded(who: &str) -> Refusal {
+    Refusal::rejected(
+        format!(
+            "the collection has a secret or validators, but {who} would accept any node as a keeper"
+        ),
+        "Give clients and servers --require-keeper-ticket or --keeper-id (`require_keeper_ticket`, \
+         `with_keeper_ids`).",
+    )
+}
+
+/// Explains a call from a node that the server does not admit to the network. A new ticket may be on its way, so this is not final.
+pub(super) fn not_admitted<F>(error: &CallError<F>) -> Option<Refusal> {
+    matches!(error, CallError::Rejected(close) if NotAllowed == *close).then(|| {
+        Refusal::unavailable(
+            "the servers do not admit this node",
+            "Give it a valid credentials file (--credentials, MOSAIK_CREDENTIALS_FILE), or the network's ticket.",
+        )
+    })
+}
+
+/// Converts a failed call. `decode` reads the refusal that a server has sent.
+pub(crate) fn of_call<F: core::fmt::Debug, E>(
+    error: CallError<F>,
+    decode: impl FnOnce(F) -> request::Refusal<E>,
+) -> request::Refusal<E> {
+    if let CallError::Application(refusal) = error {
+        return decode(refusal);
+    }
+    let detail = not_admitted(&error).map_or_else(
+        || format!("no server answers ({error})"),
+        |why| format!("no server answers: {why}"),
+    );
+    request::Refusal::unreachable(detail).uncertain(error.has_run() != Some(false))
+}
+
+impl<E> From<Refused> for request::Refusal<E> {
+    fn from(why: Refused) -> Self {
+        match why {
+            Refused::Unconfirmed => Self::temporary(why.to_string()),
+            Refused::Denied { detail, remedy } => {
+                Self::new(Kind::Denied, format!("{DENIED}{detail}"), &remedy)
+            }
+        }
+    }
+}
+
+/// Raises or withdraws a problem. A final refusal is raised at once, and any other when it has lasted.
+pub(super) fn show(group: &Overview, kind: &'static str, is_error: bool, refusal: Option<Refusal>) {
+    let Some(mut troubled) = group.shared.kept.as_ref().map(|kept| kept.troubled.lock()) else {
+        return;
+    };
+    let Some(refusal) = refusal else {
+        if troubled.remove(kind).is_some() {
+            group.shared.withdraw(kind);
+        }
+        return;
+    };
+    if troubled.entry(kind).or_insert_with(Instant::now).elapsed() >= PROBLEM_DELAY
+        || refusal.is_final()
+    {
+        group.shared.raise(Problem {
+            is_error,
+            kind: kind.to_owned(),
+            subject: group.config.subject(),
+            peers: Vec::new(),
+            detail: refusal.detail,
+            remedy: refusal.remedy,
+        });
+    }
+}

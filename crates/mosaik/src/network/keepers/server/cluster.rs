@@ -1,0 +1,197 @@
+//! A keeper's cluster and epoch, and whether it may serve in them.
+
+use {
+    super::{Keeper, Refusal, RoleError, registry::Command},
+    crate::{
+        groups::terms::SIDE_REVISION,
+        util::{GroupId, inspection::node},
+    },
+    core::{fmt, str::FromStr, sync::atomic::Ordering},
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::{Distrust, Epoch, Fate, Identity, Stamp, registry::Standing},
+};
+
+/// Identifies the servers that have formed one registry, as 16 hex digits. Recoveries and restores keep the id.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ClusterId(pub(crate) u64);
+
+impl fmt::Display for ClusterId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl fmt::Debug for ClusterId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ClusterId({self})")
+    }
+}
+
+impl FromStr for ClusterId {
+    type Err = RoleError;
+
+    fn from_str(text: &str) -> Result<Self, RoleError> {
+        let digits = text.trim_start_matches('\u{feff}').trim();
+        let id = u64::from_str_radix(digits, 16)
+            .ok()
+            .filter(|_| digits.len() == 16 && !digits.starts_with('+'));
+        id.map(Self).ok_or_else(|| {
+            RoleError("expected a cluster's id of 16 hex digits, as `mosaik ls` prints it".into())
+        })
+    }
+}
+
+fn start_of(lineage: &Digest) -> u64 {
+    u64::from_be_bytes(*lineage.as_bytes().first_chunk().expect("32 bytes"))
+}
+
+impl Keeper {
+    /// Returns `None` until this node has joined a registry. The epoch's time is zero until the epoch has begun.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        let shared = Some(self.registry.shared()).filter(|it| it.has_history())?;
+        let (cluster, id, oldest) = {
+            let status = shared.status.lock();
+            // An incarnation is the time at which a member first opened the group.
+            let oldest = status.members.iter().map(|it| it.incarnation).min();
+            (
+                start_of(&status.root),
+                start_of(&status.lineage?),
+                oldest.unwrap_or(u64::MAX),
+            )
+        };
+        let state = self.state.borrow();
+        Some(Identity {
+            cluster,
+            founded_at: if state.is_upgraded() {
+                state.directory.founded_at
+            } else {
+                oldest
+            },
+            epoch: Some(state.directory.epoch)
+                .filter(|it| it.id == id)
+                .unwrap_or(Epoch { id, time: 0 }),
+        })
+    }
+
+    /// Returns whether the registry's state has caught up in this epoch, which has begun if it can.
+    pub(super) fn is_confirmed(&self, identity: &Identity) -> bool {
+        self.confirmed.load(Ordering::Acquire) == identity.epoch.id
+    }
+
+    /// Returns whether no keeper can be running 0.6.0.
+    fn are_all_upgraded(&self) -> bool {
+        let revisions = self.registry.bonds().revisions();
+        revisions
+            .values()
+            .all(|revision| *revision >= SIDE_REVISION)
+            && self
+                .registry
+                .status()
+                .voters()
+                .all(|it| node(&it.peer) == self.id || revisions.contains_key(&it.peer))
+    }
+
+    /// Catches up with the registry, and begins the epoch of its lineage.
+    pub(super) async fn confirm(&self) -> Result<(), Refusal> {
+        let starting = || Refusal::temporary("the keepers' registry is starting");
+        let before = self.identity().ok_or_else(starting)?;
+        self.check_pin().map_err(Refusal::temporary)?;
+        if !self.is_confirmed(&before) {
+            self.barrier().await?;
+        }
+        let now = self
+            .identity()
+            .filter(|now| now.epoch.id == before.epoch.id)
+            .ok_or_else(starting)?;
+        self.start_at_newest_level().await?;
+        let is_upgraded = self.state.borrow().is_upgraded();
+        if now.epoch.time == 0 && (is_upgraded || self.are_all_upgraded()) {
+            let begun = self
+                .execute(Command::Begin {
+                    id: now.epoch.id,
+                    after: 0,
+                    founded_at: now.founded_at,
+                })
+                .await;
+            // An upgraded server with a full disk still serves reads.
+            if is_upgraded || self.registry.status().stall.is_none() {
+                begun?;
+            }
+        }
+        if self.confirmed.swap(now.epoch.id, Ordering::AcqRel) != now.epoch.id {
+            self.locator.join(now.stamp(None));
+            self.mention_pending_upgrade();
+            self.changed.send_replace(());
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_pin(&self) -> Result<(), String> {
+        match self
+            .pinned
+            .and_then(|pinned| Some((pinned, ClusterId(self.identity()?.cluster))))
+        {
+            Some((pinned, own)) if pinned != own => Err(format!(
+                "wrong cluster: the data directory belongs to cluster {own}, but --cluster (MOSAIK_CLUSTER) is {pinned}"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Succeeds if this node may answer clients. Without a registry, it serves the groups that are being adopted.
+    pub(crate) fn serving(&self) -> Result<Option<Identity>, Refusal> {
+        self.check_undisputed()?;
+        self.check_claimed()?;
+        match self.identity() {
+            None if self.pinned.is_none() => Ok(None),
+            Some(identity) if self.is_confirmed(&identity) && self.rivals.lock().has_looked => {
+                Ok(Some(identity))
+            }
+            _ => self
+                .check_registry()
+                .and(Err(Refusal::temporary("the keepers' registry is starting"))),
+        }
+    }
+
+    /// Returns the stamp of a reply about `group`, or why a client that `expects` other data gets none. Only a greeting
+    /// may lead a client to a later epoch or generation.
+    pub(crate) fn stamp(
+        &self,
+        group: Option<&GroupId>,
+        expected: Option<Stamp>,
+        is_handshake: bool,
+    ) -> Result<Option<Stamp>, Refusal> {
+        let Some(identity) = self.serving()? else {
+            return if expected.is_some() {
+                Err(Distrust::Unidentified.into())
+            } else {
+                Ok(None)
+            };
+        };
+        if expected.is_none() {
+            self.check_oldest()?;
+        }
+        let mut own = identity.stamp(group.map(|group| self.copies.generation(group)));
+        if let Some(expected) = &expected {
+            own.meets(expected, is_handshake)?;
+        }
+        if let Some((group, generation)) = group.zip(own.generation) {
+            let state = self.state.borrow();
+            if state.fate(group, generation) == Fate::Dropped {
+                return Err(Refusal::temporary("the object is being dropped"));
+            }
+            // Its eviction must not look like a drop.
+            let is_unwritten = state
+                .directory
+                .objects
+                .get(group)
+                .is_some_and(|it| it.standing == Standing::Unwritten);
+            if is_unwritten
+                && expected.is_none_or(|it| it.generation.is_none() || it.epoch.id != own.epoch.id)
+            {
+                own.generation = None;
+            }
+        }
+        Ok(Some(own))
+    }
+}

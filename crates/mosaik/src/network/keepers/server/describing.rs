@@ -1,0 +1,122 @@
+//! Has the registry list objects, correct their descriptions, and give them slots.
+
+use {
+    super::{Keeper, Refusal, refusals, registry::Command},
+    crate::{peer::PeerEntry, util::GroupId},
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::{Level, grants::Need, registry::Standing},
+};
+
+impl Keeper {
+    /// Records an object's description, unless `limit` objects hold a slot.
+    pub(crate) async fn describe(
+        &self,
+        group: GroupId,
+        description: Vec<u8>,
+        limit: u32,
+    ) -> Result<(), Refusal> {
+        let command = Command::Describe {
+            group,
+            description: description.clone(),
+            limit,
+        };
+        self.list(command, &group, &description, limit).await
+    }
+
+    /// Like [`Self::describe`], for a worker's topic or a reader's collection. From the second level, the object is tentative.
+    pub(crate) async fn describe_tentatively(
+        &self,
+        group: GroupId,
+        description: Vec<u8>,
+        limit: u32,
+    ) -> Result<(), Refusal> {
+        if self.level() < Level::SECOND {
+            return self.describe(group, description, limit).await;
+        }
+        let command = Command::Sketch {
+            object: group,
+            description: description.clone(),
+            limit,
+        };
+        let listed = self.list(command, &group, &description, limit).await;
+        listed.map_err(|refusal| {
+            let reached = self.state.borrow().reached_tentative_limit(&group, &description, limit);
+            reached.map_or(refusal, |max| {
+                Refusal::rejected(
+                    format!("the limit of {max} topics that only workers have opened is reached"),
+                    "Check the topic's name, publish to it first, or remove unused topics with `mosaik drop`.",
+                )
+            })
+        })
+    }
+
+    async fn list(
+        &self,
+        command: Command,
+        group: &GroupId,
+        description: &[u8],
+        limit: u32,
+    ) -> Result<(), Refusal> {
+        let reached = || self.state.borrow().reached_limit(group, description);
+        if reached().is_some() {
+            self.refresh().await?;
+        }
+        if reached().is_none() && self.state.borrow().directory.has_slot(limit as usize) {
+            self.execute(command).await?;
+        }
+        if self.state.borrow().descriptions.contains_key(group) {
+            return Ok(());
+        }
+        Err(reached().map_or_else(|| refusals::no_slot(limit), refusals::full_prefix))
+    }
+
+    pub(crate) fn is_tentative(&self, group: &GroupId) -> bool {
+        self.state.borrow().directory.tentative.contains(group)
+    }
+
+    /// Gives a tentative topic the slot that it needs for items, unless `limit` objects hold one.
+    pub(crate) async fn give_slot(&self, group: &GroupId, limit: u32) -> Result<(), Refusal> {
+        if self.is_tentative(group) {
+            Box::pin(self.execute(Command::Keep {
+                group: *group,
+                limit,
+                needs_tombstone: false,
+            }))
+            .await?;
+        }
+        if !self.is_tentative(group) {
+            return Ok(());
+        }
+        let reached = self.state.borrow().lacks_slot(group);
+        Err(reached.map_or_else(|| refusals::no_slot(limit), refusals::full_prefix))
+    }
+
+    /// Returns whether `peer` could write to a collection that only readers have opened, and so must not adopt its types.
+    pub(crate) fn hides(&self, group: &GroupId, peer: &PeerEntry) -> bool {
+        let object = self.state.borrow().directory.objects.get(group).copied();
+        object.is_some_and(|object| object.standing == Standing::Unwritten)
+            && self.is_tentative(group)
+            && self.allows(peer, Need::Prepare, group)
+    }
+
+    /// Replaces a collection's description if that is still `from`. Does nothing at the first level.
+    pub(crate) async fn redescribe(
+        &self,
+        group: GroupId,
+        from: &[u8],
+        to: Vec<u8>,
+        confirms: bool,
+    ) -> Result<(), Refusal> {
+        if self.level() < Level::SECOND {
+            return Ok(());
+        }
+        let from = Digest::hash(from);
+        self.execute(Command::Redescribe {
+            group,
+            from,
+            to,
+            confirms,
+        })
+        .await
+    }
+}

@@ -1,0 +1,467 @@
+//! Makes a keeper's files follow the registry: notes new generations, erases dropped ones, and purges deleted values.
+
+use {
+    super::{
+        INTERVAL, Keeper, Refusal, kept,
+        refusals::show,
+        registry::{Command, State},
+    },
+    crate::{
+        groups::{
+            Overview,
+            keeping::Custody,
+            patrol::{Patrol, Scope},
+        },
+        util::{GroupId, inspection::problem_kind},
+    },
+    core::time::Duration,
+    futures::{StreamExt, future::join_all, stream},
+    mosaik_primitives::ShortFmtExt,
+    mosaik_state::cluster::{Fate, registry::Erased},
+    mosaik_storage::{DiskStore, LogStore, StoreError, WriteBatch, segments},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        fs, io,
+        path::Path,
+        sync::{Arc, mpsc},
+        thread,
+    },
+    tokio::time::{Instant, sleep, timeout},
+};
+
+/// How long one group may take to save its state.
+const COMPACT_TIMEOUT: Duration = Duration::from_mins(2);
+const CONCURRENT: usize = 8;
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How long a starting server postpones a purge while it copies its objects.
+const MAX_COPYING: Duration = Duration::from_mins(10);
+const MAX_SET_ASIDE: usize = 16;
+
+fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
+    if store.load(group).map_err(io::Error::other)?.is_some() {
+        match store
+            .clone()
+            .essential()
+            .write(WriteBatch::new(group).remove())
+        {
+            // The driver has removed the group meanwhile.
+            Ok(()) | Err(StoreError::Invalid { .. }) => {}
+            Err(error) => return Err(io::Error::other(error)),
+        }
+    }
+    let topics = store.directory().join(segments::DIRECTORY);
+    match fs::remove_dir_all(topics.join(group.to_string())) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Ok(()) if cfg!(unix) => fs::File::open(topics)?.sync_all(),
+        removed => removed,
+    }
+}
+
+/// Returns the copies of the store that are in a data directory.
+fn set_aside(directory: &Path) -> io::Result<Vec<String>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name().display().to_string();
+        if name == "set-aside" || name.starts_with("damaged-") {
+            found.push(name);
+        }
+    }
+    found.truncate(MAX_SET_ASIDE);
+    Ok(found)
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Starts the thread that rewrites the store. In a pool, the allocator would keep the memory of one rewrite for each thread.
+fn scrubber() -> io::Result<mpsc::SyncSender<Job>> {
+    let (sender, jobs) = mpsc::sync_channel::<Job>(1);
+    thread::Builder::new()
+        .name("mosaik-scrub".to_owned())
+        .spawn(move || jobs.into_iter().for_each(|job| job()))?;
+    Ok(sender)
+}
+
+impl Keeper {
+    fn show_failure(&self, kind: &'static str, failure: Option<String>) {
+        let registry = kept(&self.node.groups)
+            .into_iter()
+            .find(|it| it.config.group_id() == self.registry.id());
+        let remedy =
+            "Check the disk, which needs room for a copy of the store. The server keeps trying.";
+        if let Some(registry) = registry {
+            show(
+                &registry,
+                kind,
+                false,
+                failure.map(|why| Refusal::rejected(why, remedy)),
+            );
+        }
+    }
+
+    fn is_caught_up(&self) -> bool {
+        !self.keepers().is_empty() && self.identity().is_some_and(|own| self.is_confirmed(&own))
+    }
+
+    pub(super) async fn follow_objects(&self) {
+        let (mut state, mut had_failed, mut patrol) =
+            (self.state.clone(), false, Patrol::default());
+        loop {
+            let outcome = match self.note_new(&patrol.next(&self.node.groups)).await {
+                Ok(false) => self.reconcile().await,
+                outcome => outcome,
+            };
+            if !matches!(outcome, Ok(true)) {
+                patrol.restart();
+            }
+            let failure = outcome.err();
+            if core::mem::replace(&mut had_failed, failure.is_some()) || had_failed {
+                self.show_failure(
+                    problem_kind::FAILING_DISK,
+                    failure.map(|why| format!("objects cannot be created or erased: {why}")),
+                );
+            }
+            let interval = if self.is_caught_up() {
+                INTERVAL
+            } else {
+                INTERVAL / 10
+            };
+            if let Ok(Err(_stopped)) = timeout(interval, state.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Does what `reconcile` would, if the groups in `scope` need at most their first note. Otherwise returns `false`.
+    async fn note_new(&self, scope: &Scope) -> io::Result<bool> {
+        let (Scope::Only(ids), Some(own)) =
+            (scope, self.identity().filter(|_| self.is_caught_up()))
+        else {
+            return Ok(false);
+        };
+        let (_custody, mut new) = (self.custody.lock().await, BTreeMap::new());
+        for id in ids {
+            let state = self.state.borrow();
+            let wanted = state
+                .directory
+                .objects
+                .get(id)
+                .map(|it| (own.cluster, it.generation));
+            match self.copies.note(id) {
+                _ if state.fate(id, self.copies.generation(id)) == Fate::Dropped => {
+                    return Ok(false);
+                }
+                None => new.extend(wanted.map(|note| (*id, note))),
+                note if note == wanted => {}
+                Some(_) => return Ok(false),
+            }
+        }
+        if !new.is_empty() {
+            let groups = &self.node.groups;
+            self.copies
+                .edit(groups, |it| it.groups.extend(&new))
+                .await?;
+            groups.changes().note(new.into_keys());
+            self.changed.send_replace(());
+        }
+        Ok(true)
+    }
+
+    /// Returns the dropped objects of which this node has a copy.
+    fn dropped(&self, state: &State, joined: &[Overview]) -> BTreeSet<GroupId> {
+        // A program's own group may be waiting to be founded again.
+        let is_copy = |it: &&Overview| {
+            !it.shared.is_dropped()
+                && it.shared.is_keeper()
+                && (it.config.naming.is_internal
+                    || it.shared.topic.get().is_some()
+                    || it.shared.has_history())
+        };
+        let mut held = self.copies.stored.lock().clone();
+        held.extend(self.copies.notes.lock().groups.keys());
+        held.extend(joined.iter().filter(is_copy).map(|it| it.config.group_id()));
+        held.retain(|id| state.fate(id, self.copies.generation(id)) == Fate::Dropped);
+        held
+    }
+
+    /// Returns whether all dropped objects are gone.
+    async fn reconcile(&self) -> io::Result<bool> {
+        let Some(own) = self.identity().filter(|_| self.is_caught_up()) else {
+            return Ok(false);
+        };
+        let groups = &self.node.groups;
+        let _custody = self.custody.lock().await;
+        let joined = groups.overview();
+        let mut dropped = self.dropped(&self.state.borrow(), &joined);
+        // Without a generation, a copy may be newer than this node's registry.
+        if dropped.iter().any(|id| self.copies.note(id).is_none()) && self.barrier().await.is_err()
+        {
+            return Ok(false);
+        }
+        let mut notes: BTreeMap<_, _> = {
+            let state = self.state.borrow();
+            dropped = self.dropped(&state, &joined);
+            // Until it is adopted, a copy that the registry has lost could be taken for an earlier one with a tombstone.
+            let mut unknown = self.copies.notes.lock().groups.clone();
+            unknown.retain(|id, _| {
+                !dropped.contains(id)
+                    && !state.origins.contains_key(id)
+                    && !state.descriptions.contains_key(id)
+                    && (self.copies.stored.lock().contains(id)
+                        || joined.iter().any(|it| it.config.group_id() == id))
+            });
+            state
+                .directory
+                .objects
+                .iter()
+                .map(|(id, it)| (*id, (own.cluster, it.generation)))
+                .chain(unknown)
+                .collect()
+        };
+        // A backup needs the store, the files and the notes to agree.
+        let no_backup = Arc::clone(&self.item_files).try_read_owned().ok();
+        let is_deferred = no_backup.is_none() && !dropped.is_empty();
+        if is_deferred {
+            for id in core::mem::take(&mut dropped) {
+                notes.insert(id, (own.cluster, self.copies.generation(&id)));
+            }
+        }
+        let ending: Vec<_> = joined
+            .into_iter()
+            .filter(|it| dropped.contains(it.config.group_id()))
+            .collect();
+        let is_unwritten = |it: &&Overview| {
+            it.shared.status.lock().last.is_zero()
+                && !self.copies.stored.lock().contains(it.config.group_id())
+        };
+        let had_values = ending.iter().filter(is_unwritten).count() < dropped.len();
+        if dropped.is_empty() && notes == self.copies.notes.lock().groups {
+            return Ok(!is_deferred);
+        }
+        join_all(ending.iter().map(Overview::erase)).await;
+        let erased = groups
+            .with_store(move |store| {
+                for topic in ending.iter().filter_map(|group| group.shared.topic.get()) {
+                    topic.close_files();
+                }
+                dropped
+                    .iter()
+                    .try_for_each(|id| remove(store, *id))
+                    .map(|()| dropped)
+            })
+            .await?;
+        self.copies.stored.lock().retain(|id| !erased.contains(id));
+        self.copies
+            .edit(groups, |it| {
+                it.groups = notes;
+                it.needs_scrub |= had_values;
+            })
+            .await?;
+        groups.changes().note_all();
+        self.changed.send_replace(());
+        Ok(!is_deferred)
+    }
+
+    /// Removes the records and files that only have dropped, deleted or expired values.
+    pub(crate) async fn shed(&self) -> io::Result<()> {
+        self.reconcile().await?;
+        let unopened = self.unopened(b"");
+        let mut groups = kept(&self.node.groups);
+        // A program's own state machine may be unable to save its state.
+        groups.retain(|it| {
+            it.shared.topic.get().is_some() || matches!(it.config.custody, Custody::Described(_))
+        });
+        let shed = stream::iter(groups).map(|group| async move {
+            let label = group.config.subject().label();
+            let is_current = group.catch_up().await;
+            if !is_current && group.shared.has_history() && !group.shared.is_dropped()
+                || group.shared.status.lock().stall.is_some()
+            {
+                return Err(io::Error::other(format!(
+                    "{label} has no majority, or the disk is full"
+                )));
+            }
+            if group.shared.status.lock().committed.is_zero() {
+                return Ok(());
+            }
+            timeout(COMPACT_TIMEOUT, group.compact())
+                .await
+                .map_err(|_| io::Error::other(format!("the state of {label} cannot be saved")))?;
+            let _no_backup = self.item_files.read().await;
+            self.node
+                .groups
+                .with_store(move |_| {
+                    group
+                        .shared
+                        .topic
+                        .get()
+                        .map_or(Ok(()), |topic| topic.sweep_files())
+                })
+                .await
+        });
+        shed.buffer_unordered(CONCURRENT)
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .chain(unopened.map(|id| {
+                Err(io::Error::other(format!(
+                    "group {} is not open",
+                    id.short()
+                )))
+            }))
+            .collect()
+    }
+
+    /// Returns an object that this server has stored, but not opened, as while it starts. Its description begins with `prefix`.
+    pub(crate) fn unopened(&self, prefix: &[u8]) -> Option<GroupId> {
+        self.host()?;
+        let stored = self.copies.stored.lock().clone();
+        stored.into_iter().find(|id| {
+            let has_prefix = |it: &Vec<u8>| it.starts_with(prefix);
+            let is_wanted = self
+                .state
+                .borrow()
+                .descriptions
+                .get(id)
+                .is_some_and(has_prefix);
+            is_wanted && self.is_listed(id) && !self.node.groups.has_joined(id)
+        })
+    }
+
+    /// Returns how many objects have not caught up on this node, and whether a leader is supplying any of them.
+    fn behind(&self) -> (usize, bool) {
+        let (groups, mut is_supplied) = (&self.node.groups, false);
+        let mut behind = BTreeSet::new();
+        if self.host().is_some() {
+            behind.extend(self.state.borrow().descriptions.keys().copied());
+        }
+        for Overview { config, shared, .. } in kept(groups) {
+            let is_complete = shared
+                .topic()
+                .is_none_or(|topic| !topic.incomplete.contains(&self.id));
+            let is_sound = shared.status.lock().obstacle().is_none();
+            let leadership = shared.leadership.borrow();
+            if leadership.online && is_complete {
+                behind.remove(config.group_id());
+            } else {
+                behind.insert(*config.group_id());
+                is_supplied |= is_sound && leadership.leader.is_some();
+            }
+        }
+        (behind.len(), is_supplied)
+    }
+
+    /// Waits for as long as objects are catching up, because they cannot be purged meanwhile.
+    async fn await_copies(&self) {
+        let started = Instant::now();
+        let (mut fewest, mut progressed) = (usize::MAX, started);
+        while let (behind @ 1.., is_supplied) = self.behind()
+            && progressed.elapsed() < RETRY_DELAY
+            && started.elapsed() < MAX_COPYING
+        {
+            if behind < fewest || is_supplied {
+                (fewest, progressed) = (behind, Instant::now());
+            }
+            sleep(INTERVAL + self.node.groups.pause_after_pass()).await;
+        }
+    }
+
+    fn owes_purge(&self) -> bool {
+        let directory = &self.state.borrow().directory;
+        directory
+            .erased
+            .get(&self.id)
+            .map_or(0, |erased| erased.upto)
+            < directory.purge_upto
+    }
+
+    pub(super) async fn follow_erasures(&self) {
+        let (mut state, mut thread) = (self.state.clone(), None);
+        while !self.is_caught_up() {
+            sleep(INTERVAL / 5).await;
+        }
+        // Even a blank server owes the earlier purges: it may copy from one that has not finished them.
+        if self.owes_purge() {
+            self.await_copies().await;
+        }
+        loop {
+            let (done, erase_upto, purge_upto) = {
+                let directory = &state.borrow_and_update().directory;
+                (
+                    directory.erased.get(&self.id).map_or(0, |it| it.upto),
+                    directory.erase_upto,
+                    directory.purge_upto,
+                )
+            };
+            if self.is_caught_up() && (done < erase_upto || self.copies.notes.lock().needs_scrub) {
+                let started = Instant::now();
+                let failure = self
+                    .scrub(&mut thread, erase_upto, done < purge_upto)
+                    .await
+                    .err();
+                self.show_failure(
+                    problem_kind::NOT_ERASED,
+                    failure.as_ref().map(|why| {
+                        format!("dropped or purged values are still in this server's files: {why}")
+                    }),
+                );
+                // Frequent drops get at most half of the disk's time.
+                sleep(if failure.is_some() {
+                    RETRY_DELAY.max(10 * started.elapsed())
+                } else {
+                    started.elapsed()
+                })
+                .await;
+            }
+            if let Ok(Err(_stopped)) = timeout(INTERVAL, state.changed()).await {
+                return;
+            }
+        }
+    }
+
+    async fn scrub(
+        &self,
+        thread: &mut Option<mpsc::SyncSender<Job>>,
+        upto: u64,
+        is_purge: bool,
+    ) -> io::Result<()> {
+        // One group that cannot be purged must not keep the values of the others.
+        let shed = if is_purge { self.shed().await } else { Ok(()) };
+        if !self.reconcile().await? {
+            return Ok(());
+        }
+        let (groups, running) = (&self.node.groups, Arc::new(()));
+        let wanted = Arc::downgrade(&running);
+        let jobs = thread.take().map_or_else(scrubber, Ok)?;
+        let sender = jobs.clone();
+        let set_aside = groups
+            .with_store(move |store| {
+                let (handle, (done, result)) = (store.clone(), mpsc::sync_channel(1));
+                // If the thread has ended, receiving fails.
+                drop(sender.send(Box::new(move || {
+                    let outcome = handle.scrub(&|| wanted.strong_count() > 0);
+                    drop(handle);
+                    drop(done.send(outcome));
+                })));
+                result
+                    .recv()
+                    .map_err(io::Error::other)?
+                    .map_err(io::Error::other)?;
+                set_aside(store.directory())
+            })
+            .await?;
+        *thread = Some(jobs);
+        // An object that was dropped meanwhile has raised the registry's index, which causes another round.
+        self.copies
+            .edit(groups, |it| it.needs_scrub = false)
+            .await?;
+        shed?;
+        if let Err(refusal) = self
+            .execute(Command::Erased(self.id, Erased { upto, set_aside }))
+            .await
+        {
+            tracing::debug!("{refusal}");
+            self.registry.when().online().await;
+        }
+        Ok(())
+    }
+}

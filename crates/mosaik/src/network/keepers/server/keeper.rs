@@ -1,0 +1,437 @@
+//! [`Keeper`]: a member of the registry, which steers the node's groups by the registry's state.
+
+use {
+    super::{
+        ClusterId, CollectionHost, Copies, INTERVAL, Locator, Refusal, Role, Settings, kept_of,
+        objects::wall_clock,
+        planning::Planning,
+        registry::{Command, Registry, State},
+        rivals::Rivals,
+        wire::MAX_BATCH,
+    },
+    crate::{
+        groups::{
+            Consistency, Group, Halted, Overview, WAKING,
+            keeping::{Custody, Signals},
+            patrol::{Patrol, Scope},
+        },
+        network::inspect::Inspector,
+        tickets::{Policy, TicketValidator},
+        util::{GroupId, impl_debug, inspection::node},
+    },
+    core::{
+        sync::atomic::{AtomicBool, AtomicU64, Ordering},
+        time::Duration,
+    },
+    mosaik_primitives::Digest,
+    mosaik_protocol::consensus::Founding,
+    mosaik_state::cluster::{Fate, Generation, registry::Standing},
+    parking_lot::Mutex,
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::{Arc, Weak},
+    },
+    tokio::{
+        sync::{RwLock, watch},
+        time::{Instant, sleep, timeout},
+    },
+};
+
+const MAX_NAME_CHARS: usize = 64;
+/// After steering many groups, the keeper leaves the processor to those groups for this long.
+const PAUSE_PER_GROUP: Duration = Duration::from_micros(100);
+/// How long a server whose store has failed stays up, so that probes and reports show the cause.
+const REPORTING_TIME: Duration = Duration::from_mins(1);
+
+pub(crate) struct Keeper {
+    pub(super) node: Arc<Inspector>,
+    pub(super) id: Digest,
+    pub(super) role: Role,
+    pub(crate) rule: Policy,
+    pub(crate) rules: Vec<Arc<dyn TicketValidator>>,
+    /// A backup locks this for writing, and topics remove files only while they can lock it for reading.
+    pub(crate) item_files: Arc<RwLock<()>>,
+    pub(super) registry: Group<Registry>,
+    pub(crate) state: watch::Receiver<State>,
+    /// The server, if one has been started.
+    pub(crate) host: Mutex<Option<Weak<dyn CollectionHost>>>,
+    /// Whether this process has written to the registry. Until then, `state` may be arbitrarily old.
+    is_current: AtomicBool,
+    /// The id of the epoch in which `state` has caught up.
+    pub(super) confirmed: AtomicU64,
+    pub(super) pinned: Option<ClusterId>,
+    pub(super) offsite: Option<watch::Receiver<super::offsite::Offsite>>,
+    pub(super) locator: Arc<Locator>,
+    pub(super) rivals: Mutex<Rivals>,
+    pub(super) copies: Copies,
+    /// Held while objects are opened or erased.
+    pub(crate) custody: tokio::sync::Mutex<()>,
+    /// Announces changes to `confirmed`, `rivals` and `copies`.
+    pub(crate) changed: watch::Sender<()>,
+    pub(crate) signals: Arc<Signals>,
+    pub(super) touched: Mutex<BTreeSet<GroupId>>,
+    pub(super) started_at: u64,
+    pub(super) readiness: Mutex<Patrol>,
+    pub(super) liveness: Mutex<Patrol>,
+    /// When a check last found no cause of unreadiness.
+    pub(super) ready_at: Mutex<Option<Instant>>,
+    pub(super) started_blank: bool,
+    pub(super) planning: Planning,
+}
+
+impl_debug! { Keeper { role, .. } }
+
+impl Keeper {
+    pub(in crate::network::keepers) fn start(
+        local: &Arc<Inspector>,
+        role: Role,
+        settings: &Settings,
+        locator: &Arc<Locator>,
+        copies: Copies,
+    ) -> Arc<Self> {
+        let rules = &settings.rules();
+        let of = role.keepers().expect("the role is a keeper's");
+        let signals = local.groups.take_role(false, settings.access.clone());
+        let (sender, state) = watch::channel(State::default());
+        if let Some(access) = &settings.access {
+            access.decide_by(&state);
+        }
+        let mut consensus = super::registry::consensus();
+        if settings.is_first {
+            consensus.bootstrap_delay = Duration::from_millis(1);
+        }
+        let raised = Arc::default();
+        let registry = local
+            .groups
+            .with_key(super::registry::NAME)
+            .with_name(super::registry::NAME)
+            .with_custody(Custody::Registry(of))
+            .with_state_machine(Registry {
+                state: sender,
+                changes: local.groups.changes().clone(),
+                raised: Arc::clone(&raised),
+            })
+            .with_consensus_config(consensus)
+            .join_gated(rules);
+        let started_blank = copies.stored.lock().is_empty();
+        let keeper = Arc::new(Self {
+            node: Arc::clone(local),
+            id: node(&registry.local_id()),
+            role,
+            rule: locator.rule.clone(),
+            registry,
+            state,
+            host: Mutex::default(),
+            rules: rules.clone(),
+            item_files: Arc::default(),
+            is_current: AtomicBool::new(false),
+            confirmed: AtomicU64::new(0),
+            pinned: settings.cluster,
+            offsite: settings.offsite.clone(),
+            locator: Arc::clone(locator),
+            rivals: Mutex::default(),
+            copies,
+            custody: tokio::sync::Mutex::default(),
+            changed: watch::Sender::new(()),
+            signals,
+            touched: Mutex::default(),
+            started_at: wall_clock(),
+            readiness: Mutex::default(),
+            liveness: Mutex::default(),
+            ready_at: Mutex::default(),
+            started_blank,
+            planning: Planning::new(settings),
+        });
+        local.discovery.links().probes().add(&keeper);
+        let (this, handler) = (Arc::clone(&keeper), keeper.serve());
+        let leader_location = settings.leader_location.clone();
+        local.discovery.tasks().spawn(async move {
+            let _handler = handler;
+            tokio::join!(
+                this.steer(),
+                this.write(of),
+                this.watch_rivals(),
+                this.spread_leaders(leader_location),
+                this.repair(),
+                this.follow_grants(),
+                this.save_levels(&raised),
+                this.follow_objects(),
+                this.note_names(),
+                this.follow_erasures()
+            );
+        });
+        keeper
+    }
+
+    /// Returns the keepers, or an empty list if they are not known yet.
+    pub(super) fn keepers(&self) -> Vec<Digest> {
+        if self.is_current.load(Ordering::Acquire) {
+            self.state.borrow().keepers.clone()
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Returns whether `group` has been founded or adopted.
+    pub(crate) fn exists(&self, group: &GroupId) -> bool {
+        self.state.borrow().origins.contains_key(group)
+    }
+
+    /// Resolves with the cause when the registry has stopped on this node, which only a restart repairs.
+    pub(crate) async fn stopped(&self) -> String {
+        while timeout(INTERVAL, self.registry.ended()).await.is_err() {
+            if let Err(why) = self.check_pin() {
+                return why;
+            }
+        }
+        let halted = self.registry.status().halted;
+        if matches!(halted, Some(Halted::Storage(_))) && self.is_current.load(Ordering::Acquire) {
+            sleep(REPORTING_TIME).await;
+        }
+        let why = halted.map(|why| why.to_string());
+        let why = why.as_deref().unwrap_or("see the log");
+        format!("the keepers' registry has stopped on this node: {why}")
+    }
+
+    /// Waits until `state` has every acknowledged command.
+    pub(crate) async fn refresh(&self) -> Result<(), Refusal> {
+        self.check_registry()?;
+        self.barrier().await
+    }
+
+    pub(super) async fn barrier(&self) -> Result<(), Refusal> {
+        let read = self.registry.query((), Consistency::Strong).await;
+        read.map(drop)
+            .map_err(|_| Refusal::temporary("the keepers' registry has no majority"))
+    }
+
+    pub(crate) async fn execute(&self, command: Command) -> Result<(), Refusal> {
+        let done = self.registry.execute(command).await;
+        done.map(drop).map_err(|error| {
+            Refusal::temporary(format!("a write to the keepers' registry failed: {error}"))
+        })
+    }
+
+    /// Records that `groups` exist.
+    pub(crate) async fn adopt(&self, groups: &[GroupId]) -> Result<(), Refusal> {
+        let is_new = |id: &GroupId| {
+            id != self.registry.id()
+                && !self.exists(id)
+                && !self.state.borrow().directory.tombstones.contains(id)
+        };
+        let new: Vec<_> = groups.iter().copied().filter(is_new).collect();
+        for batch in new.chunks(MAX_BATCH) {
+            self.check_room()?;
+            self.execute(Command::Adopt(batch.to_vec())).await?;
+        }
+        Ok(())
+    }
+
+    /// Passes the registry's state to the groups, and reports their problems.
+    async fn steer(&self) {
+        let (mut state, mut joins) = (self.state.clone(), self.node.groups.joins());
+        let mut changed = self.changed.subscribe();
+        // These concern all groups, and no change of a group announces them.
+        let circumstances = || {
+            let checks = [
+                self.check_undisputed().is_ok(),
+                self.serving().is_ok(),
+                self.check_registry().is_ok(),
+            ];
+            let grants = self.access().map(|it| it.version());
+            (
+                self.keepers(),
+                self.running(),
+                self.identity(),
+                checks,
+                grants,
+            )
+        };
+        let (mut patrol, mut known) = (Patrol::default(), circumstances());
+        let mut has_news = move || core::mem::replace(&mut known, circumstances()) != known;
+        loop {
+            self.advertise();
+            if has_news() {
+                patrol.restart();
+            }
+            patrol.again(*self.registry.id());
+            let scope = patrol.next(&self.node.groups);
+            let (groups, keepers) = (kept_of(&self.node.groups, &scope), self.keepers());
+            let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
+            for group in &groups {
+                self.find_namesakes(group);
+                if let Some(grants) = group.shared.grants() {
+                    grants.learn_name(|| self.target(group.config.group_id()));
+                }
+                group.set_terms(self.terms(group));
+                group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
+            }
+            if scope == Scope::All {
+                self.planning.steered.lock().clone_from(&keepers);
+            }
+            self.report(&groups, &keepers);
+            // A problem is shown only once it has lasted.
+            for group in groups {
+                if group
+                    .shared
+                    .kept
+                    .as_ref()
+                    .is_some_and(|it| !it.troubled.lock().is_empty())
+                {
+                    patrol.again(*group.config.group_id());
+                }
+            }
+            if has_news() {
+                patrol.restart();
+            }
+            if let Some(pause) = pause {
+                sleep(pause).await;
+            }
+            tokio::select! {
+                Ok(()) = state.changed() => {}
+                Ok(()) = joins.changed() => {}
+                Ok(()) = changed.changed() => {}
+                () = sleep(if keepers.is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
+            }
+        }
+    }
+
+    /// Keeps the program's new collection from being founded beside that of a compatible type. Clients ask the server instead.
+    fn find_namesakes(&self, group: &Overview) {
+        let config = &group.config;
+        if config.naming.alternatives.is_empty() {
+            return;
+        }
+        let is_stranded = |id: &GroupId| {
+            let standing = self
+                .state
+                .borrow()
+                .directory
+                .objects
+                .get(id)
+                .map(|object| object.standing);
+            let open = self.node.groups.overview_of(&Scope::Only([*id].into()));
+            self.exists(id)
+                && standing != Some(Standing::Unwritten)
+                && open.iter().all(|other| other.config.naming.is_internal)
+        };
+        let mut found = if self.exists(config.group_id()) {
+            Vec::new()
+        } else {
+            config.alternatives()
+        };
+        found.retain(|(id, _)| is_stranded(id));
+        *group.shared.namesakes.lock() = found;
+    }
+
+    fn founding(&self, group: &GroupId, keepers: &[Digest]) -> Founding {
+        let open_if = |is_open| {
+            if is_open {
+                Founding::Open
+            } else {
+                Founding::Forbidden
+            }
+        };
+        if group == self.registry.id() {
+            return open_if(
+                self.pinned.is_none()
+                    && self.miscount().is_none()
+                    && self.location_forbids_founding().is_none(),
+            );
+        }
+        match self.state.borrow().origins.get(group) {
+            _ if keepers.is_empty() => Founding::Forbidden,
+            Some(Some(genesis)) => Founding::Recorded(genesis.clone().into()),
+            Some(None) => Founding::Adopted,
+            None => open_if(!matches!(self.role, Role::Adopting { .. })),
+        }
+    }
+
+    /// Writes what this node knows to the registry. Failures show as problems of the groups that wait.
+    async fn write(&self, of: u32) {
+        let (mut patrol, mut evict_at) = (Patrol::default(), Instant::now());
+        loop {
+            self.registry.when().online().await;
+            // Looking for idle objects is a pass over all of them.
+            let evicts = evict_at <= Instant::now();
+            if evicts {
+                evict_at = Instant::now() + 5 * self.node.groups.pause_after_pass();
+            }
+            if let Err(refusal) = self.write_once(of, &mut patrol, evicts).await {
+                patrol.restart();
+                tracing::debug!("{}", refusal.detail);
+            }
+            tokio::select! {
+                () = self.signals.proposed.notified() => {}
+                () = sleep(if self.keepers().is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
+            }
+        }
+    }
+
+    /// Returns the groups to adopt, and the other commands that record how this node's groups began.
+    async fn unrecorded(&self, scope: &Scope) -> (Vec<GroupId>, Vec<Command>) {
+        let _custody = self.custody.lock().await;
+        let stored = match (scope, self.copies.stored.lock()) {
+            (Scope::All, stored) => stored.clone(),
+            (Scope::Only(ids), stored) => ids & &stored,
+        };
+        let mut origins: BTreeMap<_, _> = stored.into_iter().map(|id| (id, None)).collect();
+        for Overview { config, shared, .. } in kept_of(&self.node.groups, scope) {
+            let genesis = shared.kept.as_ref().and_then(|it| it.genesis.lock().take());
+            if shared.has_history() || genesis.is_some() {
+                origins
+                    .entry(*config.group_id())
+                    .or_insert(genesis.filter(|_| !shared.has_history()).map(Vec::from));
+            }
+        }
+        let (state, mut existing, mut commands) = (self.state.borrow(), Vec::new(), Vec::new());
+        origins.retain(|id, _| !state.origins.contains_key(id));
+        for (group, genesis) in origins {
+            let generation = self.copies.generation(&group);
+            match genesis {
+                _ if state.is_upgraded() && generation != Generation::ADOPTED => {
+                    if state.fate(&group, generation) != Fate::Dropped {
+                        commands.push(Command::Record {
+                            group,
+                            generation,
+                            genesis,
+                        });
+                    }
+                }
+                Some(genesis) => commands.push(Command::Found(group, genesis)),
+                None => existing.push(group),
+            }
+        }
+        (existing, commands)
+    }
+
+    async fn write_once(&self, of: u32, patrol: &mut Patrol, evicts: bool) -> Result<(), Refusal> {
+        self.confirm().await?;
+        if let Some(time) = self
+            .superseded_by()
+            .filter(|time| *time > self.state.borrow().directory.superseded_by)
+        {
+            self.execute(Command::Superseded(time)).await?;
+        }
+        let scope = patrol.next(&self.node.groups);
+        let (existing, commands) = self.unrecorded(&scope).await;
+        if self.check_room().is_ok() {
+            self.adopt(&existing).await?;
+            futures::future::try_join_all(commands.into_iter().map(|it| self.execute(it))).await?;
+        }
+        // A first server that died after enrolling without its role would never be replaced.
+        self.declare_role().await?;
+        if !self.is_current.load(Ordering::Acquire) || !self.state.borrow().is_enrolled(&self.id) {
+            let name = self.node.name.chars().take(MAX_NAME_CHARS).collect();
+            self.execute(Command::Enrol {
+                node: self.id,
+                name,
+                of,
+            })
+            .await?;
+            self.is_current.store(true, Ordering::Release);
+        }
+        self.record_recoveries(&scope).await?;
+        self.record_use(evicts).await
+    }
+}

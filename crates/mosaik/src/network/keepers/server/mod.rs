@@ -1,0 +1,41 @@
+//! What every server does, whichever objects it keeps. Each module adds methods to [`Keeper`].
+//!
+//! | subject | modules |
+//! |---|---|
+//! | the checks that admission calls | `cluster` (stamps), `grants`, `objects` (names) |
+//! | the keepers' function | `requests`, `describing`, `orders`, `operator`, `level` |
+//! | repairs under `server:N` | `survey`, `planning`, `plan`, `readiness` |
+//! | background tasks | `keeper`, `erasing`, `noting`, `recoveries`, `rivals`, `spreading` |
+//! | reports | `problems`, `offsite` |
+
+mod cluster;
+mod describing;
+mod erasing;
+mod grants;
+mod keeper;
+mod level;
+mod noting;
+mod objects;
+pub(in crate::network) mod offsite;
+mod operator;
+mod orders;
+mod plan;
+mod planning;
+mod problems;
+mod readiness;
+mod recoveries;
+mod requests;
+mod rivals;
+mod spreading;
+mod survey;
+
+use super::{
+    Copies, INTERVAL, Locator, Named, Refusal, Role, RoleError, Settings, kept, kept_of, refusals,
+    registry, role, wire,
+};
+pub(super) use rivals::advertised_by;
+pub use {
+    cluster::ClusterId,
+    level::{FeatureLevel, ServerLevel},
+};
+pub(crate) use {keeper::Keeper, requests::CollectionHost};

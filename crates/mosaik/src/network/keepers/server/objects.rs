@@ -1,0 +1,193 @@
+//! Applies the registry's list of objects to a keeper's groups and requests.
+
+use {
+    super::{CollectionHost, Keeper, Refusal, Role, registry::Command},
+    crate::{
+        groups::{
+            NoOp, Overview,
+            patrol::Scope,
+            terms::{Intent, Side, Terms},
+        },
+        peer::PeerInfo,
+        util::{GroupId, inspection::millis},
+    },
+    core::time::Duration,
+    mosaik_state::cluster::{Fate, Generation, registry::Standing},
+    std::sync::Arc,
+    tokio::time::{Instant, sleep},
+};
+
+/// How exact an object's time of last use is.
+const TOUCH_MS: u64 = 60_000;
+/// How long an object that was never written outlasts its last use.
+const IDLE_MS: u64 = 5 * TOUCH_MS;
+
+/// The bounds of the pause after each [`WAKING`](crate::groups::WAKING) objects that a server opens.
+const MIN_PACE: Duration = Duration::from_millis(30);
+const MAX_PACE: Duration = Duration::from_secs(2);
+
+pub(super) fn wall_clock() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, millis)
+}
+
+impl Keeper {
+    pub(super) fn terms(&self, member: &Overview) -> Terms {
+        let group = member.config.group_id();
+        let (identity, generation) = (self.identity(), self.copies.generation(group));
+        let terms = Terms::of(Side {
+            is_keeper: true,
+            stamp: identity.map(|it| it.stamp(Some(generation))),
+        });
+        if group == self.registry.id() {
+            return Terms {
+                pinned: self.pinned.map(|it| it.0),
+                ..terms
+            };
+        }
+        let (is_suspended, is_serving) = (
+            self.check_undisputed()
+                .and(self.check_recovered(member))
+                .is_err(),
+            self.serving().is_ok(),
+        );
+        let grants = self.access().map(|it| it.version());
+        let is_closed = self.has_lost_name(group) && member.shared.has_history();
+        let state = self.state.borrow();
+        let directory = &state.directory;
+        let object = directory
+            .objects
+            .get(group)
+            .filter(|it| it.generation == generation);
+        let is_adopted = generation == Generation::ADOPTED;
+        Terms {
+            allowed: match object {
+                _ if is_adopted && (object.is_none() || !state.is_upgraded()) => Intent::Write,
+                Some(_) if is_serving && directory.is_sole_holder(group) => Intent::Write,
+                Some(object) if is_serving && object.standing > Standing::Unwritten => {
+                    Intent::Migrate
+                }
+                _ => Intent::Read,
+            },
+            admits_any: object.map_or(is_adopted, |it| it.needs_tombstone),
+            refuses_merges: is_closed && state.is_upgraded()
+                || directory.tombstones.contains(group),
+            keepers_revision: super::level::revision_for(state.level),
+            grants,
+            is_suspended,
+            ..terms
+        }
+    }
+
+    pub(super) fn host(&self) -> Option<Arc<dyn CollectionHost>> {
+        self.host.lock().as_ref()?.upgrade()
+    }
+
+    /// Returns whether there is a rule for keepers, and `peer` meets it.
+    pub(crate) async fn is_keeper(&self, peer: &PeerInfo) -> bool {
+        self.is_gated() && self.locator.check(*peer.id()).await.is_ok()
+    }
+
+    /// Succeeds if the collection's name is not another's. Takes the name for a write.
+    pub(crate) async fn check_name(
+        &self,
+        group: &GroupId,
+        client: &PeerInfo,
+        intent: Intent,
+        is_sealed: bool,
+    ) -> Result<(), Refusal> {
+        let is_settled = {
+            let directory = &self.state.borrow().directory;
+            !is_sealed && directory.is_sole_holder(group) || !directory.objects.contains_key(group)
+        };
+        if is_settled {
+            return Ok(());
+        }
+        let host = self
+            .host()
+            .ok_or_else(|| Refusal::temporary("this keeper runs no server"))?;
+        host.decide(*group, client, intent).await
+    }
+
+    /// Notes that an object is in use. An idle handle only keeps an unwritten one from being evicted.
+    pub(crate) fn touch(&self, group: &GroupId, is_idle: bool) {
+        let object = self.state.borrow().directory.objects.get(group).copied();
+        if object.is_some_and(|it| {
+            (!is_idle || it.standing == Standing::Unwritten) && it.used_at + TOUCH_MS < wall_clock()
+        }) {
+            self.touched.lock().insert(*group);
+        }
+    }
+
+    /// Records which objects are in use, and evicts the unwritten ones that are not.
+    pub(super) async fn record_use(&self, evicts: bool) -> Result<(), Refusal> {
+        let touched = Vec::from_iter(core::mem::take(&mut *self.touched.lock()));
+        if !self.state.borrow().is_upgraded() {
+            return Ok(());
+        }
+        if !touched.is_empty() {
+            self.execute(Command::Touch(touched)).await?;
+        }
+        if !evicts || !self.registry.is_leader() {
+            return Ok(());
+        }
+        let (now, mut idle) = (wall_clock(), Vec::new());
+        for (id, object) in &self.state.borrow().directory.objects {
+            if object.standing == Standing::Unwritten
+                && object.used_at.max(self.started_at) + IDLE_MS < now
+            {
+                idle.push(*id);
+            }
+        }
+        if !idle.is_empty() {
+            self.execute(Command::Evict(idle)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the descriptions of the objects that may be opened, except for those that `is_open` names. Hold
+    /// [`custody`](Self::custody) until they are open.
+    pub(crate) fn openable(
+        &self,
+        scope: &Scope,
+        is_open: impl Fn(&GroupId, &[u8]) -> bool,
+    ) -> Vec<(GroupId, Vec<u8>)> {
+        let state = self.state.borrow();
+        let closed = scope.of(&state.descriptions).filter(|(id, bytes)| {
+            !is_open(id, bytes) && state.fate(id, self.copies.generation(id)) == Fate::Listed
+        });
+        closed.map(|(id, bytes)| (*id, bytes.clone())).collect()
+    }
+
+    /// Waits until the groups that were just opened have met the other keepers, so that a server with thousands of
+    /// objects starts no faster than the keepers can answer.
+    pub(crate) async fn pace(&self, opened: &Scope) {
+        let (groups, deadline) = (
+            self.node.groups.overview_of(opened),
+            Instant::now() + MAX_PACE,
+        );
+        loop {
+            sleep(MIN_PACE).await;
+            let running = self.running().len();
+            let has_met = |it: &Overview| it.shared.bonds.bonds::<NoOp>().len() + 1 >= running;
+            // A few objects with problems of their own must not hold up all others.
+            if groups.iter().filter(|it| !has_met(it)).count() <= groups.len() / 4
+                || Instant::now() >= deadline
+            {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether this node's copy of `group` is of the generation that the registry lists.
+    pub(crate) fn is_listed(&self, group: &GroupId) -> bool {
+        self.state
+            .borrow()
+            .fate(group, self.copies.generation(group))
+            == Fate::Listed
+    }
+
+    /// Returns whether content that conflicts with a name's is kept as a split name.
+    pub(crate) fn adopts(&self, group: &GroupId) -> bool {
+        matches!(self.role, Role::Adopting { .. }) || self.copies.stored.lock().contains(group)
+    }
+}

@@ -1,0 +1,238 @@
+//! What operators ask of a keeper: its view, and changes to the list of keepers.
+
+use {
+    super::{Keeper, Refusal, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
+    crate::{
+        groups::Overview,
+        network::keepers::{KeeperNode, KeepersOverview, KeptGroup},
+        peer::PeerInfo,
+        util::{
+            PeerId,
+            inspection::{millis, node, problem_kind, report::Subject},
+        },
+    },
+    core::{fmt, time::Duration},
+    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::{Level, roster::Amendment},
+    std::collections::BTreeMap,
+};
+
+/// Marks a refusal that has prevented a change, as opposed to leaving its outcome unknown.
+fn untried(refusal: Refusal) -> Refusal {
+    refusal.final_if(true)
+}
+
+impl Keeper {
+    pub(crate) fn overview(&self) -> KeepersOverview {
+        let running = self.running();
+        let problem = self.check_registry().err();
+        let dispute = self
+            .check_undisputed()
+            .err()
+            .or_else(|| Some(self.rivalry()?.1))
+            .map(|it| it.to_string());
+        let (identity, is_superseded) = (self.identity(), self.superseded_by().is_some());
+        let refusal = self.check_admitted().err();
+        let mut problems = self.registry.status().problems.into_iter();
+        let fork = problems.find(|problem| problem.kind == problem_kind::FORKED_GROUP);
+        let fork =
+            fork.map(|problem| format!("the keepers' registry exists twice: {}", problem.detail));
+        let plan = self.role.copies().map(|_| self.plan());
+        let open = kept(&self.node.groups);
+        let catalog = self.node.discovery.catalog();
+        let state = self.state.borrow();
+        let nodes = state.nodes.iter().cloned().map(|(id, name)| KeeperNode {
+            node: Subject { id, name },
+            is_listed: state.keepers.contains(&id),
+            is_running: running.contains(&id),
+        });
+        let unopened = |id, exists| {
+            (
+                id,
+                KeptGroup {
+                    group: Subject {
+                        id,
+                        name: String::new(),
+                    },
+                    exists,
+                    ..KeptGroup::default()
+                },
+            )
+        };
+        let mut groups: BTreeMap<_, _> =
+            state.origins.keys().map(|id| unopened(*id, true)).collect();
+        for Overview { config, shared, .. } in open {
+            let exists = shared.has_history() || groups.contains_key(config.group_id());
+            let has_items = shared
+                .topic()
+                .is_none_or(|topic| topic.incomplete.is_empty());
+            let status = shared.status.lock();
+            let is_settled = has_items
+                && status.is_membership_committed
+                && !status.is_joint
+                && status.lost_voters.is_empty()
+                && status.voters().count() == state.keepers.len()
+                && status
+                    .voters()
+                    .all(|voter| state.keepers.contains(&node(&voter.peer)));
+            let has_leader = status.leader.is_some();
+            let group = KeptGroup {
+                group: config.subject(),
+                kind: Some(config.kind().to_owned()),
+                exists,
+                has_leader,
+                is_settled: is_settled && has_leader,
+            };
+            groups.insert(*config.group_id(), group);
+        }
+        // An operator who ended an adoption now would leave these groups behind.
+        let roleless = catalog
+            .peers()
+            .filter(|peer| Role::advertised_by(peer).is_none());
+        let unknown =
+            roleless.flat_map(|peer| peer.groups().iter().filter(|id| !peer.observes(id)));
+        let unknown: Vec<_> = unknown
+            .filter(|id| !groups.contains_key(*id))
+            .take(MAX_BATCH)
+            .collect();
+        groups.extend(unknown.into_iter().map(|id| unopened(*id, false)));
+        KeepersOverview {
+            nodes: nodes.filter(|it| it.is_listed || it.is_running).collect(),
+            groups: groups.into_values().collect(),
+            is_refused: refusal.is_some(),
+            problem: refusal
+                .or(problem)
+                .map(|refusal| refusal.to_string())
+                .or(fork
+                    .into_iter()
+                    .chain(dispute)
+                    .reduce(|fork, dispute| format!("{fork}; {dispute}"))),
+            cluster: identity.map(|it| super::ClusterId(it.cluster).to_string()),
+            is_superseded,
+            registry: Some(*self.registry.id()),
+            plan,
+        }
+    }
+
+    /// Returns the other members of the registry that are connected.
+    pub(crate) fn connected(&self) -> Vec<PeerId> {
+        self.registry.bonds().all_peers()
+    }
+
+    /// Logs a change that `client` has asked for. Without a client, the request came through the control socket.
+    fn audit_order(&self, client: Option<&PeerInfo>, change: fmt::Arguments<'_>) {
+        if let Some(client) = client {
+            self.audit(client, change);
+        } else {
+            tracing::info!(target: "mosaik::audit", "an operator on this machine {change}");
+        }
+    }
+
+    /// Suspends the planner for `time`. Zero resumes it.
+    pub(crate) async fn pause(
+        &self,
+        time: Duration,
+        client: Option<&PeerInfo>,
+    ) -> Result<(), Refusal> {
+        self.refresh().await.map_err(untried)?;
+        if self.level() < Level::SECOND {
+            return Err(Refusal::rejected(
+                "pausing needs feature level 2",
+                "Run `mosaik cluster upgrade` first.",
+            ));
+        }
+        self.execute(Command::Roster(Amendment::Pause(millis(time))))
+            .await?;
+        match millis(time).div_ceil(1_000) {
+            0 => self.audit_order(client, format_args!("resumed repairs")),
+            seconds => self.audit_order(client, format_args!("paused repairs for {seconds} s")),
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn change(
+        &self,
+        added: Option<Digest>,
+        retired: Option<Digest>,
+        client: Option<&PeerInfo>,
+    ) -> Result<(), Refusal> {
+        self.commit_change(added, retired).await?;
+        for (verb, server) in [("added", added), ("retired", retired)] {
+            if let Some(server) = server {
+                self.audit_order(client, format_args!("{verb} server {}", server.short()));
+            }
+        }
+        Ok(())
+    }
+
+    /// In an automatic cluster, the number of servers changes only towards the one in their roles. Otherwise, a retired server waits for its replacement.
+    async fn commit_change(
+        &self,
+        added: Option<Digest>,
+        retired: Option<Digest>,
+    ) -> Result<(), Refusal> {
+        self.check_registry().map_err(untried)?;
+        let inability = match &added {
+            Some(spare) if self.is_automatic() => self.inability(spare).await,
+            _ => None,
+        };
+        let (from, running) = (self.keepers(), self.running());
+        let staying = from.iter().copied().filter(|id| Some(*id) != retired);
+        let to: Vec<_> = staying.chain(added).collect();
+        let is_automatic = self.state.borrow().is_automatic();
+        let copies = |id: &Digest| {
+            self.state
+                .borrow()
+                .roster
+                .copies
+                .get(id)
+                .map(|copies| *copies as usize)
+        };
+        if let Some(old) = retired
+            .filter(|id| is_automatic && added.is_none() && self.state.borrow().is_enrolled(id))
+            && (to == from || to.is_empty() || to.iter().any(|id| copies(id) > Some(to.len())))
+        {
+            return self.execute(Command::Roster(Amendment::Retire(old))).await;
+        }
+        let objection = if added.is_some_and(|id| from.contains(&id)) {
+            "the node to add is a keeper already"
+        } else if retired.is_some_and(|id| !from.contains(&id)) {
+            "the node to retire is no keeper"
+        } else if added
+            .is_some_and(|id| !running.contains(&id) || !self.state.borrow().is_enrolled(&id))
+        {
+            "the node to add must be running with the role of a keeper"
+        } else if is_automatic && added.is_some_and(|id| copies(&id) < Some(to.len())) {
+            &format!(
+                "the node to add needs the role server:N with an N of at least {}; spares need no command",
+                to.len()
+            )
+        } else if let Some(why) = inability {
+            &format!("the node to add {why}")
+        } else if !(1..=MAX_KEEPERS as usize).contains(&to.len()) {
+            &format!("there must be 1 to {MAX_KEEPERS} keepers")
+        } else if retired.is_some_and(|id| running.contains(&id))
+            && 2 * to.iter().filter(|id| running.contains(id)).count() <= to.len()
+        {
+            "the running keepers would have no majority: start or replace the missing ones first"
+        } else {
+            let command = if is_automatic {
+                Command::Roster(Amendment::List {
+                    from,
+                    to: to.clone(),
+                })
+            } else {
+                Command::Change {
+                    from,
+                    to: to.clone(),
+                }
+            };
+            self.execute(command).await?;
+            if self.keepers() == to {
+                return Ok(());
+            }
+            "another command has changed the keepers meanwhile"
+        };
+        Err(Refusal::rejected(objection, "Nothing was changed"))
+    }
+}

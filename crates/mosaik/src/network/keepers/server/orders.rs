@@ -1,0 +1,48 @@
+//! Executes administrators' orders about the cluster's feature level and its servers.
+
+use {
+    super::{
+        Keeper, Refusal,
+        wire::{Order, Outcome},
+    },
+    crate::{credentials::Refused, peer::PeerInfo},
+    core::time::Duration,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::grants::{Need, Target},
+};
+
+impl Keeper {
+    pub(super) async fn obey(&self, order: Order, client: &PeerInfo) -> Result<Outcome, Refusal> {
+        self.refresh().await?;
+        self.permit(client, Need::Administer, &Target::nameless(&Digest::zero()))
+            .await?;
+        // Without enforced grants, only the rule for keepers tells an operator from any other node.
+        if matches!(order, Order::Change { .. } | Order::Pause { .. })
+            && self.is_gated()
+            && self.access().is_none_or(|access| !access.enforces())
+            && !self.is_keeper(client).await
+        {
+            return Err(Refused::Denied {
+                detail: "only a node that meets the rule for keepers may change the servers"
+                    .to_owned(),
+                remedy: "Use a server's own node, or run `mosaik keeper` on a server's machine."
+                    .to_owned(),
+            }
+            .into());
+        }
+        match order {
+            Order::Show => {}
+            Order::Raise => self.raise_level(client).await?,
+            Order::Change { added, retired } => self.change(added, retired, Some(client)).await?,
+            Order::Pause { duration_ms } => {
+                self.pause(Duration::from_millis(duration_ms), Some(client))
+                    .await?;
+            }
+        }
+        self.update_plan().await;
+        Ok(Outcome {
+            level: self.feature_level(),
+            plan: self.plan(),
+        })
+    }
+}

@@ -1,0 +1,280 @@
+//! Drives the planner on a server with the role `server:N`: exchanges reports, and commits steps as the registry's leader (ADR 59).
+
+use {
+    super::{
+        Keeper, Refusal, Role, Settings, objects::wall_clock, plan::Outlook, registry::Command,
+        survey::Survey,
+    },
+    crate::{
+        functions::Caller,
+        groups::naming::SURVEY,
+        util::inspection::{millis, node, plan::PlanState},
+    },
+    core::time::Duration,
+    futures::future::join_all,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::{
+        Level,
+        planner::{Decision, REPLACE_AFTER, Report, Timers, View},
+        registry::MAX_NODES,
+        roster::Amendment,
+    },
+    parking_lot::Mutex,
+    std::{
+        collections::BTreeMap,
+        sync::{Arc, OnceLock},
+    },
+    tokio::{
+        sync::{Notify, watch},
+        time::{Instant, timeout, timeout_at},
+    },
+};
+
+/// The time between rounds while nothing is about to change, and otherwise.
+const CALM_INTERVAL: Duration = Duration::from_secs(1);
+const BUSY_INTERVAL: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Leaves time to close within the 30 s after which most platforms kill a process.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) struct Planning {
+    replace_after: u64,
+    survey: Mutex<Survey>,
+    /// The latest list of servers that all groups have been given. Reports name this one, because a group that still
+    /// has an older list could return a stopping server's vote.
+    pub(super) steered: Mutex<Vec<Digest>>,
+    /// The used and the free bytes of the disk.
+    pub(super) space: Mutex<(u64, Option<u64>)>,
+    pub(super) outlook: watch::Sender<Outlook>,
+    /// Set once the server is stopping.
+    stop_at: OnceLock<Instant>,
+    /// Starts the next round at once.
+    hurry: Notify,
+}
+
+impl Planning {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            replace_after: settings.replace_after.map_or(REPLACE_AFTER, millis),
+            survey: Mutex::default(),
+            steered: Mutex::default(),
+            space: Mutex::default(),
+            outlook: watch::Sender::default(),
+            stop_at: OnceLock::new(),
+            hurry: Notify::new(),
+        }
+    }
+}
+
+impl Keeper {
+    /// Returns whether this server and all listed ones have the role `server:N`.
+    pub(crate) fn is_automatic(&self) -> bool {
+        self.role.copies().is_some() && self.state.borrow().is_automatic()
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.planning.stop_at.get().is_some()
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.state.borrow().roster.paused_until > wall_clock()
+    }
+
+    pub(super) async fn declare_role(&self) -> Result<(), Refusal> {
+        let recorded = self.state.borrow().roster.copies.get(&self.id).copied();
+        if self.level() < Level::SECOND || recorded == self.role.copies() {
+            return Ok(());
+        }
+        self.execute(Command::Roster(Amendment::Declare(
+            self.id,
+            self.role.copies(),
+        )))
+        .await
+    }
+
+    /// Waits for a new plan if the servers have changed since the latest. That plan could allow a new voter to stop.
+    pub(crate) async fn update_plan(&self) {
+        let mut outlook = self.planning.outlook.subscribe();
+        let basis = outlook.borrow_and_update().basis;
+        if basis.is_some_and(|basis| basis != self.state.borrow().basis()) {
+            self.planning.hurry.notify_one();
+            // The rounds end only when the node closes.
+            let _ = timeout(3 * TIMEOUT, outlook.changed()).await;
+        }
+    }
+
+    /// Tells the other servers that this one is stopping, and waits while a spare takes its votes.
+    pub(crate) async fn hand_over(&self) {
+        let is_first = !self.is_stopping();
+        let deadline = *self
+            .planning
+            .stop_at
+            .get_or_init(|| Instant::now() + HANDOVER_TIMEOUT);
+        if !self.is_automatic() {
+            return;
+        }
+        let mut outlook = self.planning.outlook.subscribe();
+        let moved = async {
+            // A spare may have become complete since the latest round began.
+            if is_first {
+                self.finish_fresh_round().await;
+            }
+            if is_first && outlook.borrow().is_handing_over {
+                tracing::info!(target: "mosaik::audit", "waiting for the votes to move before stopping");
+            }
+            drop(outlook.wait_for(|outlook| !outlook.is_handing_over).await);
+        };
+        let is_late = timeout_at(deadline, moved).await.is_err();
+        if is_first && is_late {
+            tracing::warn!(
+                "stopping although the votes have not moved within {HANDOVER_TIMEOUT:?}: {}",
+                self.plan().summary
+            );
+        }
+    }
+
+    pub(super) async fn repair(self: &Arc<Self>) {
+        if !matches!(self.role, Role::Server { .. }) {
+            return;
+        }
+        let weak = Arc::downgrade(self);
+        let handler = self.node.functions.handler().with_function_id(SURVEY);
+        let _handler = handler.serve(move |(): (), context| {
+            let keeper = weak.upgrade().filter(|keeper| {
+                keeper
+                    .registry
+                    .bonds()
+                    .contains_peer(context.caller_info().id())
+            });
+            core::future::ready(keeper.map(|keeper| keeper.own_report()).ok_or(()))
+        });
+        tokio::join!(self.measure_disk(), self.follow_plan());
+    }
+
+    pub(super) fn has_own_fault(&self) -> bool {
+        self.planning.survey.lock().has_own_fault()
+    }
+
+    /// Returns why the spare could not hold every group, by reports that are newer than this call.
+    pub(super) async fn inability(&self, spare: &Digest) -> Option<String> {
+        self.role.copies()?;
+        self.finish_fresh_round().await;
+        self.planning
+            .outlook
+            .borrow()
+            .inabilities
+            .get(spare)
+            .cloned()
+    }
+
+    /// Waits for two rounds, because the first may have begun before this call.
+    async fn finish_fresh_round(&self) {
+        let mut outlook = self.planning.outlook.subscribe();
+        for _ in 0..2 {
+            self.planning.hurry.notify_one();
+            // The rounds end when the node closes.
+            let _ = timeout(3 * TIMEOUT, outlook.changed()).await;
+        }
+    }
+
+    pub(super) fn own_report(&self) -> Report {
+        self.planning.survey.lock().report(self)
+    }
+
+    /// Asks the connected servers. The plan names those that give no answer.
+    async fn gather(&self, caller: &Caller<(), Report, ()>) -> BTreeMap<Digest, Report> {
+        let mut peers = self.connected();
+        peers.retain(|peer| {
+            caller.candidates().borrow().contains_key(peer)
+                && self.state.borrow().is_enrolled(&node(peer))
+        });
+        let answers = peers.into_iter().take(MAX_NODES).map(|peer| async move {
+            let mut report = timeout(TIMEOUT, caller.call_peer(&peer, ()))
+                .await
+                .ok()?
+                .ok()?;
+            let refusal = self.locator.check(peer).await.err();
+            report.objection = report.objection.or(refusal.map(|refusal| refusal.detail));
+            Some((node(&peer), report))
+        });
+        let answers = join_all(answers.collect::<Vec<_>>()).await;
+        answers
+            .into_iter()
+            .flatten()
+            .chain([(self.id, self.own_report())])
+            .collect()
+    }
+
+    async fn follow_plan(&self) {
+        let caller = self.node.functions.caller().with_function_id(SURVEY);
+        let caller = caller.online_when(|when| when.minimum_of(0)).build();
+        let (mut timers, mut observed_at, mut logged) =
+            (Timers::default(), Instant::now(), self.started_at);
+        loop {
+            let reports = self.gather(&caller).await;
+            let elapsed = core::mem::replace(&mut observed_at, Instant::now()).elapsed();
+            let step = self.evaluate(&reports, &mut timers, elapsed);
+            // The next round plans again, and a step that arrives late has an outdated basis.
+            if let Some(step) = step
+                && let Ok(Err(refusal)) =
+                    timeout(TIMEOUT, self.execute(Command::Roster(step))).await
+            {
+                tracing::debug!("{}", refusal.detail);
+            }
+            // Every server logs the steps, because the leader's machine may be the next to go.
+            let plan = self.plan();
+            for step in &plan.steps {
+                if step.at_ms > logged {
+                    tracing::info!(target: "mosaik::audit", "{}", step.text);
+                    logged = step.at_ms;
+                }
+            }
+            let is_busy = self.check_ready().is_err()
+                || self.check_registry().is_err()
+                || plan.state == PlanState::Moving;
+            let interval = if is_busy {
+                BUSY_INTERVAL
+            } else {
+                CALM_INTERVAL
+            };
+            let interval = interval.max(self.node.groups.pause_after_pass().min(CALM_INTERVAL));
+            let _ = timeout(interval, self.planning.hurry.notified()).await;
+        }
+    }
+
+    /// Updates the outlook, and returns the step that this server is to commit.
+    fn evaluate(
+        &self,
+        reports: &BTreeMap<Digest, Report>,
+        timers: &mut Timers,
+        elapsed: Duration,
+    ) -> Option<Amendment> {
+        let status = self.registry.status();
+        let voters: Vec<_> = status.voters().map(|voter| node(&voter.peer)).collect();
+        // A server that has not looked for rivals yet must take no step.
+        let leads = status.leader.as_ref().map(node) == Some(self.id) && self.serving().is_ok();
+        let has_leader = self.check_registry().is_ok();
+        let state = self.state.borrow();
+        let view = View {
+            state: &state,
+            voters: &voters,
+            has_leader,
+            reports,
+            now: wall_clock(),
+            replace_after: self.planning.replace_after,
+        };
+        timers.observe(&view, millis(elapsed));
+        let decision = view.decide(timers);
+        self.planning
+            .outlook
+            .send_replace(Outlook::new(&view, decision.clone(), &self.id));
+        match decision {
+            Decision::Take(step, reason) if leads => Some(Amendment::Planned {
+                basis: state.basis(),
+                step,
+                reason,
+            }),
+            _ => None,
+        }
+    }
+}

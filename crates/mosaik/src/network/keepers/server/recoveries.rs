@@ -1,0 +1,59 @@
+//! Keeps the copies from before a group's recovery from serving.
+//!
+//! Lost keepers that return may follow the recovered registry, and still have a majority of another group among themselves.
+
+use {
+    super::{Keeper, Refusal, kept_of, registry::Command},
+    crate::groups::{Overview, patrol::Scope},
+    futures::future::try_join_all,
+    mosaik_protocol::consensus::Term,
+    mosaik_state::cluster::Fate,
+};
+
+/// Each recovery begins a new range of terms.
+fn count(group: &Overview) -> u64 {
+    Term(group.shared.status.lock().term.as_u64()).epoch()
+}
+
+impl Keeper {
+    pub(super) fn check_recovered(&self, group: &Overview) -> Result<(), Refusal> {
+        let recorded = self.state.borrow().recoveries(group.config.group_id());
+        if !group.shared.has_history() || count(group) >= recorded {
+            return Ok(());
+        }
+        Err(Refusal::unavailable(
+            "this server's copy is from before the group's recovery, and does not serve",
+            "Start the server that was recovered. If this lasts, give each returned server an empty data directory, one at a time.",
+        ))
+    }
+
+    pub(super) async fn record_recoveries(&self, scope: &Scope) -> Result<(), Refusal> {
+        let changes = kept_of(&self.node.groups, scope)
+            .into_iter()
+            .filter(|it| it.shared.leadership.borrow().online)
+            .filter_map(|it| {
+                let (group, count, state) =
+                    (*it.config.group_id(), count(&it), self.state.borrow());
+                // The recovered side may since have merged into the other.
+                let has_merged = state
+                    .directory
+                    .recoveries
+                    .get(&group)
+                    .is_some_and(|(keeper, then)| *keeper == self.id && count < *then);
+                let is_news = state.is_upgraded()
+                    && state.origins.contains_key(&group)
+                    && state.keepers.contains(&self.id)
+                    && (count > state.recoveries(&group) || has_merged);
+                (is_news && state.fate(&group, self.copies.generation(&group)) != Fate::Dropped)
+                    .then_some(Command::Recovered {
+                        group,
+                        keeper: self.id,
+                        count,
+                    })
+            });
+        let changes: Vec<_> = changes.collect();
+        try_join_all(changes.into_iter().map(|it| self.execute(it)))
+            .await
+            .map(drop)
+    }
+}

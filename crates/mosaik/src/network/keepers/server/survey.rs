@@ -1,0 +1,242 @@
+//! [`Survey`]: compiles this server's report for the planner.
+
+use {
+    super::Keeper,
+    crate::{
+        groups::{Halted, Overview, patrol::Patrol},
+        util::{
+            GroupId, blocking,
+            inspection::{node, problem_kind},
+            space,
+        },
+    },
+    core::time::Duration,
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::{Fate, planner::Report},
+    std::collections::BTreeMap,
+    tokio::time::sleep,
+};
+
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What one group adds to the report.
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
+struct Facts {
+    is_programs: bool,
+    is_copied: bool,
+    is_behind: bool,
+    is_moving: bool,
+    is_voting: bool,
+    lacks_items: bool,
+    /// Why the group has stopped for good on this server.
+    halt: Option<String>,
+    is_weak: bool,
+    is_broken: bool,
+    is_full: bool,
+    has_recovery: bool,
+    awaited: Vec<Digest>,
+    /// Whether the facts may change although the group does not.
+    is_passing: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Survey {
+    patrol: Patrol,
+    keepers: Vec<Digest>,
+    groups: BTreeMap<GroupId, Facts>,
+}
+
+impl Survey {
+    fn update(&mut self, keeper: &Keeper) {
+        let steered = keeper.planning.steered.lock().clone();
+        if core::mem::replace(&mut self.keepers, steered) != self.keepers {
+            self.patrol.restart();
+        }
+        let scope = self.patrol.next(&keeper.node.groups);
+        let mut news = Vec::new();
+        for group in keeper.node.groups.overview_of(&scope) {
+            // A group that has halted is still owed a copy, unlike one that the program has closed.
+            let has_ended = *group.shared.ended.borrow();
+            if group.shared.kept.is_none()
+                || has_ended && group.shared.status.lock().halted.is_none()
+            {
+                continue;
+            }
+            let id = *group.config.group_id();
+            let facts = keeper.facts(&group, &self.keepers, self.groups.get(&id));
+            if facts.is_passing {
+                self.patrol.again(id);
+            }
+            news.push((id, facts));
+        }
+        scope.retain(&mut self.groups, |_, _| false);
+        self.groups.extend(news);
+    }
+
+    fn count(&self, holds: fn(&Facts) -> bool) -> u32 {
+        self.groups.values().filter(|facts| holds(facts)).count() as u32
+    }
+
+    /// Returns whether the latest report has found a fault that no other server's failure explains.
+    pub(super) fn has_own_fault(&self) -> bool {
+        self.count(|facts| {
+            facts.is_broken || facts.is_full || facts.lacks_items || facts.halt.is_some()
+        }) > 0
+    }
+
+    pub(super) fn report(&mut self, keeper: &Keeper) -> Report {
+        // An object that is opened after this check is among the groups.
+        let unopened = keeper.host_failure();
+        self.update(keeper);
+        let refusal = unopened.clone().filter(Refusal::is_final);
+        let programs = self.groups.iter().filter(|(_, facts)| facts.is_programs);
+        let unrecovered = {
+            let state = keeper.state.borrow();
+            let lacks = |id: &&GroupId| {
+                self.groups
+                    .get(*id)
+                    .map_or(state.descriptions.contains_key(*id), |facts| {
+                        !facts.has_recovery
+                    })
+            };
+            state.directory.recoveries.keys().filter(lacks).count() as u32
+        };
+        let (used_bytes, free_bytes) = *keeper.planning.space.lock();
+        Report {
+            keepers: self.keepers.clone(),
+            reaches: keeper.running(),
+            programs: programs.map(|(id, _)| *id).collect(),
+            keeps_objects: keeper.host().is_some(),
+            objection: keeper
+                .check_rule()
+                .err()
+                .or(refusal)
+                .map(|refusal| refusal.detail)
+                .or_else(|| self.groups.values().find_map(|facts| facts.halt.clone())),
+            is_disputed: keeper.check_undisputed().is_err(),
+            is_newcomer: keeper.is_newcomer(),
+            is_stopping: keeper.is_stopping(),
+            is_broken: self.count(|facts| facts.is_broken) > 0 || keeper.check_alive().is_err(),
+            is_full: self.count(|facts| facts.is_full) > 0,
+            used_bytes,
+            free_bytes,
+            copied: self.count(|facts| facts.is_copied),
+            behind: self.count(|facts| facts.is_behind) + u32::from(unopened.is_some()),
+            moving: self.count(|facts| facts.is_moving),
+            voting: self.count(|facts| facts.is_voting),
+            weak: self.count(|facts| facts.is_weak),
+            unrecovered,
+            awaited: self
+                .groups
+                .values()
+                .flat_map(|facts| facts.awaited.iter().copied())
+                .collect(),
+        }
+    }
+}
+
+impl Keeper {
+    fn facts(&self, group: &Overview, keepers: &[Digest], before: Option<&Facts>) -> Facts {
+        let (id, shared) = (group.config.group_id(), &group.shared);
+        let (status, generation) = (shared.status.lock().clone(), self.copies.generation(id));
+        let (is_described, is_dropped, is_new, is_founding) = {
+            let state = self.state.borrow();
+            (
+                state.descriptions.contains_key(id),
+                state.fate(id, generation) == Fate::Dropped,
+                self.is_new(&state, id),
+                self.is_founding(&state, id),
+            )
+        };
+        if group.is_observer || is_dropped || shared.is_dropped() {
+            return Facts::default();
+        }
+        let has = |kind: &str| status.problems.iter().any(|problem| problem.kind == kind);
+        let mut facts = Facts {
+            is_programs: !is_described
+                && !group.config.naming.is_internal
+                && id != self.registry.id(),
+            is_broken: has(problem_kind::STALLED_DISK)
+                || matches!(status.halted, Some(Halted::Storage(_))),
+            is_full: has(problem_kind::NO_ROOM_FOR_ITEMS)
+                || status
+                    .stall
+                    .as_ref()
+                    .is_some_and(|stall| stall.needed_bytes.is_some()),
+            has_recovery: shared.has_history() && self.check_recovered(group).is_ok(),
+            ..Facts::default()
+        };
+        if let Some(halted) = status.halted.as_ref().filter(|_| *shared.ended.borrow()) {
+            return Facts {
+                halt: Some(format!(
+                    "{} has stopped: {halted}",
+                    group.config.subject().label()
+                )),
+                is_behind: true,
+                is_passing: true,
+                ..facts
+            };
+        }
+        let is_changing_voters = status.is_joint || !status.is_membership_committed;
+        facts.is_voting = shared.has_history()
+            && (status.voters().any(|voter| node(&voter.peer) == self.id)
+                || is_changing_voters && before.is_some_and(|before| before.is_voting));
+        let is_due = shared.has_history() || self.exists(id) && !is_new;
+        if is_due && !self.waits_for_client(id, &status) {
+            let is_online = shared.leadership.borrow().online;
+            let is_changing = shared.is_changing_leader();
+            let is_online =
+                is_online || is_changing && before.is_some_and(|before| before.is_copied);
+            facts.is_passing = is_changing;
+            let has_items = shared
+                .topic()
+                .is_none_or(|topic| !topic.incomplete.contains(&self.id));
+            facts.lacks_items = !has_items && is_online && !is_founding;
+            facts.is_copied = is_online && facts.has_recovery && has_items;
+            let has_keepers = status.voters().count() == keepers.len()
+                && status
+                    .voters()
+                    .all(|voter| keepers.contains(&node(&voter.peer)));
+            facts.is_moving = !has_keepers || is_changing_voters || !status.lost_voters.is_empty();
+            // Clients that keep creating objects must not keep the cluster from ever being whole.
+            facts.is_behind = !facts.is_copied && !is_founding;
+            if self.leads(group) && !is_founding {
+                // `can_lose` drops whenever a busy voter answers late, so it counts only until it has confirmed the voters.
+                let is_confirmed = before
+                    .is_some_and(|before| before.is_copied && !before.is_moving && !before.is_weak)
+                    || status.can_lose >= Some(keepers.len().saturating_sub(1) as u32 / 2);
+                facts.is_weak = !is_confirmed
+                    || has(problem_kind::VOTER_NOT_STORING)
+                    || self.live_voters(group).len() < keepers.len();
+            }
+            facts.awaited = status
+                .stall
+                .iter()
+                .flat_map(|stall| &stall.missing)
+                .map(node)
+                .filter(|id| keepers.contains(id))
+                .collect();
+        }
+        facts.is_passing |= is_founding
+            || facts.is_behind
+            || facts.is_moving
+            || facts.is_weak
+            || facts.is_broken
+            || facts.is_full;
+        facts
+    }
+
+    /// Runs apart from the survey, because a disk may hang.
+    pub(super) async fn measure_disk(&self) {
+        while let Some(directory) = self.node.groups.directory() {
+            let measured =
+                blocking(move || (space::used_bytes(&directory), space::free_bytes(&directory)))
+                    .await;
+            *self.planning.space.lock() = measured;
+            sleep(MEASURE_INTERVAL + 20 * self.node.groups.pause_after_pass()).await;
+        }
+    }
+}
+
+crate::util::pinned::shapes!("reports for the planner": Report, mosaik_state::cluster::roster::Roster);

@@ -1,0 +1,238 @@
+//! [`Multiplexer`]: makes the calls of all of a node's topic handles, and bundles concurrent requests to one server (ADR 51).
+//!
+//! A session has one request in flight, so a bundle promises no order.
+
+use {
+    super::connection::ATTEMPT_TIMEOUT,
+    crate::{
+        compat::{envelope::Envelope, topics::Fault},
+        functions::{CallError, Caller},
+        groups::naming::BUNDLES,
+        network::{Network, keepers::refusals},
+        topics::wire::{self, Call, Calls, MAX_BUNDLED, Refusal, Replies, Reply},
+        transport::tasks::Tasks,
+        util::PeerId,
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_primitives::Datum,
+    mosaik_state::cluster::Stamp,
+    parking_lot::Mutex,
+    std::{
+        collections::{HashMap, VecDeque},
+        sync::{Arc, Weak},
+    },
+    tokio::{
+        sync::{Notify, oneshot},
+        time::timeout,
+    },
+};
+
+/// How long requests wait for the calls in flight, whose callers are likely to join them.
+const MAX_DELAY: Duration = Duration::from_millis(2);
+const MAX_YIELDS: usize = 8;
+
+pub(super) type Delivered = Result<(Option<Stamp>, Reply), Refusal>;
+
+/// An encoded request, and where its answer goes. `None` tells the sender to make a call of its own.
+type Queued = (Bytes, oneshot::Sender<Option<Result<Bytes, Refusal>>>);
+
+/// The requests to one server.
+#[derive(Default)]
+struct Queue {
+    /// While this is not empty, a task gathers the next bundle. Each session has at most one request here.
+    waiting: VecDeque<Queued>,
+    in_flight: usize,
+    /// How many sessions were active when a call last ended.
+    expected: usize,
+    call_ended: Arc<Notify>,
+}
+
+pub(super) struct Multiplexer {
+    pub(super) calls: Calls,
+    bundles: Caller<Vec<Bytes>, Replies, Fault>,
+    tasks: Tasks,
+    queues: Mutex<HashMap<PeerId, Queue>>,
+}
+
+/// A call in flight, with this number of requests.
+struct Flight<'c>(&'c Multiplexer, PeerId, usize);
+
+impl Drop for Flight<'_> {
+    fn drop(&mut self) {
+        let Self(multiplexer, server, requests) = *self;
+        let mut queues = multiplexer.queues.lock();
+        let queue = queues.get_mut(&server).expect("a queue outlasts its calls");
+        queue.in_flight -= 1;
+        queue.expected = requests + queue.waiting.len();
+        queue.call_ended.notify_waiters();
+        if queue.in_flight == 0 && queue.expected == 1 {
+            queues.remove(&server);
+        }
+    }
+}
+
+fn refusal(error: CallError<Fault>) -> Refusal {
+    refusals::of_call(error, Fault::decode)
+}
+
+impl Multiplexer {
+    /// Returns the node's multiplexer, which lasts as long as any handle.
+    pub(super) fn of(network: &Network) -> Arc<Self> {
+        let shared = network
+            .topics
+            .get_or_init(|| Arc::new(Mutex::<Weak<Self>>::default()));
+        let shared: &Mutex<Weak<Self>> = shared
+            .downcast_ref()
+            .expect("only this function sets the field");
+        let mut shared = shared.lock();
+        let multiplexer = shared.upgrade().unwrap_or_else(|| {
+            let bundles = network.functions().caller().with_function_id(BUNDLES);
+            Arc::new(Self {
+                calls: wire::caller(network.functions()),
+                bundles: bundles
+                    .include_local(true)
+                    .with_call_timeout(ATTEMPT_TIMEOUT.delay())
+                    .online_when(|when| when.minimum_of(0))
+                    .build(),
+                tasks: network.discovery().tasks().clone(),
+                queues: Mutex::default(),
+            })
+        });
+        *shared = Arc::downgrade(&multiplexer);
+        multiplexer
+    }
+
+    pub(super) async fn send_alone(
+        &self,
+        server: PeerId,
+        stamp: Option<Stamp>,
+        call: Call,
+    ) -> Delivered {
+        Box::pin(wire::call(&self.calls, &server, stamp, call))
+            .await
+            .map_err(refusal)
+    }
+
+    /// Sends a request that [fits a bundle](wire::Request::fits_a_bundle), together with any that are made meanwhile.
+    pub(super) async fn send(
+        self: &Arc<Self>,
+        server: PeerId,
+        stamp: Option<Stamp>,
+        call: Call,
+    ) -> Delivered {
+        // Servers of 0.6.0 take no bundles.
+        if !self.bundles.candidates().borrow().contains_key(&server) {
+            return self.send_alone(server, stamp, call).await;
+        }
+        // A claim may wait for items, and must then hold up no other request.
+        let may_wait = call.request.waits();
+        if !may_wait && let Some(_flight) = self.start_alone(server) {
+            return self.send_alone(server, stamp, call).await;
+        }
+        let malformed = |error: postcard::Error| Refusal::unconfirmed(error.to_string());
+        let request = Envelope::Stamped(stamp, call.clone())
+            .encode()
+            .map_err(malformed)?;
+        match self.enqueue(server, request).await {
+            Ok(Some(reply)) => Ok(Envelope::<Reply>::decode(&reply?)
+                .map_err(malformed)?
+                .open()),
+            Ok(None) => self.send_alone(server, stamp, call).await,
+            Err(_) => {
+                Err(Refusal::unreachable("no server answers for this request").uncertain(true))
+            }
+        }
+    }
+
+    /// Starts a call if no other session is using the server.
+    fn start_alone(&self, server: PeerId) -> Option<Flight<'_>> {
+        let mut queues = self.queues.lock();
+        let queue = queues.entry(server).or_default();
+        (queue.in_flight == 0 && queue.waiting.is_empty() && queue.expected <= 1).then(|| {
+            queue.in_flight += 1;
+            Flight(self, server, 1)
+        })
+    }
+
+    fn enqueue(
+        self: &Arc<Self>,
+        server: PeerId,
+        request: Bytes,
+    ) -> oneshot::Receiver<Option<Result<Bytes, Refusal>>> {
+        let ((answer, answered), mut queues) = (oneshot::channel(), self.queues.lock());
+        let queue = queues.entry(server).or_default();
+        queue.waiting.push_back((request, answer));
+        if queue.waiting.len() == 1 {
+            self.spawn_bundle(server, queue);
+        }
+        answered
+    }
+
+    fn spawn_bundle(self: &Arc<Self>, server: PeerId, queue: &Queue) {
+        let (multiplexer, call_ended) = (Arc::clone(self), Arc::clone(&queue.call_ended));
+        self.tasks.spawn(async move {
+            let bundle = multiplexer.gather(server, &call_ended).await;
+            multiplexer.deliver(server, bundle).await;
+        });
+    }
+
+    fn with_queue<T>(&self, server: PeerId, look: impl FnOnce(&mut Queue) -> T) -> T {
+        look(
+            self.queues
+                .lock()
+                .get_mut(&server)
+                .expect("a queue outlasts its requests"),
+        )
+    }
+
+    async fn gather(self: &Arc<Self>, server: PeerId, call_ended: &Notify) -> Vec<Queued> {
+        let call_ended = call_ended.notified();
+        if self.with_queue(server, |queue| {
+            queue.in_flight > 0 && queue.waiting.len() < MAX_BUNDLED
+        }) {
+            // The bundle leaves in either case.
+            let _ = timeout(MAX_DELAY, call_ended).await;
+        }
+        for _ in 0..MAX_YIELDS {
+            if self.with_queue(server, |queue| {
+                queue.waiting.len() >= queue.expected.min(MAX_BUNDLED)
+            }) {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        self.with_queue(server, |queue| {
+            let bundle = queue
+                .waiting
+                .drain(..queue.waiting.len().min(MAX_BUNDLED))
+                .collect();
+            queue.in_flight += 1;
+            if !queue.waiting.is_empty() {
+                self.spawn_bundle(server, queue);
+            }
+            bundle
+        })
+    }
+
+    async fn deliver(&self, server: PeerId, bundle: Vec<Queued>) {
+        let flight = Flight(self, server, bundle.len());
+        let (requests, senders): (Vec<_>, Vec<_>) = bundle.into_iter().unzip();
+        let replies = Box::pin(self.bundles.call_peer(&server, requests)).await;
+        drop(flight);
+        let replies = match replies.map_err(refusal) {
+            Ok(replies) => replies
+                .into_iter()
+                .map(|reply| Some(reply.map_err(Fault::decode)))
+                .collect(),
+            Err(refusal) if !refusal.is_final() && !refusal.may_have_run => {
+                vec![None; senders.len()]
+            }
+            Err(refusal) => vec![Some(Err(refusal)); senders.len()],
+        };
+        for (sender, reply) in senders.into_iter().zip(replies) {
+            // The session may have stopped waiting.
+            drop(sender.send(reply));
+        }
+    }
+}

@@ -1,0 +1,324 @@
+//! [`Sessions`]: recognises the repeated writes of a collection's clients (ADR 62).
+//!
+//! A server puts a [`Tag`] before the command of each write. The state records the write's outcome, and skips a later
+//! command with the same tag or id. [`END`] removes the table, so that replicas of 0.7.0 can load the state again.
+
+use {
+    super::{
+        Cx, Fingerprint, Notes, State,
+        planted::planted,
+        snapshot::{Command, Content},
+    },
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+    std::{
+        collections::{BTreeMap, VecDeque},
+        sync::Arc,
+    },
+};
+
+/// The first byte of a tagged command. Neither this nor [`END`] is the number of a `Command`'s variant.
+const TAGGED: u8 = 0x7e;
+pub const END: &[u8] = &[0x7f];
+/// The protocol revision that both commands need.
+pub const SESSIONS_REVISION: u8 = 6;
+
+pub const MAX_IDS: usize = 100_000;
+const ID_BYTES: usize = 128;
+/// A session weighs this much, and each run of its latest batch weighs 1.
+const SESSION_WEIGHT: u64 = 3;
+/// Room for 4,096 sessions with uniform batches.
+const MAX_WEIGHT: u64 = 16 << 10;
+/// Only the sum of an addition is returned, so a reply cannot be much larger than its request.
+pub const MAX_SUM_BYTES: usize = 16;
+
+/// The hash of the id that a caller has given to a write.
+pub type WriteId = [u8; 16];
+
+/// Identifies one write in a session's batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tag {
+    pub session: [u8; 8],
+    /// The batch's sequence number, and the collection's version before its first attempt.
+    pub number: u64,
+    pub after: u64,
+    pub position: u16,
+    pub id: Option<WriteId>,
+    pub wants_sum: bool,
+}
+
+impl Tag {
+    /// Encodes a write's command with this tag before it.
+    pub fn encode<O: Serialize>(&self, command: &Command<'_, O>) -> postcard::Result<Vec<u8>> {
+        let tagged = (TAGGED, self, command);
+        postcard::to_extend(
+            &tagged,
+            Vec::with_capacity(postcard::experimental::serialized_size(&tagged)?),
+        )
+    }
+
+    pub(super) fn split(command: &[u8]) -> Option<(Self, &[u8])> {
+        postcard::take_from_bytes(command.strip_prefix(&[TAGGED])?).ok()
+    }
+}
+
+/// Returns a command without its tag, if it has one.
+pub fn untagged(command: &[u8]) -> &[u8] {
+    Tag::split(command).map_or(command, |(_, inner)| inner)
+}
+
+/// Returns whether a command needs [`SESSIONS_REVISION`].
+pub fn is_of_sessions(command: &[u8]) -> bool {
+    command.first() == Some(&TAGGED) || command == END
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Effect {
+    Unchanged,
+    Applied,
+    /// The write has stored this number, of this type.
+    Sum(Fingerprint, Box<[u8]>),
+    /// The write was skipped, because a different one has had its id.
+    IdReused,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recall {
+    New,
+    /// The write has run at this version.
+    Known(u64, Effect),
+    /// The write may have run, and so never will again.
+    Forgotten,
+}
+
+/// Writes at consecutive positions and versions that have had the same effect.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Run {
+    position: u64,
+    len: u64,
+    version: u64,
+    effect: Effect,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Batch {
+    number: u64,
+    /// The versions at which the first and the latest write were recorded.
+    first: u64,
+    latest: u64,
+    /// Sorted by position.
+    runs: Vec<Run>,
+}
+
+impl Batch {
+    const fn weight(&self) -> u64 {
+        SESSION_WEIGHT + self.runs.len() as u64
+    }
+
+    fn recall(&self, position: u64) -> Recall {
+        let before = self.runs.partition_point(|run| run.position <= position);
+        match self.runs[..before].last() {
+            Some(run) if position - run.position < run.len => {
+                Recall::Known(run.version + (position - run.position), run.effect.clone())
+            }
+            _ => Recall::New,
+        }
+    }
+
+    fn record(&mut self, position: u64, version: u64, effect: Effect) {
+        let before = self.runs.partition_point(|run| run.position <= position);
+        match self.runs[..before].last_mut() {
+            Some(run)
+                if (run.position + run.len, run.version + run.len, &run.effect)
+                    == (position, version, &effect) =>
+            {
+                run.len += 1;
+            }
+            _ => self.runs.insert(
+                before,
+                Run {
+                    position,
+                    len: 1,
+                    version,
+                    effect,
+                },
+            ),
+        }
+    }
+}
+
+/// The latest writes that had an id and an effect.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Ids {
+    /// The checksum of each write's command, its version and its effect.
+    writes: BTreeMap<WriteId, ([u8; 8], u64, Effect)>,
+    oldest_first: VecDeque<WriteId>,
+}
+
+/// The latest batch of each session.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Sessions {
+    batches: BTreeMap<u64, Batch>,
+    /// The sessions, by [`Batch::first`].
+    by_age: BTreeMap<u64, u64>,
+    weight: u64,
+    /// The latest version whose write may be missing from `batches`.
+    forgotten: u64,
+    ids: Ids,
+}
+
+impl Sessions {
+    /// Returns about how much memory the ids take. Sessions take at most 1 MiB more.
+    pub fn id_bytes(&self) -> usize {
+        self.ids.writes.len() * ID_BYTES
+    }
+
+    fn recall(&self, tag: &Tag) -> Recall {
+        match self.batches.get(&u64::from_le_bytes(tag.session)) {
+            Some(batch) if batch.number == tag.number && !planted("repeats-writes") => {
+                batch.recall(tag.position.into())
+            }
+            Some(batch) if batch.number > tag.number && !planted("takes-old-batches") => {
+                Recall::Forgotten
+            }
+            None if tag.after < self.forgotten && !planted("takes-forgotten") => Recall::Forgotten,
+            _ => Recall::New,
+        }
+    }
+
+    fn record(&mut self, tag: &Tag, now: u64, version: u64, effect: Effect) {
+        let session = u64::from_le_bytes(tag.session);
+        let batch = self.batches.entry(session).or_insert_with(|| {
+            self.weight += SESSION_WEIGHT;
+            self.by_age.insert(now, session);
+            Batch {
+                number: tag.number,
+                first: now,
+                latest: now,
+                runs: Vec::new(),
+            }
+        });
+        self.weight -= batch.weight();
+        if batch.number != tag.number {
+            self.by_age.remove(&batch.first);
+            self.by_age.insert(now, session);
+            batch.number = tag.number;
+            batch.first = now;
+            batch.runs.clear();
+            batch.runs.shrink_to(4);
+        }
+        batch.latest = now;
+        batch.record(tag.position.into(), version, effect);
+        self.weight += batch.weight();
+        while self.weight > MAX_WEIGHT
+            && let Some((_, oldest)) = self.by_age.pop_first()
+            && let Some(evicted) = self.batches.remove(&oldest)
+        {
+            self.weight -= evicted.weight();
+            self.forgotten = self.forgotten.max(evicted.latest);
+        }
+    }
+}
+
+impl Ids {
+    fn insert(&mut self, id: WriteId, write: ([u8; 8], u64, Effect)) {
+        if self.oldest_first.len() >= MAX_IDS
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.writes.remove(&oldest);
+        }
+        self.oldest_first.push_back(id);
+        self.writes.insert(id, write);
+    }
+}
+
+impl<S: State> Content<S> {
+    pub fn recall(&self, tag: &Tag) -> Recall {
+        match &self.sessions {
+            // Such a version is from before a restore, and says nothing about this data.
+            _ if tag.after > self.version => Recall::Forgotten,
+            Some(sessions) => sessions.recall(tag),
+            None => self.no_sessions().recall(tag),
+        }
+    }
+
+    /// [`END`] leaves no trace, except that it counts as a command without effect.
+    fn no_sessions(&self) -> Sessions {
+        Sessions {
+            forgotten: if planted("forgets-the-end") {
+                0
+            } else {
+                self.refused.latest()
+            },
+            ..Sessions::default()
+        }
+    }
+
+    pub(super) fn apply_tagged(&mut self, tag: &Tag, command: &[u8], cx: Cx, notes: &mut Notes) {
+        let is_new = self.recall(tag) == Recall::New;
+        let mut sessions = self
+            .sessions
+            .take()
+            .unwrap_or_else(|| Arc::new(self.no_sessions()));
+        if !is_new {
+            self.skip(cx, notes);
+        } else if let table = Arc::make_mut(&mut sessions)
+            && let Some((version, effect)) = self.apply_new(&mut table.ids, tag, command, cx, notes)
+        {
+            table.record(tag, cx.index, version, effect);
+        }
+        self.sessions = Some(sessions);
+    }
+
+    /// Returns `None` if a full or sealed collection has blocked the write, which may then be attempted again.
+    fn apply_new(
+        &mut self,
+        ids: &mut Ids,
+        tag: &Tag,
+        command: &[u8],
+        cx: Cx,
+        notes: &mut Notes,
+    ) -> Option<(u64, Effect)> {
+        let checksum = || {
+            *Digest::hash(command)
+                .as_bytes()
+                .first_chunk()
+                .expect("a digest has 32 bytes")
+        };
+        if let Some((first, version, effect)) = tag.id.and_then(|id| ids.writes.get(&id))
+            && !planted("ignores-write-ids")
+        {
+            self.skip(cx, notes);
+            return Some((
+                *version,
+                if *first == checksum() {
+                    effect.clone()
+                } else {
+                    Effect::IdReused
+                },
+            ));
+        }
+        if tag.wants_sum {
+            notes.want_changes();
+        }
+        if !self.apply_untagged(command, cx, notes) {
+            return (self.succession.last_blocked != cx.index)
+                .then_some((cx.index, Effect::Unchanged));
+        }
+        let effect = match notes.last_written() {
+            Some(sum) if tag.wants_sum && sum.value().len() <= MAX_SUM_BYTES => {
+                Effect::Sum(sum.schema(), sum.value().into())
+            }
+            _ => Effect::Applied,
+        };
+        if let Some(id) = tag.id {
+            ids.insert(id, (checksum(), cx.index, effect.clone()));
+        }
+        Some((cx.index, effect))
+    }
+
+    /// Advances the clock and the version, as a malformed command does.
+    fn skip(&mut self, cx: Cx, notes: &mut Notes) {
+        self.apply_untagged(&[], cx, notes);
+    }
+}

@@ -1,0 +1,18 @@
+//! The sentinels in the registry's commands and snapshots.
+
+use {
+    crate::cluster::grants::{Amount, Change},
+    mosaik_primitives::Digest,
+};
+
+/// Starts a registry's snapshot that has a `Directory`. It is no valid length, so 0.6.0 refuses such a snapshot.
+pub(crate) const UPGRADED: &[u8] = &[0xff; 10];
+/// Starts a snapshot above `Level::FIRST`, before the level. It is no valid length either, so 0.7.0 refuses such a snapshot.
+pub(crate) const RAISED: &[u8] = &[0xfe; 10];
+
+impl Change {
+    /// Returns the change that only ends the warning after a restore. It lifts the limit of an id that no object has.
+    pub fn confirmation() -> Self {
+        Self::Limit(Digest::zero().to_string(), Amount::UNLIMITED)
+    }
+}
