@@ -57,11 +57,11 @@ pub(crate) fn variations(root: &Path) -> Result<()> {
     )
 }
 
-pub(crate) fn repairs(root: &Path, seeds: u32) -> Result<()> {
+pub(crate) fn simulate(root: &Path, runs_flag: &str, seeds: u32) -> Result<()> {
     call(
         cargo::fresh()
             .args(["run", "--locked", "--release", "--package", "mosaik-sim"])
-            .args(["--", "--repair-runs", &seeds.to_string()])
+            .args(["--", runs_flag, &seeds.to_string()])
             .current_dir(root),
     )
 }

@@ -36,7 +36,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | requests [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
      | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
@@ -45,7 +45,7 @@ const FAULTS_MINUTES: f64 = 30.0;
 const LIFECYCLE_RUNS: u32 = 20;
 const LIFECYCLE_HISTORIES: u32 = 200;
 const TOPIC_SEEDS: u32 = 20;
-const REPAIR_SEEDS: u32 = 20_000;
+const SERVER_SEEDS: u32 = 20_000;
 const BFT_SEEDS: usize = 2_000;
 const TYPES: u64 = 2_000;
 const FUZZ_SECONDS: u32 = 60;
@@ -100,7 +100,12 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
             long_runs::lifecycles(root, runs, number(second, LIFECYCLE_HISTORIES)?)
         }
         ["topics"] | ["topics", _] => long_runs::topics(root, number(first, TOPIC_SEEDS)?),
-        ["repairs"] | ["repairs", _] => long_runs::repairs(root, number(first, REPAIR_SEEDS)?),
+        ["repairs"] | ["repairs", _] => {
+            long_runs::simulate(root, "--repair-runs", number(first, SERVER_SEEDS)?)
+        }
+        ["requests"] | ["requests", _] => {
+            long_runs::simulate(root, "--request-runs", number(first, SERVER_SEEDS)?)
+        }
         ["bft"] | ["bft", _] => bft::simulate(root, number(first, BFT_SEEDS)?),
         ["types", ..] if words.len() <= 3 => {
             types::run(root, number(first, TYPES)?, number(second, 0)?)

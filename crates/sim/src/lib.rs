@@ -23,6 +23,7 @@ pub mod open;
 mod promises;
 pub mod queue;
 pub mod repair;
+pub mod requests;
 pub mod rng;
 pub mod run;
 pub mod scenario;

@@ -4,7 +4,7 @@ use {
     mosaik_sim::{
         campaign::{self, Outcome},
         failure::Failure,
-        guarded, kept, lifecycle, mutants, open, repair,
+        guarded, kept, lifecycle, mutants, open, repair, requests,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -29,6 +29,8 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --kept-runs N     run N groups under keepers on all cores
   --repair S        replay one run of servers that repair themselves and print its trace
   --repair-runs N   run N clusters that repair themselves on all cores
+  --request S       replay one run of clients' requests and print its trace
+  --request-runs N  run N histories of requests on all cores
   --damage S        replay one run with damaged files and print its trace
   --damage-runs N   run N seeds with damaged files on all cores
   --scenarios       run every scenario script
@@ -80,6 +82,11 @@ const REPAIR: Family = Family {
     plural: "clusters that repair themselves",
     run: repair::run,
 };
+const REQUESTS: Family = Family {
+    flag: "request",
+    plural: "histories of requests",
+    run: requests::run,
+};
 const DAMAGE: Family = Family {
     flag: "damage",
     plural: "seeds with damage",
@@ -99,6 +106,8 @@ struct Arguments {
     kept_runs: Option<u64>,
     repair: Option<u64>,
     repair_runs: Option<u64>,
+    request: Option<u64>,
+    request_runs: Option<u64>,
     damage: Option<u64>,
     damage_runs: Option<u64>,
     first: u64,
@@ -133,6 +142,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--kept-runs" => arguments.kept_runs = Some(number(value()?)?),
             "--repair" => arguments.repair = Some(number(value()?)?),
             "--repair-runs" => arguments.repair_runs = Some(number(value()?)?),
+            "--request" => arguments.request = Some(number(value()?)?),
+            "--request-runs" => arguments.request_runs = Some(number(value()?)?),
             "--damage" => arguments.damage = Some(number(value()?)?),
             "--damage-runs" => arguments.damage_runs = Some(number(value()?)?),
             "--first" => arguments.first = number(value()?)?,
@@ -183,6 +194,7 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
         (GUARDED, arguments.guarded),
         (KEPT, arguments.kept),
         (REPAIR, arguments.repair),
+        (REQUESTS, arguments.request),
         (DAMAGE, arguments.damage),
     ] {
         let Some(seed) = seed else {
@@ -219,6 +231,9 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     }
     if let Some(count) = arguments.repair_runs {
         ran.push(runs(&REPAIR, count, arguments));
+    }
+    if let Some(count) = arguments.request_runs {
+        ran.push(runs(&REQUESTS, count, arguments));
     }
     if let Some(count) = arguments.damage_runs.or(arguments.ci.then_some(CI_DAMAGE)) {
         ran.push(runs(&DAMAGE, count, arguments));

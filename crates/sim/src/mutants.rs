@@ -1,4 +1,4 @@
-//! Mutation testing: checks that the simulator detects deliberate bugs in the core and the planner.
+//! Mutation testing: checks that the simulator detects deliberate bugs in the core, the planner and the request path.
 //!
 //! These bugs, called mutants, are compiled in only with the `mutants` feature.
 
@@ -6,7 +6,7 @@ use {
     crate::{
         campaign,
         failure::Failure,
-        guarded, kept, repair,
+        guarded, kept, repair, requests,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -27,6 +27,7 @@ pub fn names() -> Vec<&'static str> {
             .iter()
             .map(|(name, _)| *name)
             .chain(repair::planted_faults().filter(|name| !is_in_core(name)))
+            .chain(requests::PLANTED)
             .collect()
     } else {
         Vec::new()
@@ -91,6 +92,11 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
             let noticed = run(&options).err().filter(|_| run(&sound).is_ok());
             noticed.map(|failure| format!("--{flag} {seed}: {failure}"))
         };
+    if requests::PLANTED.contains(&name) {
+        return (0..SEEDS)
+            .find_map(|seed| family_notices("request", requests::run, seed))
+            .ok_or_else(survived);
+    }
     if let Some(seeds) = repair::seeds_against(name) {
         return seeds
             .take(SEEDS as usize)

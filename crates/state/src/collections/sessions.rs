@@ -3,6 +3,9 @@
 //! A server puts a [`Tag`] before the command of each write. The state records the write's outcome, and skips a later
 //! command with the same tag or id. [`END`] removes the table, so that replicas of 0.7.0 can load the state again.
 
+#[cfg(test)]
+mod tests;
+
 use {
     super::{
         Cx, Fingerprint, Notes, State,
@@ -235,8 +238,6 @@ impl Ids {
 impl<S: State> Content<S> {
     pub fn recall(&self, tag: &Tag) -> Recall {
         match &self.sessions {
-            // Such a version is from before a restore, and says nothing about this data.
-            _ if tag.after > self.version => Recall::Forgotten,
             Some(sessions) => sessions.recall(tag),
             None => self.no_sessions().recall(tag),
         }

@@ -63,17 +63,13 @@ impl Fleet {
 /// Writes each number to a topic and a map, until nobody watches `count`. Returns the final count.
 fn write(node: &Network, count: watch::Sender<u64>) -> impl Future<Output = u64> + use<> {
     let publisher = Topic::<u64>::new(node, "log").publisher();
-    let map = Map::<u64, u64>::client(node, "numbers");
+    let map = Map::<u64, u64>::client(node, "numbers").with_timeout(seconds(60));
     async move {
         let mut next = 0_u64;
         while count.send(next).is_ok() {
             assert_eq!(publisher.publish(next).await.unwrap(), next);
-            while let Err(error) = map.insert(next, next).await {
-                assert!(
-                    matches!(error, Error::Unknown(()) | Error::Offline(())),
-                    "{error}"
-                );
-            }
+            // An addition that ran twice would leave a wrong number.
+            map.add(next, next.cast_signed()).await.unwrap();
             next += 1;
             sleep(WRITE_INTERVAL).await;
         }

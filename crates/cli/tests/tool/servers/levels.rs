@@ -150,4 +150,12 @@ fn keepers_are_upgraded_to_servers_that_repair_themselves_beside_released_client
     );
     assert_eq!(run_old(&format!("map get {CLIENT} prices tea")), ["1"]);
     run_old(&format!("lock {CLIENT} report -- true"));
+
+    // This write begins the map's sessions, which a released replica cannot read.
+    shell.output(&format!("map set {CLIENT} prices tea 22"));
+    let replica = start_old(&format!("map watch {CLIENT} prices"));
+    let shows = |value| until(value, || replica.lines().concat().contains(value));
+    shows("22");
+    shell.output(&format!("map set {CLIENT} prices tea 333"));
+    shows("333");
 }

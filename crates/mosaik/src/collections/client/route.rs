@@ -35,6 +35,8 @@ struct CollectionRoute<'a> {
     /// The collection's version, if this attempt is in a session.
     version: Option<u64>,
     session: Option<Session>,
+    /// How often the data had been replaced at the previous attempt.
+    resets: Option<u64>,
 }
 
 impl Connection {
@@ -51,7 +53,7 @@ impl Connection {
             request,
             deadline,
             version: None,
-            session: None,
+            session: None, resets: None,
         };
         let answers = client::request(&mut route, timeouts(deadline, is_strict)).await;
         if let Some(session) = route.session {
@@ -122,6 +124,13 @@ impl Route for CollectionRoute<'_> {
                 .get_or_insert_with(|| connection.take_session())
                 .attempt(version, is_repeat)
         });
+        if sequence.is_some() {
+            let resets = connection.history.lock().resets;
+            // Versions from before a restore or drop cannot show whether the session has been evicted since.
+            if self.resets.replace(resets) != Some(resets) && is_repeat {
+                return Err(Refusal::object(Fault::Unknown));
+            }
+        }
         let abandoned = async {
             sleep(if matches!(request, Request::Wait(_)) {
                 HEARTBEAT

@@ -120,3 +120,30 @@ impl<S: Served> Replicated<S> {
         }
     }
 }
+
+// Guarantees: K3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_replica_ends_the_sessions_and_catches_up() {
+    use crate::{collections::{Error, Map}, network::{Network, Preset, keepers::Role}};
+
+    let directory = tempfile::tempdir().unwrap();
+    let id = Digest::random();
+    let node = |role| Network::builder(id).with_preset(Preset::Local).with_role(role);
+    let server = node(Role::Keeper { of: 1 }).with_data_dir(directory.path()).build().await.unwrap();
+    let other = node(Role::Client).build().await.unwrap();
+    let kept = Map::<u8, u8>::writer(&server, "map");
+    let replica = Map::<u8, u8>::reader(&other, "map");
+    let client = Map::<u8, u8>::client(&other, "map");
+    replica.when().online().await;
+    let first = client.with_write_id("first").add(1, 1).await.unwrap();
+    assert_eq!(client.with_write_id("first").add(1, 1).await.unwrap(), first);
+    assert!(matches!(client.with_write_id("first").add(1, 2).await, Err(Error::Invalid(..))));
+
+    kept.shared.group.bonds().pretend_revision(SESSIONS_REVISION - 1);
+    replica.when().reaches(client.add(1, 1).await.unwrap()).await;
+    assert_eq!(replica.get(&1), Some(2));
+    assert!(kept.shared.store.read().sessions.is_none() && kept.status().outdated.is_empty());
+    let with_id = client.with_write_id("first");
+    let (refused, plain) = tokio::join!(with_id.add(1, 1), client.add(1, 1));
+    assert!(matches!(refused, Err(Error::Invalid(..))) && plain.is_ok());
+}

@@ -1,0 +1,83 @@
+//! The limits and formats of sessions. The simulator's `requests` has the histories.
+
+use {
+    super::*,
+    crate::{cluster::grants::Need, collections::{Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, snapshot::encode, succession::Transition}},
+};
+
+type Map = Keyed<MapKind>;
+
+fn empty() -> Content<Map> {
+    Content::new(Keyed::new(KeyHasher::of::<u8>(&Digest::zero())))
+}
+
+const fn add(delta: i64) -> Command<'static, KeyedOperation<'static>> {
+    Command::Operate(0, KeyedOperation::Add { key: Raw(&[1]), delta, of: Integer { is_signed: false, bits: 64 } })
+}
+
+fn apply(content: &mut Content<Map>, command: &[u8]) {
+    content.apply(command, Cx { index: content.version + 1, ..Cx::default() }, &mut Notes::default());
+}
+
+/// Returns a tag of a new session.
+const fn tag(content: &Content<Map>, id: usize) -> Tag {
+    Tag { session: content.version.to_le_bytes(), number: 1, after: content.version, position: 0, id: Some((id as u128).to_le_bytes()), wants_sum: false }
+}
+
+fn write(content: &mut Content<Map>, id: usize, delta: i64) -> Recall {
+    let tag = tag(content, id);
+    apply(content, &tag.encode(&add(delta)).unwrap());
+    content.recall(&tag)
+}
+
+fn saved(content: &Content<Map>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    content.save(&mut bytes).unwrap();
+    bytes
+}
+
+#[test]
+fn only_a_write_with_an_effect_uses_up_its_id() {
+    let map = &mut empty();
+    let full = |is_full| encode::<()>(&Command::Transition(Transition::Full(is_full))).unwrap();
+    assert_eq!(write(map, 0, -1), Recall::Known(1, Effect::Unchanged));
+    apply(map, &full(true));
+    assert_eq!(write(map, 0, 1), Recall::New);
+    apply(map, &full(false));
+    for _ in 0..2 {
+        assert_eq!(write(map, 0, 1), Recall::Known(5, Effect::Applied));
+    }
+    assert_eq!(write(map, 0, 2), Recall::Known(5, Effect::IdReused));
+    assert_eq!(map.state.table.get(&[1]).unwrap().value(), [1]);
+}
+
+#[test]
+fn the_oldest_ids_and_sessions_are_evicted_at_the_stated_limits() {
+    let mut map = empty();
+    for id in 0..=MAX_IDS {
+        write(&mut map, id, 1);
+    }
+    let mut map = Content::restore(empty().state, &mut &saved(&map)[..]).unwrap();
+    assert_eq!(map.sessions.as_ref().unwrap().batches.len(), 4_096);
+    assert_eq!(map.recall(&tag(&empty(), 0)), Recall::Forgotten);
+    assert_eq!(write(&mut map, 1, 1), Recall::Known(2, Effect::Applied));
+    assert_eq!(write(&mut map, 0, 1), Recall::Known(map.version, Effect::Applied));
+}
+
+#[test]
+fn the_formats_are_pinned_and_the_end_restores_the_released_one() {
+    let [mut tagged, mut plain] = [empty(), empty()];
+    let command = Tag { id: None, wants_sum: true, ..tag(&tagged, 0) }.encode(&add(7)).unwrap();
+    assert_eq!(command[..14], *b"\x7e\0\0\0\0\0\0\0\0\x01\0\0\0\x01");
+    apply(&mut tagged, &command);
+    apply(&mut plain, untagged(&command));
+    let table = [5, 20, 0, 0, 0, 1, 0, 1, 1, 1, 1, 0, 1, 1, 2, 0, 1, 7, 1, 1, 0, 4, 0, 0, 0];
+    assert_eq!(saved(&tagged), [&table[..], &saved(&plain)].concat());
+
+    apply(&mut tagged, END);
+    apply(&mut plain, &[]);
+    assert_eq!((saved(&tagged), tagged.revision()), (saved(&plain), 0));
+    for command in [&command, END] {
+        assert_eq!(Need::of_command::<Map>(command), Need::Administer);
+    }
+}
