@@ -42,7 +42,8 @@ pub(super) async fn run(sim: Sim, client: usize) {
         history: History::default(),
         server: None,
         latest: Answer::default(),
-        session: session(), resets: 0,
+        session: session(),
+        resets: 0,
     };
     for _ in 0..REQUESTS {
         let body = sim.with(World::draw_request);
@@ -135,6 +136,7 @@ impl Handle {
             client: self.client,
             expected: expected.expect("the node has no other handle"),
             turn,
+            is_repeat: false,
             body,
             data: self.latest.data,
         }
@@ -157,7 +159,7 @@ impl Handle {
                 world.require(
                     !timeouts.is_strict || elapsed <= timeouts.total,
                     "a request ends by its strict deadline",
-                )
+                );
             });
             input = match client.handle(elapsed, input) {
                 Step::Connect {
@@ -215,7 +217,14 @@ impl Handle {
             .server
             .take()
             .expect("the client connects before it sends");
-        let slot = servers::call(&self.sim, server, self.call(body.clone(), turn));
+        let slot = servers::call(
+            &self.sim,
+            server,
+            Call {
+                is_repeat,
+                ..self.call(body.clone(), turn)
+            },
+        );
         let reply = self
             .sim
             .wait(self.sim.now() + timeout, || slot.get().cloned())
@@ -228,7 +237,7 @@ impl Handle {
                 world.require(
                     answer.data == self.latest.data,
                     "an answer is from the data that its stamp names",
-                )
+                );
             });
             self.server = Some(server);
             self.latest = answer;

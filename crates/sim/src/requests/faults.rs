@@ -160,6 +160,7 @@ impl World {
             position: 0,
             id: None,
             wants_sum: false,
+            is_repeat: false,
         };
         for entry in [
             Entry::Add(self.next_write(), Some(tag)),

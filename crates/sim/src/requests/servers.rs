@@ -58,6 +58,7 @@ pub(super) struct Call {
     pub(super) client: usize,
     pub(super) expected: Option<Stamp>,
     pub(super) turn: Option<Turn>,
+    pub(super) is_repeat: bool,
     pub(super) body: Body,
     /// For the checks only: the data of the client's latest handshake.
     pub(super) data: usize,
@@ -156,6 +157,7 @@ impl Incoming {
                                 position,
                                 id: has_ids.then(|| u128::from(*write).to_le_bytes()),
                                 wants_sum: number.is_multiple_of(2),
+                                is_repeat: self.call.is_repeat,
                             },
                         ),
                     )

@@ -27,7 +27,6 @@ pub const END: &[u8] = &[0x7f];
 pub const SESSIONS_REVISION: u8 = 6;
 
 pub const MAX_IDS: usize = 100_000;
-const ID_BYTES: usize = 128;
 /// A session weighs this much, and each run of its latest batch weighs 1.
 const SESSION_WEIGHT: u64 = 3;
 /// Room for 4,096 sessions with uniform batches.
@@ -48,6 +47,8 @@ pub struct Tag {
     pub position: u16,
     pub id: Option<WriteId>,
     pub wants_sum: bool,
+    /// Whether an earlier attempt at the batch may have run.
+    pub is_repeat: bool,
 }
 
 impl Tag {
@@ -90,7 +91,7 @@ pub enum Recall {
     New,
     /// The write has run at this version.
     Known(u64, Effect),
-    /// The write may have run, and so never will again.
+    /// The write is skipped, because it may have run, or would now run out of order.
     Forgotten,
 }
 
@@ -118,12 +119,15 @@ impl Batch {
         SESSION_WEIGHT + self.runs.len() as u64
     }
 
-    fn recall(&self, position: u64) -> Recall {
+    fn recall(&self, tag: &Tag) -> Recall {
+        let position = u64::from(tag.position);
         let before = self.runs.partition_point(|run| run.position <= position);
         match self.runs[..before].last() {
             Some(run) if position - run.position < run.len => {
                 Recall::Known(run.version + (position - run.position), run.effect.clone())
             }
+            // A write that the first attempt left out must not run after its successors.
+            _ if tag.is_repeat && before < self.runs.len() => Recall::Forgotten,
             _ => Recall::New,
         }
     }
@@ -171,15 +175,10 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Returns about how much memory the ids take. Sessions take at most 1 MiB more.
-    pub fn id_bytes(&self) -> usize {
-        self.ids.writes.len() * ID_BYTES
-    }
-
     fn recall(&self, tag: &Tag) -> Recall {
         match self.batches.get(&u64::from_le_bytes(tag.session)) {
             Some(batch) if batch.number == tag.number && !planted("repeats-writes") => {
-                batch.recall(tag.position.into())
+                batch.recall(tag)
             }
             Some(batch) if batch.number > tag.number && !planted("takes-old-batches") => {
                 Recall::Forgotten
@@ -280,12 +279,7 @@ impl<S: State> Content<S> {
         cx: Cx,
         notes: &mut Notes,
     ) -> Option<(u64, Effect)> {
-        let checksum = || {
-            *Digest::hash(command)
-                .as_bytes()
-                .first_chunk()
-                .expect("a digest has 32 bytes")
-        };
+        let checksum = || Self::checksum(command);
         if let Some((first, version, effect)) = tag.id.and_then(|id| ids.writes.get(&id))
             && !planted("ignores-write-ids")
         {
@@ -316,6 +310,21 @@ impl<S: State> Content<S> {
             ids.insert(id, (checksum(), cx.index, effect.clone()));
         }
         Some((cx.index, effect))
+    }
+
+    /// Hashes a command's operation. A lock's next holder may repeat the write with another fencing token.
+    fn checksum(command: &[u8]) -> [u8; 8] {
+        let operation = match postcard::from_bytes::<Command<'_, S::Operation<'_>>>(command) {
+            Ok(Command::Operate(_, operation) | Command::Fenced(_, _, operation)) => {
+                postcard::to_stdvec(&operation).ok()
+            }
+            _ => None,
+        };
+        let digest = Digest::hash(operation.as_deref().unwrap_or(command));
+        *digest
+            .as_bytes()
+            .first_chunk()
+            .expect("a digest has 32 bytes")
     }
 
     /// Advances the clock and the version, as a malformed command does.

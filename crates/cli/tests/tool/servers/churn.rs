@@ -9,7 +9,7 @@ use {
     core::time::Duration,
     mosaik::{
         Network,
-        collections::{Error, Lock, Map},
+        collections::{Lock, Map},
         topics::{Start, Topic},
     },
     std::{collections::VecDeque, fs},

@@ -7,7 +7,7 @@ use {
             reading::Access,
             service::{
                 self, Pages,
-                wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, Types},
+                wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, Sequence, Types},
             },
             site::Site,
             state::{Item, Schemas, State},
@@ -30,7 +30,6 @@ use {
     mosaik_state::{
         cluster::{History, Stamp},
         request::Session,
-        topics::Turn,
     },
     parking_lot::Mutex,
     std::sync::Arc,
@@ -219,7 +218,7 @@ impl Connection {
     pub(super) async fn ask(
         &self,
         server: PeerId,
-        sequence: Option<Turn>,
+        sequence: Option<Sequence>,
         request: Request,
     ) -> Result<Reply, Refusal> {
         let is_handshake = matches!(request, Request::Hello);

@@ -115,6 +115,9 @@ macro_rules! client {
             ///
             /// A repeat returns the first result, and a different write with the id fails with [`Error::Invalid`]. A collection
             /// remembers the ids of its latest 100,000 such writes that had an effect. Needs servers at feature level 2.
+            ///
+            /// A repeated `update` computes a different write, so that error means that the first
+            /// one has run. A migration, or a replica of mosaik 0.7.0, makes the servers forget the ids.
             #[must_use = "writes of other handles do not carry the id"]
             pub fn with_write_id(&self, id: impl AsRef<[u8]>) -> Self {
                 Self { remote: self.remote.with_write_id(id.as_ref()), ..self.clone() }

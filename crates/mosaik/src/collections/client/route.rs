@@ -3,7 +3,7 @@
 use {
     super::connection::{Connection, RETRY_DELAY, SLOW_CALL_THRESHOLD},
     crate::{
-        collections::service::wire::{Answer, Fault, HEARTBEAT, Refusal, Request},
+        collections::service::wire::{Answer, Fault, HEARTBEAT, Refusal, Request, Sequence},
         compat::Features,
         network::keepers::client::{self, Route},
         util::{Backoff, PeerId},
@@ -53,7 +53,8 @@ impl Connection {
             request,
             deadline,
             version: None,
-            session: None, resets: None,
+            session: None,
+            resets: None,
         };
         let answers = client::request(&mut route, timeouts(deadline, is_strict)).await;
         if let Some(session) = route.session {
@@ -119,10 +120,12 @@ impl Route for CollectionRoute<'_> {
             request,
             ..
         } = *self;
-        let sequence = self.version.map(|version| {
-            self.session
+        let sequence = self.version.map(|version| Sequence {
+            turn: self
+                .session
                 .get_or_insert_with(|| connection.take_session())
-                .attempt(version, is_repeat)
+                .attempt(version, is_repeat),
+            is_repeat,
         });
         if sequence.is_some() {
             let resets = connection.history.lock().resets;
@@ -153,7 +156,12 @@ impl Route for CollectionRoute<'_> {
     }
 
     fn disconnect(&mut self, server: PeerId) {
-        self.connection.distrust(server);
+        // One caller's short timeout must not hold up the handle's other operations.
+        if Instant::now() < self.deadline {
+            self.connection.distrust(server);
+        } else {
+            self.connection.recheck.notify_one();
+        }
     }
 }
 

@@ -71,6 +71,9 @@ pub(crate) struct Store<S> {
     pub(crate) upgrade_deadline: Mutex<Option<Instant>>,
     /// Notified when sessions keep a member from catching up.
     pub(crate) older_member: Notify,
+    /// Set until the log is compacted past the end of the sessions. An earlier offer of a snapshot
+    /// could be answered with a cached one that still has them.
+    pub(crate) is_downgrading: AtomicBool,
     pub(crate) sessions_ended_at: Mutex<Option<SystemTime>>,
     /// Gives reports the age of jobs.
     timeline: Mutex<Timeline>,
@@ -100,6 +103,7 @@ impl<S: State> Store<S> {
             time: Time::default(),
             upgrade_deadline: Mutex::default(),
             older_member: Notify::new(),
+            is_downgrading: AtomicBool::new(false),
             sessions_ended_at: Mutex::default(),
             timeline: Mutex::default(),
         }
@@ -320,7 +324,12 @@ impl<S: State> Carrier for Store<S> {
     }
 
     fn revision(&self) -> u8 {
-        self.read().revision()
+        let revision = self.read().revision();
+        if self.is_downgrading.load(Ordering::Acquire) {
+            SESSIONS_REVISION
+        } else {
+            revision
+        }
     }
 
     fn downgrade_for(&self, revision: u8) -> bool {

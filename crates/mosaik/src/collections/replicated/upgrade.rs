@@ -33,7 +33,7 @@ impl<S: State> Replicated<S> {
     /// collection back. If that is wrong, it receives no writes until it is upgraded.
     #[mosaik_macros::precompiled]
     pub(crate) async fn check_revision(&self, revision: u8) -> Result<(), Error<()>> {
-        let is_upgraded = || self.store.read().revision() >= revision;
+        let is_upgraded = || self.store.read().lasting_revision() >= revision;
         if is_upgraded() {
             return Ok(());
         }

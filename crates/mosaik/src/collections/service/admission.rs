@@ -3,7 +3,7 @@
 use {
     super::{
         Service, check,
-        wire::{Fault, Refusal, Reply, Request},
+        wire::{Fault, Refusal, Reply, Request, Sequence},
     },
     crate::{
         collections::site::Site, groups::terms::Intent, network::keepers::Keeper, peer::PeerInfo,
@@ -12,7 +12,6 @@ use {
     mosaik_state::{
         cluster::{Stamp, grants::Need},
         request::{self, Class, admit},
-        topics::Turn,
     },
     std::{
         collections::{BTreeMap, btree_map::Entry},
@@ -232,7 +231,7 @@ impl Service {
         site: &Site,
         sender: &Sender,
         types: Option<u64>,
-        sequence: Option<Turn>,
+        sequence: Option<Sequence>,
         request: Request,
     ) -> Result<Reply, Refusal> {
         let request = super::sessions::tagged(request, sender.peer.id(), sequence);

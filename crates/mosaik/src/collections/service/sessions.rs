@@ -3,7 +3,7 @@
 use {
     super::{
         Served,
-        wire::{Answer, Fault, Request, Write, pack},
+        wire::{Answer, Fault, Request, Sequence, Write, pack},
     },
     crate::{
         collections::{
@@ -18,33 +18,26 @@ use {
         util::PeerId,
     },
     bytes::Bytes,
-    core::time::Duration,
+    core::{sync::atomic::Ordering::Release, time::Duration},
     mosaik_primitives::Digest,
-    mosaik_state::{cluster::Level, topics::Turn},
+    mosaik_state::cluster::Level,
 };
 
 /// How long sessions stay off after they have ended. Otherwise, a server that does not see the older replica would begin them again.
 const PAUSE: Duration = Duration::from_mins(1);
 
 /// Tags the writes of a call that has a sequence number.
-pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Turn>) -> Request {
-    if let (
-        Request::Write(writes),
-        Some(Turn {
-            session,
-            number,
-            after,
-        }),
-    ) = (&mut request, sequence)
-    {
+pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Sequence>) -> Request {
+    if let (Request::Write(writes), Some(Sequence { turn, is_repeat })) = (&mut request, sequence) {
         // Replicas can read the tags, and must not be able to write in another client's session.
-        let key = Digest::from_bytes(*client.as_bytes()).derive(session.to_le_bytes());
+        let key = Digest::from_bytes(*client.as_bytes()).derive(turn.session.to_le_bytes());
         let session = *key.as_bytes().first_chunk().expect("a digest has 32 bytes");
         for (write, position) in writes.iter_mut().zip(0..) {
             write.tag = Some(Tag {
                 session,
-                number,
-                after,
+                number: turn.number,
+                after: turn.after,
+                is_repeat,
                 position,
                 id: write.id,
                 wants_sum: write.wants_item,
@@ -90,9 +83,14 @@ impl<S: Served> Replicated<S> {
                     },
                     ..Answer::default()
                 }),
-                // This attempt had no effect. Only the client knows whether there was an earlier one.
                 Recall::Forgotten if answer.as_ref().is_ok_and(|answer| !answer.applied) => {
-                    Err(Fault::Offline)
+                    Err(if tag.is_repeat {
+                        // The client stops repeating, and reports that the outcome is unknown.
+                        Fault::Invalid("the first attempt is forgotten".to_owned())
+                    } else {
+                        // The client tries again with the current version.
+                        Fault::Offline
+                    })
                 }
                 Recall::New | Recall::Forgotten => continue,
             };
@@ -104,19 +102,21 @@ impl<S: Served> Replicated<S> {
         loop {
             self.store.older_member.notified().await;
             let has_sessions = self.store.read().sessions.is_some();
+            self.store.is_downgrading.store(has_sessions, Release);
             if has_sessions {
                 if let Err(error) =
                     Box::pin(self.group.execute(Packed(Bytes::from_static(END)))).await
                 {
                     // The leader's next attempt to replicate asks again.
                     tracing::debug!(%error, "cannot end a collection's sessions");
-                    continue;
+                } else {
+                    tracing::warn!(collection = %self.group, "a replica runs mosaik 0.7.0 or earlier, so the ids of writes are forgotten, and clients repeat no write while it runs");
                 }
-                tracing::warn!(collection = %self.group, "a replica runs mosaik 0.7.0 or earlier, so the ids of writes are forgotten, and clients repeat no write while it runs");
             }
             for group in groups.overview_of(&Scope::Only([*self.id()].into())) {
                 Box::pin(group.compact()).await;
             }
+            self.store.is_downgrading.store(false, Release);
         }
     }
 }
@@ -124,23 +124,46 @@ impl<S: Served> Replicated<S> {
 // Guarantees: K3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_replica_ends_the_sessions_and_catches_up() {
-    use crate::{collections::{Error, Map}, network::{Network, Preset, keepers::Role}};
+    use crate::{
+        collections::{Error, Map},
+        network::{Network, Preset, keepers::Role},
+    };
 
     let directory = tempfile::tempdir().unwrap();
     let id = Digest::random();
-    let node = |role| Network::builder(id).with_preset(Preset::Local).with_role(role);
-    let server = node(Role::Keeper { of: 1 }).with_data_dir(directory.path()).build().await.unwrap();
+    let node = |role| {
+        Network::builder(id)
+            .with_preset(Preset::Local)
+            .with_role(role)
+    };
+    let server = node(Role::Keeper { of: 1 })
+        .with_data_dir(directory.path())
+        .build()
+        .await
+        .unwrap();
     let other = node(Role::Client).build().await.unwrap();
     let kept = Map::<u8, u8>::writer(&server, "map");
     let replica = Map::<u8, u8>::reader(&other, "map");
     let client = Map::<u8, u8>::client(&other, "map");
     replica.when().online().await;
     let first = client.with_write_id("first").add(1, 1).await.unwrap();
-    assert_eq!(client.with_write_id("first").add(1, 1).await.unwrap(), first);
-    assert!(matches!(client.with_write_id("first").add(1, 2).await, Err(Error::Invalid(..))));
+    assert_eq!(
+        client.with_write_id("first").add(1, 1).await.unwrap(),
+        first
+    );
+    assert!(matches!(
+        client.with_write_id("first").add(1, 2).await,
+        Err(Error::Invalid(..))
+    ));
 
-    kept.shared.group.bonds().pretend_revision(SESSIONS_REVISION - 1);
-    replica.when().reaches(client.add(1, 1).await.unwrap()).await;
+    kept.shared
+        .group
+        .bonds()
+        .pretend_revision(SESSIONS_REVISION - 1);
+    replica
+        .when()
+        .reaches(client.add(1, 1).await.unwrap())
+        .await;
     assert_eq!(replica.get(&1), Some(2));
     assert!(kept.shared.store.read().sessions.is_none() && kept.status().outdated.is_empty());
     let with_id = client.with_write_id("first");

@@ -97,7 +97,14 @@ pub(crate) struct Call<T> {
     pub(crate) history: Option<Stamp>,
     /// The sequence number of a batch of writes that the client may repeat. A server that cannot honour it refuses the batch.
     #[serde(default)]
-    pub(crate) sequence: Option<Turn>,
+    pub(crate) sequence: Option<Sequence>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Sequence {
+    pub(crate) turn: Turn,
+    /// Whether an earlier attempt may have run.
+    pub(crate) is_repeat: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -41,7 +41,7 @@ pub(super) trait Replica: Send + Sync {
 
     fn len(&self) -> u64;
 
-    /// Returns the size of the keys, the values and the remembered ids of writes. Blocks.
+    /// Returns the size of the keys and values. Blocks.
     fn bytes(&self) -> u64;
 
     /// Returns the shape of the values that was declared last.
@@ -100,13 +100,7 @@ impl<S: Served> Replica for Replicated<S> {
     }
 
     fn bytes(&self) -> u64 {
-        let ids = self
-            .store
-            .read()
-            .sessions
-            .as_ref()
-            .map_or(0, |sessions| sessions.id_bytes());
-        (self.store.frozen().bytes() + ids) as u64
+        self.store.frozen().bytes() as u64
     }
 
     fn value_type(&self) -> Option<String> {

@@ -2,7 +2,13 @@
 
 use {
     super::*,
-    crate::{cluster::grants::Need, collections::{Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, snapshot::encode, succession::Transition}},
+    crate::{
+        cluster::grants::Need,
+        collections::{
+            Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, snapshot::encode,
+            succession::Transition,
+        },
+    },
 };
 
 type Map = Keyed<MapKind>;
@@ -12,16 +18,40 @@ fn empty() -> Content<Map> {
 }
 
 const fn add(delta: i64) -> Command<'static, KeyedOperation<'static>> {
-    Command::Operate(0, KeyedOperation::Add { key: Raw(&[1]), delta, of: Integer { is_signed: false, bits: 64 } })
+    Command::Operate(
+        0,
+        KeyedOperation::Add {
+            key: Raw(&[1]),
+            delta,
+            of: Integer {
+                is_signed: false,
+                bits: 64,
+            },
+        },
+    )
 }
 
 fn apply(content: &mut Content<Map>, command: &[u8]) {
-    content.apply(command, Cx { index: content.version + 1, ..Cx::default() }, &mut Notes::default());
+    content.apply(
+        command,
+        Cx {
+            index: content.version + 1,
+            ..Cx::default()
+        },
+        &mut Notes::default(),
+    );
 }
 
 /// Returns a tag of a new session.
 const fn tag(content: &Content<Map>, id: usize) -> Tag {
-    Tag { session: content.version.to_le_bytes(), number: 1, after: content.version, position: 0, id: Some((id as u128).to_le_bytes()), wants_sum: false }
+    Tag {
+        session: content.version.to_le_bytes(),
+        number: 1,
+        after: content.version,
+        position: 0,
+        id: Some((id as u128).to_le_bytes()),
+        wants_sum: false,
+    }
 }
 
 fn write(content: &mut Content<Map>, id: usize, delta: i64) -> Recall {
@@ -52,6 +82,23 @@ fn only_a_write_with_an_effect_uses_up_its_id() {
 }
 
 #[test]
+fn a_repeat_completes_a_batch_only_in_its_order() {
+    for (written, sum) in [(0, 3), (1, 2), (2, 1)] {
+        let map = &mut empty();
+        for (position, is_repeat) in [(written, false), (0, true), (1, true), (2, true)] {
+            let tag = Tag {
+                position,
+                is_repeat,
+                id: None,
+                ..tag(&empty(), 0)
+            };
+            apply(map, &tag.encode(&add(1)).unwrap());
+        }
+        assert_eq!(map.state.table.get(&[1]).unwrap().value(), [sum]);
+    }
+}
+
+#[test]
 fn the_oldest_ids_and_sessions_are_evicted_at_the_stated_limits() {
     let mut map = empty();
     for id in 0..=MAX_IDS {
@@ -61,17 +108,28 @@ fn the_oldest_ids_and_sessions_are_evicted_at_the_stated_limits() {
     assert_eq!(map.sessions.as_ref().unwrap().batches.len(), 4_096);
     assert_eq!(map.recall(&tag(&empty(), 0)), Recall::Forgotten);
     assert_eq!(write(&mut map, 1, 1), Recall::Known(2, Effect::Applied));
-    assert_eq!(write(&mut map, 0, 1), Recall::Known(map.version, Effect::Applied));
+    assert_eq!(
+        write(&mut map, 0, 1),
+        Recall::Known(map.version, Effect::Applied)
+    );
 }
 
 #[test]
 fn the_formats_are_pinned_and_the_end_restores_the_released_one() {
     let [mut tagged, mut plain] = [empty(), empty()];
-    let command = Tag { id: None, wants_sum: true, ..tag(&tagged, 0) }.encode(&add(7)).unwrap();
-    assert_eq!(command[..14], *b"\x7e\0\0\0\0\0\0\0\0\x01\0\0\0\x01");
+    let command = Tag {
+        id: None,
+        wants_sum: true,
+        ..tag(&tagged, 0)
+    }
+    .encode(&add(7))
+    .unwrap();
+    assert_eq!(command[..15], *b"\x7e\0\0\0\0\0\0\0\0\x01\0\0\0\x01\0");
     apply(&mut tagged, &command);
     apply(&mut plain, untagged(&command));
-    let table = [5, 20, 0, 0, 0, 1, 0, 1, 1, 1, 1, 0, 1, 1, 2, 0, 1, 7, 1, 1, 0, 4, 0, 0, 0];
+    let table = [
+        5, 20, 0, 0, 0, 1, 0, 1, 1, 1, 1, 0, 1, 1, 2, 0, 1, 7, 1, 1, 0, 4, 0, 0, 0,
+    ];
     assert_eq!(saved(&tagged), [&table[..], &saved(&plain)].concat());
 
     apply(&mut tagged, END);

@@ -89,7 +89,7 @@ impl Survey {
         // An object that is opened after this check is among the groups.
         let unopened = keeper.host_failure();
         self.update(keeper);
-        let refusal = unopened.clone().filter(Refusal::is_final);
+        let refusal = unopened.clone().filter(super::Refusal::is_final);
         let programs = self.groups.iter().filter(|(_, facts)| facts.is_programs);
         let unrecovered = {
             let state = keeper.state.borrow();
