@@ -38,6 +38,13 @@ def not_empty(**settings: str | bytes | None) -> None:
             raise InvalidValueError(f"{name} is empty; pass None if there is none")
 
 
+def write_id(id: str | bytes) -> bytes:
+    if not isinstance(id, str | bytes):
+        raise InvalidValueError(f"id must be str or bytes, not {id!r}")
+    not_empty(id=id)
+    return id.encode() if isinstance(id, str) else id
+
+
 def timestamp(at: datetime | None) -> float | None:
     """Refuses a time without a zone, which would differ from one machine to the next."""
     if at is not None and not (isinstance(at, datetime) and at.utcoffset() is not None):

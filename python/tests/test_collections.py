@@ -26,6 +26,34 @@ async def test_a_map_is_written_read_and_watched(world: World) -> None:
     assert world.tool("map get {n} prices apple").finish() == ["40"]
 
 
+async def test_a_write_with_an_id_takes_effect_once(world: World) -> None:
+    async with world.node(data_dir="kept") as alone:
+        kept = await alone.map("kept", str, int, keep=True)
+        with pytest.raises(mosaik.InvalidValueError, match="needs servers"):
+            await kept.insert("k", 1, id="a")
+    net = world.client()
+    table, untyped, jobs = await net.map("m", str, int), await net.map("u"), await net.queue("q")
+    for write, result in 2 * [
+        (lambda: table.insert("k", 1, id="a"), None),
+        (lambda: table.add("k", id=b"b"), 2),
+        (lambda: table.remove("k", id="c"), True),
+        (lambda: jobs.push(1, id="a"), True),
+        (lambda: jobs.push(2, key="k", after=3600, id="b"), True),
+        (lambda: jobs.remove("k", id="c"), True),
+    ]:
+        assert await write() == result
+    for write, text in [
+        (lambda: table.insert("k", 2, id="b"), "a different write"),
+        (lambda: table.remove("k", id="a"), "a different write"),
+        (lambda: table.insert("k", 2, id=""), "empty"),
+        (lambda: table.add("k", ttl=1, id="d"), "no ttl"),
+        (lambda: untyped.add("k", id="d"), "a map of integers"),
+    ]:
+        with pytest.raises(mosaik.InvalidValueError, match=text):
+            await write()
+    assert (await table.size(), await jobs.size()) == (0, 1)
+
+
 def test_concurrent_updates_are_all_applied(world: World) -> None:
     table = world.client().map("m", str, Card)
     with ThreadPoolExecutor(4) as pool:

@@ -8,7 +8,8 @@ from collections.abc import Iterator, Callable, Iterable, Mapping
 from typing import Any, Generic, TypeVar, overload
 
 from .. import _native
-from .._errors import UnreadableError
+from .._arguments import write_id
+from .._errors import InvalidValueError, UnreadableError
 from .._hints import K, T
 from .._results import Changes, Token
 from .._shapes import codec
@@ -22,11 +23,15 @@ _NUMBERS = codec(Any)
 class Map(Generic[K, T]):
     """A map on the servers. Reads are linearizable, and a write returns once it is committed.
 
-    An entry with a `ttl` is removed after that many seconds.
+    An entry with a `ttl` is removed after that many seconds. A write with a recent `id` is not
+    applied again, and returns its first result. An `id` needs servers, and no `keep=True`.
     """
 
     def __init__(self, handle: _native.Map, keys: _native.Codec, values: _native.Codec) -> None:
         self._handle, self._keys, self._values = handle, keys, values
+
+    def _writer(self, id: str | bytes | None) -> _native.Map:
+        return self._handle if id is None else self._handle.with_write_id(write_id(id))
 
     @overload
     def get(self, key: K) -> T | None: ...
@@ -45,17 +50,23 @@ class Map(Generic[K, T]):
         """Returns the number of entries."""
         return run(self._handle.size())
 
-    def insert(self, key: K, value: T, *, ttl: float | None = None) -> None:
+    def insert(
+        self, key: K, value: T, *, ttl: float | None = None, id: str | bytes | None = None
+    ) -> None:
         """Adds an entry, or replaces its whole value."""
-        self.extend([(key, value)], ttl=ttl)
+        self.extend([(key, value)], ttl=ttl, id=id)
 
     def extend(
-        self, entries: Mapping[K, T] | Iterable[tuple[K, T]], *, ttl: float | None = None
+        self,
+        entries: Mapping[K, T] | Iterable[tuple[K, T]],
+        *,
+        ttl: float | None = None,
+        id: str | bytes | None = None,
     ) -> None:
         """Inserts several entries atomically."""
         pairs = entries.items() if isinstance(entries, Mapping) else entries
         data = [(self._keys.encode(key), self._values.encode(value)) for key, value in pairs]
-        run(self._handle.insert(data, ttl))
+        run(self._writer(id).insert(data, ttl))
 
     def insert_if_absent(self, key: K, value: T, *, ttl: float | None = None) -> bool:
         """Adds an entry unless `key` has a value, and returns whether it did."""
@@ -82,16 +93,27 @@ class Map(Generic[K, T]):
             if is_written:
                 return new
 
-    def add(self, key: K, delta: float = 1, *, ttl: float | None = None) -> T:
-        """Atomically adds to a number and returns the sum. A new entry starts at 0, with `ttl`."""
+    def add(
+        self, key: K, delta: float = 1, *, ttl: float | None = None, id: str | bytes | None = None
+    ) -> T:
+        """Atomically adds to a number and returns the sum. A new entry starts at 0, with `ttl`.
+
+        An `id` needs a map of integers, and no `ttl`.
+        """
+        # Any other sum is computed by this process, so its repeat would be a different write.
+        is_integer = isinstance(delta, int) and -(2**63) <= delta < 2**63
+        if id is not None and not (self._handle.has_integers and is_integer and ttl is None):
+            raise InvalidValueError(
+                "add with an id needs an int, a map of integers of up to 64 bits, and no ttl"
+            )
         total: T = self._values.decode(
-            run(self._handle.add(self._keys.encode(key), _NUMBERS.encode(delta), ttl))
+            run(self._writer(id).add(self._keys.encode(key), _NUMBERS.encode(delta), ttl))
         )
         return total
 
-    def remove(self, key: K) -> bool:
+    def remove(self, key: K, *, id: str | bytes | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
-        return run(self._handle.remove(self._keys.encode(key)))
+        return run(self._writer(id).remove(self._keys.encode(key)))
 
     def clear(self) -> None:
         """Removes all entries."""

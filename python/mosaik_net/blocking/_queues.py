@@ -2,13 +2,14 @@
 # fmt: off
 """Job queues."""
 
+import hashlib
 import secrets
 from collections.abc import Iterator, Iterable
 from datetime import datetime
 from typing import Generic
 
 from .. import _native
-from .._arguments import terms, timestamp
+from .._arguments import terms, timestamp, write_id
 from .._errors import InvalidValueError, UnreadableError
 from .._hints import K, T
 from .._logs import log
@@ -24,6 +25,9 @@ class Queue(Generic[T, K]):
     def __init__(self, handle: _native.Queue, keys: _native.Codec, values: _native.Codec) -> None:
         self._handle, self._keys, self._values = handle, keys, values
 
+    def _writer(self, id: str | bytes | None) -> _native.Queue:
+        return self._handle if id is None else self._handle.with_write_id(write_id(id))
+
     def push(
         self,
         value: T,
@@ -32,27 +36,32 @@ class Queue(Generic[T, K]):
         priority: int = 0,
         after: float | None = None,
         at: datetime | None = None,
+        id: str | bytes | None = None,
     ) -> bool:
         """Adds a job, or returns `False` if its key is in the queue. The lowest priority is first.
 
         With a key, a push can be repeated after `UnknownOutcomeError`. The default is a random one.
         A job that is due `after` some seconds, or `at` a time, can be cancelled until then.
+        A push with a recent `id` returns `True` and adds nothing, even if its job is done. An `id`
+        needs servers, and no `keep=True`.
         """
-        place = self._keys.encode(self._random_key() if key is None else key)
+        place = self._keys.encode(self._new_key(id) if key is None else key)
         job = self._values.encode(value)
-        return run(self._handle.push(priority, place, job, after, timestamp(at)))
+        return run(self._writer(id).push(priority, place, job, after, timestamp(at)))
 
     def push_many(self, values: Iterable[T], *, priority: int = 0) -> None:
         """Adds all of these jobs or none, with random keys."""
-        jobs = [(self._keys.encode(self._random_key()), self._values.encode(it)) for it in values]
+        jobs = [(self._keys.encode(self._new_key()), self._values.encode(it)) for it in values]
         run(self._handle.extend(priority, jobs))
 
-    def _random_key(self) -> str | int:
+    def _new_key(self, id: str | bytes | None = None) -> str | int:
+        # A repeat must be the same write, and so have the same key.
+        bits = secrets.token_bytes(16) if id is None else hashlib.sha256(write_id(id)).digest()[:16]
         outline = self._handle.key_outline
         if outline == "text":
-            return secrets.token_hex(16)
+            return bits.hex()
         if outline in ("u64", "i64", "u128", "i128"):
-            return secrets.randbits(63)
+            return int.from_bytes(bits, "big") >> 65
         raise InvalidValueError(f"a job needs a key, because this queue's keys are {outline}")
 
     def worker(
@@ -78,9 +87,9 @@ class Queue(Generic[T, K]):
         """Returns the number of jobs, including running and delayed ones and dead letters."""
         return run(self._handle.size())
 
-    def remove(self, key: K) -> bool:
+    def remove(self, key: K, *, id: str | bytes | None = None) -> bool:
         """Removes a job, and returns whether it existed."""
-        return run(self._handle.remove(self._keys.encode(key)))
+        return run(self._writer(id).remove(self._keys.encode(key)))
 
     def clear(self) -> None:
         """Removes all jobs."""
