@@ -163,6 +163,11 @@ pub(crate) const IDEMPOTENCY_KEY: Param = header(
     Form::Pattern(r#"^[ \t]*("[ !#-~]+"|[!#-~]([ !#-~]*[!#-~])?)[ \t]*$"#),
     "Makes the request safe to repeat.",
 );
+const WRITE_ID: Param = header(
+    IDEMPOTENCY_KEY.name,
+    IDEMPOTENCY_KEY.form,
+    "Makes the write safe to repeat. Needs feature level 2. A map's write cannot also have a condition.",
+);
 pub(crate) const LAST_EVENT_ID: Param = header(
     "Last-Event-ID",
     POSITION,
@@ -250,9 +255,9 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/maps/{name}/entries/{key}" "getEntry" "Returns a value, with its `ETag`."
         [] None => json(Body::Value), maps::get;
     PUT "/maps/{name}/entries/{key}" "putEntry" "Sets a value, and creates the map if necessary."
-        [TTL, IF_MATCH, IF_NONE_MATCH, FENCE] Some(Body::Value) => DONE, maps::put;
+        [TTL, IF_MATCH, IF_NONE_MATCH, FENCE, WRITE_ID] Some(Body::Value) => DONE, maps::put;
     DELETE "/maps/{name}/entries/{key}" "deleteEntry" "Removes an entry."
-        [IF_MATCH, FENCE] None => DONE, maps::delete;
+        [IF_MATCH, FENCE, WRITE_ID] None => DONE, maps::delete;
     GET "/maps/{name}/events" "watchMap" "Sends the content, and then every change."
         [PREFIX, SINCE, FOR, ACCESS_TOKEN, LAST_EVENT_ID] None => json(Body::MapEvents), maps::events;
 
@@ -266,11 +271,11 @@ pub(crate) static ROUTES: &[Route] = routes! {
         [LEASE, WAIT, MAX_ATTEMPTS, GROUP_START] None => (Some(Body::TopicJob), NO_JOB), topics::claim;
 
     PUT "/queues/{name}/jobs/{key}" "putJob" "Adds or replaces a job, and creates the queue if necessary. A delayed job replaces none."
-        [PRIORITY, DELAY, IF_NONE_MATCH] Some(Body::Value) => DONE, queues::put;
+        [PRIORITY, DELAY, IF_NONE_MATCH, WRITE_ID] Some(Body::Value) => DONE, queues::put;
     GET "/queues/{name}/jobs/{key}" "getJob" "Returns the value of an unfinished job."
         [] None => json(Body::Value), queues::get;
     DELETE "/queues/{name}/jobs/{key}" "deleteJob" "Removes a job."
-        [] None => DONE, queues::delete;
+        [WRITE_ID] None => DONE, queues::delete;
     POST "/queues/{name}/claims" "claimJob" "Leases the free job with the lowest priority."
         [LEASE, WAIT, MAX_ATTEMPTS] None => (Some(Body::QueueJob), NO_JOB), queues::claim;
 

@@ -104,6 +104,16 @@ pub(crate) async fn delete(request: &Request) -> Result<Reply, Problem> {
 
 async fn write(request: &Request, new: Option<&json::Parsed>) -> Result<Reply, Problem> {
     let params = &request.params;
+    let (ttl, tags) = (params.millis(&TTL), params.get(&IF_MATCH));
+    let must_be_absent = params.get(&IF_NONE_MATCH).is_some();
+    let has_condition = tags.is_some() || must_be_absent;
+    let id = params.idempotency_key()?;
+    // The gateway checks a condition itself, so a repeat would get 412 before any server saw its id.
+    if has_condition && id.is_some() {
+        return Err(Kind::Conflict.because(
+            "a map's write with a condition does not honour Idempotency-Key; leave one of them out",
+        ));
+    }
     let fence = params
         .get(&FENCE)
         .map(|it| Lease::parse(it)?.fence())
@@ -112,12 +122,12 @@ async fn write(request: &Request, new: Option<&json::Parsed>) -> Result<Reply, P
     let map = fence.map_or_else(|| Arc::clone(&map), |token| Arc::new(map.fenced(token)));
     let key = json::key(&request.names[1], &shapes.key)?;
     let new = new.map(|it| json::fitted(it, &shapes.values)).transpose()?;
-    let (ttl, tags) = (params.millis(&TTL), params.get(&IF_MATCH));
-    let must_be_absent = params.get(&IF_NONE_MATCH).is_some();
-    if tags.is_none() && !must_be_absent {
+    if !has_condition {
+        let map = id.map_or_else(|| Arc::clone(&map), |id| Arc::new(map.with_write_id(id)));
+        let problem = |error| Problem::of_write(error, id);
         match new {
-            Some(value) => drop(map.insert(&key, &value, ttl).await?),
-            None if map.remove(&[key]).await?.applied() => {}
+            Some(value) => drop(map.insert(&key, &value, ttl).await.map_err(problem)?),
+            None if map.remove(&[key]).await.map_err(problem)?.applied() => {}
             None => return Err(no_key(request)),
         }
         return Ok(Reply::Nothing);

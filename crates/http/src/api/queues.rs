@@ -59,15 +59,21 @@ pub(crate) async fn put(request: &Request) -> Result<Reply, Problem> {
         ))
     };
     let priority = priority.parse().map_err(malformed)?;
+    let id = params.idempotency_key()?;
     let (queue, shapes) = open(&request.context, &request.names[0], true).await?;
+    let queue = id.map_or_else(
+        || Arc::clone(&queue),
+        |id| Arc::new(queue.with_write_id(id)),
+    );
     let key = json::key(&request.names[1], &shapes.key)?;
     let value = json::fitted(&request.body, &shapes.values)?;
     let (delay, must_be_absent) = (params.millis(&DELAY), params.get(&IF_NONE_MATCH).is_some());
-    let version = match delay {
-        Some(delay) => queue.insert_after(delay, priority, &key, &value).await?,
-        None if must_be_absent => queue.insert_if_absent(priority, &key, &value).await?,
-        None => queue.extend(priority, &[(key.clone(), value)]).await?,
+    let outcome = match delay {
+        Some(delay) => queue.insert_after(delay, priority, &key, &value).await,
+        None if must_be_absent => queue.insert_if_absent(priority, &key, &value).await,
+        None => queue.extend(priority, &[(key.clone(), value)]).await,
     };
+    let version = outcome.map_err(|error| Problem::of_write(error, id))?;
     if version.applied() {
         return Ok(Reply::Nothing);
     }
@@ -89,10 +95,16 @@ pub(crate) async fn get(request: &Request) -> Result<Reply, Problem> {
 }
 
 pub(crate) async fn delete(request: &Request) -> Result<Reply, Problem> {
+    let id = request.params.idempotency_key()?;
     let (queue, shapes) = open(&request.context, &request.names[0], false).await?;
+    let queue = id.map_or_else(
+        || Arc::clone(&queue),
+        |id| Arc::new(queue.with_write_id(id)),
+    );
     let version = queue
         .remove(&json::key(&request.names[1], &shapes.key)?)
-        .await?;
+        .await
+        .map_err(|error| Problem::of_write(error, id))?;
     version
         .applied()
         .then_some(Reply::Nothing)

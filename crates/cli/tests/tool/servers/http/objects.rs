@@ -546,7 +546,7 @@ fn an_idempotency_key_holds_across_gateways_and_is_refused_where_it_would_not() 
                 .ok()["offset"],
             0
         );
-        api.send("PUT /queues/q/jobs/k", 1)
+        api.ask("POST /queues/q/claims")
             .refused(400, "does not honour Idempotency-Key");
         api.ask("POST /locks/l/claims")
             .refused(400, "does not honour Idempotency-Key");
@@ -560,6 +560,40 @@ fn an_idempotency_key_holds_across_gateways_and_is_refused_where_it_would_not() 
         (items.as_array().unwrap().len(), &items[0]["headers"]),
         (1, &json!({ "shop": "Zürich" }))
     );
+    repeated_writes_undo_no_later_ones(&first, &second);
+}
+
+fn repeated_writes_undo_no_later_ones(first: &Api, second: &Api) {
+    for (path, query) in [
+        ("/maps/m/entries/a", ""),
+        ("/maps/m/entries/b", "?ttl_ms=3600000"),
+        ("/queues/q/jobs/a", ""),
+        ("/queues/q/jobs/b", "?delay_ms=3600000"),
+    ] {
+        let keyed = |api: &Api, line: &str| api.with(&format!("Idempotency-Key: {line}"));
+        let (put, get, delete) = (
+            format!("PUT {path}{query}"),
+            format!("GET {path}"),
+            format!("DELETE {path}"),
+        );
+        keyed(first, &put).send(&put, 1).ok();
+        keyed(first, &delete).ask(&delete).ok();
+        keyed(second, &put).send(&put, 1).ok();
+        keyed(second, &put)
+            .send(&put, 2)
+            .refused(409, "a different write");
+        first.ask(&get).refused(404, "");
+        first.send(&put, 3).ok();
+        keyed(second, &delete).ask(&delete).ok();
+        assert_eq!(first.ask(&get).ok(), 3, "{path}");
+    }
+    let conditional = first.with("Idempotency-Key: c").with("If-None-Match: *");
+    for _ in 0..2 {
+        conditional.send("PUT /queues/q/jobs/c", 1).ok();
+    }
+    conditional
+        .send("PUT /maps/m/entries/c", 1)
+        .refused(409, "with a condition");
 }
 
 // Guarantees: W1
