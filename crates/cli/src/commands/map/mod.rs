@@ -95,6 +95,9 @@ pub(crate) enum MapCommand {
         /// If this creates the key, remove it after this time [default: never]
         #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
         ttl: Option<Duration>,
+        /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers, and a map of integers.
+        #[arg(long, conflicts_with = "ttl", value_parser = crate::names::parse)]
+        id: Option<String>,
     },
     /// Remove a key. Fails if it is not there.
     Rm {
@@ -114,6 +117,9 @@ pub(crate) enum MapCommand {
             allow_hyphen_values = true
         )]
         if_value: Option<String>,
+        /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers.
+        #[arg(long, conflicts_with_all = ["prefix", "if_value"], value_parser = crate::names::parse)]
+        id: Option<String>,
     },
     /// Print all entries, one per line, as a tab-separated key and value.
     Ls {
@@ -199,6 +205,9 @@ pub(crate) struct SetArgs {
     /// Set the key only if it is absent. Otherwise exit with code 4.
     #[arg(long, conflicts_with = "if_value")]
     if_absent: bool,
+    /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers.
+    #[arg(long, conflicts_with_all = ["if_value", "if_absent"], value_parser = crate::names::parse)]
+    id: Option<String>,
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, &'static str> {
@@ -300,13 +309,15 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
             key,
             number,
             ttl,
-        } => write::add(map, key, number, *ttl).await,
+            id,
+        } => write::add(map, key, number, *ttl, id.as_deref()).await,
         MapCommand::Rm {
             map,
             key: Some(key),
             if_value,
+            id,
             ..
-        } => write::remove(map, key, if_value.as_deref()).await,
+        } => write::remove(map, key, if_value.as_deref(), id.as_deref()).await,
         MapCommand::Rm { map, prefix, .. } => {
             let prefix = prefix.as_deref().expect("clap requires a key or a prefix");
             write::remove_prefix(map, prefix).await

@@ -61,6 +61,11 @@ fn only_the_operator_raises_the_level_after_which_servers_keep_corrected_keys() 
     };
     open_in_program();
     assert_eq!(first_floor(), ["1"]);
+    shell.fails(
+        &format!(r#"map rm {CLIENT} stock {{"Floor":{{"number":1}}}} --id a"#),
+        1,
+        "needs servers at feature level 2",
+    );
 
     let mut others = ["b", "c"].map(|name| server(&shell, name, 3));
     for (name, spare) in ["b", "c"].iter().zip(&others) {

@@ -59,4 +59,40 @@ fn a_server_without_a_role_lists_exports_drops_and_imports_its_objects() {
         shell.output(&format!("map get {CLIENT} prices tea")),
         ["250"]
     );
+    writes_with_an_id_take_effect_once(&shell);
+}
+
+fn writes_with_an_id_take_effect_once(shell: &Shell) {
+    for (line, printed) in [
+        ("map set counts k 1 --type u64 --id a", ""),
+        ("map add counts k --id b", "2"),
+        ("map rm counts k --id c", ""),
+        ("queue push jobs job --id d", ""),
+        ("queue push jobs job --key k --id e", ""),
+    ]
+    .repeat(2)
+    {
+        assert_eq!(
+            shell.output(&format!("{line} {CLIENT}")).concat(),
+            printed,
+            "{line}"
+        );
+    }
+    assert_eq!(shell.output(&format!("queue ls {CLIENT} jobs")).len(), 2);
+    for (line, code, text) in [
+        ("map set counts k 2 --id b", 1, "a different write"),
+        ("map add counts k --id c", 1, "a different write"),
+        ("map rm counts k --id a", 1, "a different write"),
+        ("map add prices tea --id f", 2, "a map of integers"),
+        ("map add counts k --ttl 1 --id f", 2, "cannot be used with"),
+        (
+            "map set counts k 1 --if-absent --id f",
+            2,
+            "cannot be used with",
+        ),
+        ("map rm counts --prefix k --id f", 2, "cannot be used with"),
+        ("queue push jobs one two --id f", 2, "--id takes one job"),
+    ] {
+        shell.fails(&format!("{line} {CLIENT}"), code, text);
+    }
 }
