@@ -13,7 +13,8 @@ use {
             },
         },
         groups::{
-            ConsensusConfig, Groups, keeping::Custody, naming::TOPIC_PREFIX, secrets::GroupSecret,
+            ConsensusConfig, Groups, keeping::HostingMode, naming::TOPIC_PREFIX,
+            secrets::GroupSecret,
         },
         network::keepers::Refusal,
         tickets::TicketValidator,
@@ -76,10 +77,10 @@ pub(crate) trait Visitor {
 }
 
 impl Opening {
-    pub(crate) fn custody(&self, groups: &Groups, of: &str) -> Custody {
+    pub(crate) fn hosting_mode(&self, groups: &Groups, of: &str) -> HostingMode {
         let config = &self.config;
         if config.is_without_keepers || !groups.has_role() {
-            return Custody::Exempt;
+            return HostingMode::Exempt;
         }
         let signatures =
             |all: &[Arc<dyn TicketValidator>]| all.iter().map(TicketValidator::signature).collect();
@@ -99,7 +100,7 @@ impl Opening {
             predecessors: self.predecessors(),
         };
         let bytes = postcard::to_allocvec(&description).expect("numbers and text can be encoded");
-        Custody::Described(bytes.into())
+        HostingMode::Described(bytes.into())
     }
 }
 

@@ -318,7 +318,7 @@ impl core::error::Error for Mismatch {}
 
 /// The reason a write was rejected before submission.
 #[derive(Clone, Debug)]
-pub(super) enum Refusal {
+pub(super) enum WriteRejection {
     Encoding(EncodeError),
     TooLarge { bytes: usize, max: usize },
     OtherType(Mismatch),
@@ -327,13 +327,13 @@ pub(super) enum Refusal {
     UnknownFields(String),
 }
 
-impl From<Refusal> for Error<()> {
-    fn from(refusal: Refusal) -> Self {
+impl From<WriteRejection> for Error<()> {
+    fn from(refusal: WriteRejection) -> Self {
         refusal.error(())
     }
 }
 
-impl Refusal {
+impl WriteRejection {
     /// Returns the cause in words that quote none of the program's data.
     pub(super) const fn cause(&self) -> &'static str {
         match self {

@@ -6,8 +6,8 @@
 use {
     super::{
         Key,
-        error::Refusal,
-        reading::Access,
+        error::WriteRejection,
+        reading::ContentAccess,
         state::{Item, State, Tabled},
         value::Encoded,
     },
@@ -18,12 +18,12 @@ use {
 /// Encodes the keys of one write.
 pub(super) struct Keys<'a, S, K> {
     /// `None` if keys are compared by their bytes.
-    replica: Option<&'a Access<S>>,
+    replica: Option<&'a ContentAccess<S>>,
     /// The write's keys that are not stored yet.
     new: HashSet<&'a K>,
 }
 
-impl<S: State + Tabled> Access<S> {
+impl<S: State + Tabled> ContentAccess<S> {
     pub(super) fn keys<K: Key>(&self) -> Keys<'_, S, K> {
         Keys {
             replica: (!has_one_encoding::<K>()).then_some(self),
@@ -32,12 +32,12 @@ impl<S: State + Tabled> Access<S> {
     }
 
     /// Encodes the only key of a write.
-    pub(super) fn encode_key<K: Key>(&self, key: &K) -> Result<Encoded, Refusal> {
+    pub(super) fn encode_key<K: Key>(&self, key: &K) -> Result<Encoded, WriteRejection> {
         self.keys().append(Encoded::default(), key)
     }
 
     /// Encodes the keys that remove every entry whose key equals one of `keys`.
-    pub(super) fn encode_removed<K: Key>(&self, keys: &[K]) -> Result<Encoded, Refusal> {
+    pub(super) fn encode_removed<K: Key>(&self, keys: &[K]) -> Result<Encoded, WriteRejection> {
         let mut encoder = self.keys();
         keys.iter().try_fold(Encoded::default(), |encoded, key| {
             let encoded = encoder.append(encoded, key)?;
@@ -57,7 +57,11 @@ impl<'a, S: State + Tabled, K: Key> Keys<'a, S, K> {
         }
     }
 
-    pub(super) fn append(&mut self, encoded: Encoded, key: &'a K) -> Result<Encoded, Refusal> {
+    pub(super) fn append(
+        &mut self,
+        encoded: Encoded,
+        key: &'a K,
+    ) -> Result<Encoded, WriteRejection> {
         if self.replica.is_none() {
             return encoded.key(key);
         }

@@ -7,8 +7,8 @@
 use {
     super::{
         MAX_VALUE_BYTES, Value,
-        error::Refusal,
-        reading::{Access, unreadable::Place},
+        error::WriteRejection,
+        reading::{ContentAccess, unreadable::Place},
         state::{Fingerprint, Item, State},
         value::Encoded,
     },
@@ -20,7 +20,7 @@ use {
     std::sync::Arc,
 };
 
-pub(super) fn encode<V: Value>(value: &V) -> Result<Vec<u8>, Refusal> {
+pub(super) fn encode<V: Value>(value: &V) -> Result<Vec<u8>, WriteRejection> {
     Ok(Encoded::default().value(value)?.nth(0).to_vec())
 }
 
@@ -48,20 +48,20 @@ impl Original {
         &self.as_read
     }
 
-    pub(super) fn refusal(&self, why: impl Display) -> Refusal {
+    pub(super) fn refusal(&self, why: impl Display) -> WriteRejection {
         let subject = self.place.subject(self.item.key());
-        Refusal::UnknownFields(format!("{subject} has such fields, and {why}"))
+        WriteRejection::UnknownFields(format!("{subject} has such fields, and {why}"))
     }
 }
 
-impl<S: State> Access<S> {
+impl<S: State> ContentAccess<S> {
     /// Encodes the expected value of a compare-exchange, which compares bytes. If `stored` is the
     /// same value in another encoding, returns the stored bytes so that the two still match.
     pub(super) fn expected<V: Value>(
         &self,
         stored: Option<(Fingerprint, &[u8])>,
         value: Option<&V>,
-    ) -> Result<Option<Vec<u8>>, Refusal> {
+    ) -> Result<Option<Vec<u8>>, WriteRejection> {
         let Some(mut expected) = value.map(encode).transpose()? else {
             return Ok(None);
         };
@@ -80,7 +80,7 @@ impl<S: State> Access<S> {
     }
 
     /// Encodes the condition that `stored` is `value`. If it holds on this replica, also returns
-    /// the original for [`Access::replacement`].
+    /// the original for [`ContentAccess::replacement`].
     ///
     /// Fails if `stored` is unreadable, because a program that retries could never match it.
     pub(super) fn condition<V: Value>(
@@ -88,7 +88,7 @@ impl<S: State> Access<S> {
         place: Place,
         stored: Option<&Item>,
         value: Option<&V>,
-    ) -> Result<(Option<Vec<u8>>, Option<Original>), Refusal> {
+    ) -> Result<(Option<Vec<u8>>, Option<Original>), WriteRejection> {
         let expected = self.expected(stored.map(|item| (item.schema(), item.value())), value)?;
         let original = match (stored, value) {
             (Some(item), Some(value)) if expected.as_deref() == Some(item.value()) => {
@@ -96,7 +96,7 @@ impl<S: State> Access<S> {
             }
             (Some(item), _) => {
                 self.try_value::<V>(place, item)
-                    .map_err(Refusal::Unreadable)?;
+                    .map_err(WriteRejection::Unreadable)?;
                 None
             }
             (None, _) => None,
@@ -110,7 +110,7 @@ impl<S: State> Access<S> {
         stored: Option<&Item>,
         expected: Option<&V>,
         new: Option<&V>,
-    ) -> Result<Exchange, Refusal> {
+    ) -> Result<Exchange, WriteRejection> {
         let (expected, original) = self.condition(place, stored, expected)?;
         let new = new.map(|new| self.replacement(original.as_ref(), new));
         let new = new.transpose()?;
@@ -123,10 +123,12 @@ impl<S: State> Access<S> {
         place: Place,
         stored: Option<&Item>,
         change: impl FnOnce(Option<V>) -> Option<V>,
-    ) -> Result<(Option<V>, Exchange), Refusal> {
+    ) -> Result<(Option<V>, Exchange), WriteRejection> {
         let (current, original) = match stored {
             Some(item) => {
-                let current = self.try_value(place, item).map_err(Refusal::Unreadable)?;
+                let current = self
+                    .try_value(place, item)
+                    .map_err(WriteRejection::Unreadable)?;
                 let original = self.original(place, item, &current)?;
                 (Some(current), original)
             }
@@ -148,7 +150,7 @@ impl<S: State> Access<S> {
         place: Place,
         item: &Item,
         read: &V,
-    ) -> Result<Option<Original>, Refusal> {
+    ) -> Result<Option<Original>, WriteRejection> {
         let writer = {
             let schemas = &self.store.read().schemas;
             let declared = schemas
@@ -176,7 +178,7 @@ impl<S: State> Access<S> {
         &self,
         original: Option<&Original>,
         new: &V,
-    ) -> Result<Vec<u8>, Refusal> {
+    ) -> Result<Vec<u8>, WriteRejection> {
         let new = encode(new)?;
         let Some(original) = original else {
             return Ok(new);
@@ -192,7 +194,7 @@ impl<S: State> Access<S> {
         };
         match stored.keep_unknown::<V>(&original.as_read, &new, &versions) {
             Ok(None) => Ok(new),
-            Ok(Some(merged)) if merged.len() > MAX_VALUE_BYTES => Err(Refusal::TooLarge {
+            Ok(Some(merged)) if merged.len() > MAX_VALUE_BYTES => Err(WriteRejection::TooLarge {
                 bytes: merged.len(),
                 max: MAX_VALUE_BYTES,
             }),
@@ -208,12 +210,14 @@ impl<S: State> Access<S> {
         place: Place,
         key: &[u8],
         stored: impl FnOnce(&S) -> Option<&Item>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), WriteRejection> {
         if self.is_lossy || !self.reader.hidden.contains(key) {
             return Ok(());
         }
         let stored = stored(&self.store.read().state).cloned();
         let read = stored.map(|item| self.try_value::<V>(place, &item));
-        read.transpose().map(drop).map_err(Refusal::Unreadable)
+        read.transpose()
+            .map(drop)
+            .map_err(WriteRejection::Unreadable)
     }
 }

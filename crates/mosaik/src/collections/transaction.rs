@@ -4,9 +4,9 @@ use {
     super::{
         Error, Key, Value, Version,
         client::Remote,
-        error::Refusal,
+        error::WriteRejection,
         keys::Keys,
-        reading::{Access, unreadable::Place},
+        reading::{ContentAccess, unreadable::Place},
         replacing::{Original, encode},
         replicated::Replicated,
         state::{Edit, Entry, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
@@ -149,9 +149,9 @@ impl<K: Key, V: Value> Transaction<K, V> {
 
     fn encode(
         &self,
-        map: &Access<Keyed<MapKind>>,
+        map: &ContentAccess<Keyed<MapKind>>,
         stored: impl Iterator<Item = Option<Item>>,
-    ) -> Result<Encodings, Refusal> {
+    ) -> Result<Encodings, WriteRejection> {
         let place = Place::key::<K>();
         let mut keys = self.keys();
         let mut expected = Vec::with_capacity(self.expected.len());
@@ -201,7 +201,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
     fn removed<'o>(
         &self,
         originals: &'o BTreeMap<Vec<u8>, Original>,
-    ) -> Result<Moved<'o>, Refusal> {
+    ) -> Result<Moved<'o>, WriteRejection> {
         let (mut removed, mut keys) = (Moved::new(), self.keys());
         for (key, ..) in self.changes.iter().filter(|(_, value, _)| value.is_none()) {
             if let Some(original) = originals.get(keys.append(Encoded::default(), key)?.nth(0)) {
@@ -219,7 +219,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
 type Moved<'o> = BTreeMap<&'o [u8], Vec<&'o Original>>;
 
 /// Returns the removed value that an inserted `value` is a copy of, if any.
-fn source<'o>(moved: &Moved<'o>, value: &[u8]) -> Result<Option<&'o Original>, Refusal> {
+fn source<'o>(moved: &Moved<'o>, value: &[u8]) -> Result<Option<&'o Original>, WriteRejection> {
     let Some((first, others)) = moved.get(value).and_then(|all| all.split_first()) else {
         return Ok(None);
     };

@@ -1,7 +1,7 @@
 //! The [`Value`], [`Key`] and [`OrderedKey`] traits, and their encoding.
 
 use {
-    super::error::Refusal,
+    super::error::WriteRejection,
     crate::primitives::Datum,
     bytes::BytesMut,
     core::hash::Hash,
@@ -77,29 +77,34 @@ impl Default for Encoded {
 }
 
 impl Encoded {
-    fn push<D: Datum>(&mut self, datum: &D, audience: Audience, max: usize) -> Result<(), Refusal> {
+    fn push<D: Datum>(
+        &mut self,
+        datum: &D,
+        audience: Audience,
+        max: usize,
+    ) -> Result<(), WriteRejection> {
         let start = self.bytes.len();
         datum
             .encode_for(audience, &mut self.bytes)
             .map_err(|error| {
                 tracing::warn!(why = %datum.why_refused(), "a value cannot be encoded");
-                Refusal::Encoding(error)
+                WriteRejection::Encoding(error)
             })?;
         let written = &self.bytes[start..];
         if written.len() > max {
             let bytes = written.len();
-            return Err(Refusal::TooLarge { bytes, max });
+            return Err(WriteRejection::TooLarge { bytes, max });
         }
         // Reject a value that cannot be decoded from its own encoding, as no node could read it.
         D::reads_back(written).map_err(|why| {
             tracing::warn!(%why, "a value cannot be read back from its own bytes");
-            Refusal::Encoding(EncodeError::SerdeSerCustom)
+            WriteRejection::Encoding(EncodeError::SerdeSerCustom)
         })?;
         self.ends.push(self.bytes.len());
         Ok(())
     }
 
-    pub(super) fn key<K: Key>(mut self, key: &K) -> Result<Self, Refusal> {
+    pub(super) fn key<K: Key>(mut self, key: &K) -> Result<Self, WriteRejection> {
         self.push(key, Audience::Bytewise, MAX_KEY_BYTES)
             .map(|()| self)
     }
@@ -111,7 +116,7 @@ impl Encoded {
         self
     }
 
-    pub(super) fn value<V: Value>(mut self, value: &V) -> Result<Self, Refusal> {
+    pub(super) fn value<V: Value>(mut self, value: &V) -> Result<Self, WriteRejection> {
         self.push(value, Audience::Anyone, MAX_VALUE_BYTES)
             .map(|()| self)
     }

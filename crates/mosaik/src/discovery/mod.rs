@@ -78,7 +78,7 @@ pub use {
 };
 pub(crate) use {
     bootstrap::{
-        dht::Access as DhtAccess,
+        dht::DhtAccess,
         rendezvous::{Holdings, Presence},
     },
     config::Validators,

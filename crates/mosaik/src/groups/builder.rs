@@ -5,7 +5,7 @@ use {
         config::GroupConfig,
         consensus::ConsensusConfig,
         handle::Group,
-        keeping::Custody,
+        keeping::HostingMode,
         key::GroupKey,
         log_store::{InMemoryLogStore, Storage},
         machine::{NoOp, StateMachine},
@@ -38,7 +38,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     name: Option<Arc<str>>,
     kind: Option<Arc<str>>,
     types: [String; 2],
-    custody: Custody,
+    hosting_mode: HostingMode,
     naming: Naming,
 }
 
@@ -60,7 +60,7 @@ impl<'g> GroupBuilder<'g> {
             name: None,
             kind: None,
             types: Default::default(),
-            custody: Custody::default(),
+            hosting_mode: HostingMode::default(),
             naming: Naming::default(),
         }
     }
@@ -84,7 +84,7 @@ impl<'g> GroupBuilder<'g> {
             name: self.name,
             kind: self.kind,
             types: self.types,
-            custody: self.custody,
+            hosting_mode: self.hosting_mode,
             naming: self.naming,
         }
     }
@@ -140,7 +140,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             name: self.name,
             kind: self.kind,
             types: self.types,
-            custody: self.custody,
+            hosting_mode: self.hosting_mode,
             naming: self.naming,
         }
     }
@@ -183,7 +183,7 @@ impl<S, M> GroupBuilder<'_, S, M> {
     /// Exempts the group from this node's [role](crate::keepers::Role): its writers found it and vote,
     /// and the promises of keepers do not apply. Set this on all members that have a role.
     pub fn without_keepers(self) -> Self {
-        self.with_custody(Custody::Exempt)
+        self.with_hosting_mode(HostingMode::Exempt)
     }
 
     pub(crate) fn with_naming(mut self, naming: Naming) -> Self {
@@ -191,8 +191,8 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
-    pub(crate) fn with_custody(mut self, custody: Custody) -> Self {
-        self.custody = custody;
+    pub(crate) fn with_hosting_mode(mut self, hosting_mode: HostingMode) -> Self {
+        self.hosting_mode = hosting_mode;
         self
     }
 
@@ -247,7 +247,7 @@ where
             .with_labels(self.name, self.kind)
             .with_types(self.types)
             .with_gate(gate);
-        config.custody = self.custody;
+        config.hosting_mode = self.hosting_mode;
         config.naming = self.naming;
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)

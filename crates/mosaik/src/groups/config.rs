@@ -3,7 +3,7 @@
 use {
     super::{
         consensus::ConsensusConfig,
-        keeping::Custody,
+        keeping::HostingMode,
         key::GroupKey,
         machine::StateMachine,
         naming::Naming,
@@ -115,7 +115,7 @@ pub struct GroupConfig {
     types: [String; 2],
     /// The shape of the commands, unless they have an encoding of their own.
     pub(super) commands: fn() -> Option<Arc<Shape>>,
-    pub(crate) custody: Custody,
+    pub(crate) hosting_mode: HostingMode,
     pub(crate) naming: Naming,
 }
 
@@ -148,7 +148,7 @@ impl GroupConfig {
             kind: PROGRAMS.into(),
             types: Default::default(),
             commands: M::Command::positional_shape,
-            custody: Custody::default(),
+            hosting_mode: HostingMode::default(),
             naming: Naming::default(),
         };
         config.id = config.id_with(&config.consensus);
@@ -183,7 +183,7 @@ impl GroupConfig {
 
     /// Returns whether the group runs a program's own state machine.
     pub(crate) fn is_programs(&self) -> bool {
-        *self.kind == *PROGRAMS && !matches!(self.custody, Custody::Registry(_))
+        *self.kind == *PROGRAMS && !matches!(self.hosting_mode, HostingMode::Registry(_))
     }
 
     /// Returns the ids that compatible value types give this collection, each with the difference.

@@ -1,12 +1,13 @@
 //! [`Grants`]: applies a node's credentials to one group under keepers (ADR 50).
 //!
-//! Clients bond only with servers. To a server, they are read-only members whose commands are checked one by one.
+//! Clients bond only with servers. To a server, they are read-only members whose commands are
+//! checked one by one.
 
 use {
     super::{
         GroupConfig,
-        keeping::{Custody, NodeRole},
-        terms::{Side, Verdict},
+        keeping::{HostingMode, NodeRole},
+        peer_policy::{Side, Verdict},
     },
     crate::{
         credentials::{Access, Refused},
@@ -23,22 +24,24 @@ pub(crate) struct Grants {
     target: Target,
     /// Replaces a nameless `target` once the registry has the name.
     named: OnceLock<Target>,
-    /// On a client, the room that a server has last stated.
+    /// On a client, how many bytes one write may add, as a server last stated.
     room: Mutex<Option<u64>>,
     is_client: bool,
     /// On a client, the commands that the servers would discard without an answer.
     refusals: Mutex<Vec<(Need, String)>>,
-    /// Whether a server has stated those. Fires when they change.
+    /// Whether a server has sent `refusals`. Notifies when they change.
     pub(crate) are_known: watch::Sender<bool>,
 }
 
 impl Grants {
     pub(super) fn new(role: &NodeRole, config: &GroupConfig) -> Option<Self> {
         let access = role.access.clone()?;
-        let target = match &config.custody {
-            Custody::Described(description) => Target::described(config.group_id(), description),
-            Custody::Embedded => Target::nameless(config.group_id()),
-            Custody::Registry(_) | Custody::Exempt => return None,
+        let target = match &config.hosting_mode {
+            HostingMode::Described(description) => {
+                Target::described(config.group_id(), description)
+            }
+            HostingMode::Embedded => Target::nameless(config.group_id()),
+            HostingMode::Registry(_) | HostingMode::Exempt => return None,
         };
         Some(Self {
             access,
@@ -77,13 +80,13 @@ impl Grants {
         room.is_none_or(|room| bytes as u64 <= room)
     }
 
-    /// Returns whether it counts that the peer lists the group, or has its key.
+    /// Returns whether to believe a peer that advertises the group, or has its key.
     pub(super) fn heeds(&self, peer: &PeerEntry) -> bool {
         self.access.trusts(peer)
             || !self.is_client && self.access.preview(peer, Need::Read, self.target()).is_ok()
     }
 
-    pub(super) fn judge(&self, peer: &PeerEntry, side: Option<Side>) -> Verdict {
+    pub(super) fn bond_verdict(&self, peer: &PeerEntry, side: Option<Side>) -> Verdict {
         if self.is_client || self.access.is_server(peer) {
             return if self.access.trusts(peer) {
                 Verdict::Bond
@@ -94,7 +97,7 @@ impl Grants {
         let checked = self.access.check(peer, Need::Read, self.target());
         match checked.and_then(|()| {
             self.access
-                .check_replica(peer, side.is_some_and(|it| !it.is_keeper))
+                .check_replica(peer, side.is_some_and(|side| !side.is_keeper))
         }) {
             Ok(()) => Verdict::Bond,
             Err(Refused::Unconfirmed) => Verdict::Later,
@@ -114,7 +117,7 @@ impl Grants {
         let is_changed = *self.refusals.lock() != refusals;
         *self.refusals.lock() = refusals;
         self.are_known
-            .send_if_modified(|it| !core::mem::replace(it, true) || is_changed);
+            .send_if_modified(|are_known| !core::mem::replace(are_known, true) || is_changed);
     }
 
     pub(crate) fn refusal(&self, need: Need) -> Option<String> {

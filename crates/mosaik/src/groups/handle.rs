@@ -8,7 +8,7 @@ use {
         config::GroupConfig,
         cursor::Cursor,
         driver::{
-            Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot,
+            Action, Command, ErasedQuery, Inbox, InboxError, Propose, Reply, Settled, Slot,
             proposing::results::{Filled, ResultSlot},
             setup::Shared,
         },
@@ -393,7 +393,7 @@ impl<M: StateMachine> Group<M> {
         answer
     }
 
-    fn fail_query(refusal: Refusal, command: Command) {
+    fn fail_query(refusal: InboxError, command: Command) {
         let Command::Read { question, .. } = command else {
             return;
         };
@@ -401,8 +401,8 @@ impl<M: StateMachine> Group<M> {
             return;
         };
         asked.fail(|query| match refusal {
-            Refusal::Overloaded => QueryError::Overloaded(query),
-            Refusal::Closed => QueryError::GroupTerminated,
+            InboxError::Overloaded => QueryError::Overloaded(query),
+            InboxError::Closed => QueryError::GroupTerminated,
         });
     }
 
@@ -435,8 +435,8 @@ impl<M: StateMachine> Group<M> {
                 let sent = self.0.inbox.ask(Command::Propose(propose), bytes);
                 sent.map(|()| settled)
                     .map_err(|(refusal, _)| match refusal {
-                        Refusal::Overloaded => NotSent::Overloaded,
-                        Refusal::Closed => NotSent::Closed,
+                        InboxError::Overloaded => NotSent::Overloaded,
+                        InboxError::Closed => NotSent::Closed,
                     })
             }
             Err(not_sent) => Err(not_sent),

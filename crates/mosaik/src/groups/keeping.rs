@@ -6,7 +6,7 @@ use {
         driver::{peer_key, setup::Shared},
         grants::Grants,
         leading::Leading,
-        terms::{Intent, Terms},
+        peer_policy::{Intent, PeerPolicy},
     },
     crate::{
         credentials::Access,
@@ -26,7 +26,7 @@ use {
 
 /// How a group is kept if its node has a role. Not part of the group's id.
 #[derive(Clone, Default)]
-pub(crate) enum Custody {
+pub(crate) enum HostingMode {
     /// By keepers whose programs join the group.
     #[default]
     Embedded,
@@ -52,7 +52,8 @@ pub(crate) struct Signals {
     pub(crate) requested: Notify,
 }
 
-/// What lower layers need from the topic that a group holds. `keepers/topics/replica.rs` implements it.
+/// What lower layers need from the topic that a group holds. `keepers/topics/replica.rs` implements
+/// it.
 pub(crate) trait HeldTopic: Send + Sync {
     /// Locks the group's status.
     fn report(&self, group: &Shared) -> TopicReport;
@@ -71,11 +72,11 @@ pub(crate) trait HeldTopic: Send + Sync {
 const MAX_REQUESTS: usize = 64;
 
 /// The state of a group under keepers.
-pub(crate) struct Kept {
+pub(crate) struct RoleState {
     pub(crate) is_client: bool,
     /// Set if the node has credentials.
     pub(crate) grants: Option<Grants>,
-    /// What the core is to know.
+    /// The list of keepers and the bootstrap rule, for the consensus core.
     pub(crate) keeping: Mutex<Keeping>,
     /// The latest genesis that the core wants recorded.
     pub(crate) genesis: Mutex<Option<Bytes>>,
@@ -83,9 +84,9 @@ pub(crate) struct Kept {
     pub(crate) ask_at: Mutex<Instant>,
     /// Since when each kind of problem has lasted, so that passing ones are not reported.
     pub(crate) troubled: Mutex<HashMap<&'static str, Instant>>,
-    /// `None` until the role's task has seen the group, which bonds with no peer meanwhile.
-    pub(crate) terms: Mutex<Option<Terms>>,
-    /// What peers want beyond the terms.
+    /// `None` until the role's task has seen the group. Until then, the group bonds with no peer.
+    pub(crate) peer_policy: Mutex<Option<PeerPolicy>>,
+    /// The peers that wait for more rights than the policy gives them.
     pub(crate) requests: Mutex<BTreeMap<PeerId, Intent>>,
     pub(crate) leading: Mutex<Leading>,
     pub(crate) is_dropped: AtomicBool,
@@ -94,14 +95,14 @@ pub(crate) struct Kept {
     signals: Arc<Signals>,
 }
 
-impl Kept {
+impl RoleState {
     pub(super) fn new(role: &NodeRole, config: &GroupConfig) -> Option<Self> {
         let mut keeping = Keeping::default();
         keeping.is_client = role.is_client;
-        match &config.custody {
-            Custody::Exempt => return None,
-            Custody::Registry(of) => keeping.registry_of = Some(*of),
-            Custody::Embedded | Custody::Described(_) => {}
+        match &config.hosting_mode {
+            HostingMode::Exempt => return None,
+            HostingMode::Registry(of) => keeping.registry_of = Some(*of),
+            HostingMode::Embedded | HostingMode::Described(_) => {}
         }
         Some(Self {
             is_client: role.is_client,
@@ -110,7 +111,7 @@ impl Kept {
             genesis: Mutex::default(),
             ask_at: Mutex::new(Instant::now()),
             troubled: Mutex::default(),
-            terms: Mutex::default(),
+            peer_policy: Mutex::default(),
             requests: Mutex::default(),
             leading: Mutex::default(),
             is_dropped: false.into(),
@@ -143,8 +144,8 @@ impl Shared {
         }
     }
 
-    pub(crate) fn terms(&self) -> Option<Terms> {
-        *self.kept.as_ref()?.terms.lock()
+    pub(crate) fn peer_policy(&self) -> Option<PeerPolicy> {
+        *self.kept.as_ref()?.peer_policy.lock()
     }
 
     pub(crate) fn grants(&self) -> Option<&Grants> {

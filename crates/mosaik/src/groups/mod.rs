@@ -39,7 +39,7 @@ mod manage;
 mod metrics;
 pub(crate) mod naming;
 pub(crate) mod origins;
-pub(crate) mod patrol;
+pub(crate) mod peer_policy;
 mod query;
 pub(crate) mod records;
 mod registry;
@@ -48,8 +48,8 @@ pub(crate) mod secrets;
 mod stall;
 mod status;
 mod store;
+pub(crate) mod sweep;
 mod sync;
-pub(crate) mod terms;
 mod watcher;
 mod when;
 

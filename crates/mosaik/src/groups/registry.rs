@@ -18,17 +18,17 @@ use {
         },
         error::Halted,
         handle::{Group, Inner as GroupInner},
-        keeping::{Kept, NodeRole, Signals},
+        keeping::{NodeRole, RoleState, Signals},
         key::GroupKey,
         log_store::Storage,
         machine::{LeadershipPreference, StateMachine},
         manage::ManageError,
         metrics::Metrics,
-        patrol::{Changes, Scope},
         replica::{MachineFactory, Outlet, Replica},
         secrets,
         status::is_forming,
         store::{NodeStore, token_floor::TokenFloor},
+        sweep::{Changes, Scope},
         sync::LogReplaySync,
         when::When,
     },
@@ -538,7 +538,11 @@ impl Groups {
             label("network", &network),
             label("group", &id),
         ]));
-        shared.kept = self.0.role.get().and_then(|role| Kept::new(role, &config));
+        shared.kept = self
+            .0
+            .role
+            .get()
+            .and_then(|role| RoleState::new(role, &config));
         shared.changes = Some(self.0.changes.of(id));
         shared.predecessors = Mutex::new(config.naming.predecessors.clone());
         let shared = Arc::new(shared);

@@ -1,8 +1,9 @@
-//! Servers, and the roles that separate them from their clients. [`Cluster`] lists, drops, exports and imports their objects.
+//! Servers, and the roles that separate them from their clients. [`Cluster`] lists, drops, exports
+//! and imports their objects.
 //!
-//! Without a role, every writer of a group or collection votes. With roles, a fixed set of *keepers*
-//! votes, and *clients* start and stop without affecting any quorum. A role is part of no id, so an
-//! existing installation can adopt roles with all of its data.
+//! Without a role, every writer of a group or collection votes. With roles, a fixed set of
+//! *keepers* votes, and *clients* start and stop without affecting any quorum. A role is part of no
+//! id, so an existing installation can adopt roles with all of its data.
 //!
 //! ```
 //! use mosaik::{Network, collections::Map, keepers::{Role, Server}};

@@ -26,7 +26,8 @@ pub enum Start {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum WhenFull {
-    /// Keeps them at any age. Publishers get [`Error::Full`](super::Error::Full) when the topic has reached its size.
+    /// Keeps them at any age. Publishers get [`Error::Full`](super::Error::Full) when the topic has
+    /// reached its size.
     #[default]
     Refuse,
     /// Removes them like other items. The group gets [`Error::Gap`](super::Error::Gap).
@@ -35,15 +36,16 @@ pub enum WhenFull {
 
 /// A topic's retention and access rules. Neither is part of its id.
 ///
-/// The first publisher or worker that states a limit sets it, and the one that creates the topic sets the
-/// access rules. After that, only [`Topic::configure`](super::Topic::configure) changes them.
+/// The first publisher or worker that states a limit sets it, and the one that creates the topic
+/// sets the access rules. After that, only [`Topic::configure`](super::Topic::configure) changes
+/// them.
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Config(pub(super) Settings);
 
 impl Config {
-    /// Sets the size beyond which the oldest items are removed, from 1 KiB to 1 TiB. Each item counts with its
-    /// key and 31 more bytes. Default: 1 GiB.
+    /// Sets the size beyond which the oldest items are removed, from 1 KiB to 1 TiB. Each item
+    /// counts with its key and 31 more bytes. Default: 1 GiB.
     pub const fn with_max_bytes(mut self, max: u64) -> Self {
         self.0.max_bytes = Some(max);
         self
@@ -55,7 +57,8 @@ impl Config {
         self
     }
 
-    /// Sets whether the limits spare unacknowledged items. Default: [`WhenFull::Refuse`], which does.
+    /// Sets whether the limits spare unacknowledged items. Default: [`WhenFull::Refuse`], which
+    /// does.
     pub const fn when_full(mut self, policy: WhenFull) -> Self {
         self.0.when_full = Some(match policy {
             WhenFull::Refuse => state::WhenFull::Refuse,
@@ -103,7 +106,8 @@ impl Config {
         self
     }
 
-    /// Requires a ticket for working in consumer groups, and for managing the topic. Without such a rule, every reader can acknowledge any group's items.
+    /// Requires a ticket for working in consumer groups, and for managing the topic. Without such a
+    /// rule, every reader can acknowledge any group's items.
     #[allow(
         clippy::needless_pass_by_value,
         reason = "all builders take their validators by value"

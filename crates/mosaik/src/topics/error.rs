@@ -7,8 +7,8 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Why an operation on a topic failed. Except after `Unknown` and `Closed`, the operation had no effect.
-/// Every handle remains usable after an error.
+/// Why an operation on a topic failed. Except after `Unknown` and `Closed`, the operation had no
+/// effect. Every handle remains usable after an error.
 // Programs may have stored these, so add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
@@ -68,10 +68,11 @@ pub enum Error {
         /// The decoder's message.
         reason: String,
     },
-    /// Items were removed before this reader or consumer group got them. The next call continues after them.
+    /// Items were removed before this reader or consumer group got them. The next call continues
+    /// after them.
     ///
-    /// If `missed` is 0, the topic was recovered, restored, or dropped and created again. Items that the reader has
-    /// returned may be gone, and offsets from `first` on may be used again.
+    /// If `missed` is 0, the topic was recovered, restored, or dropped and created again. Items
+    /// that the reader has returned may be gone, and offsets from `first` on may be used again.
     #[error("{}", gap(*missed, *first))]
     #[non_exhaustive]
     Gap {
@@ -87,7 +88,8 @@ pub enum Error {
         /// The offset that the next item will get.
         next: u64,
     },
-    /// The job's lease has ended, or its consumer group was reset. Another worker may have the item.
+    /// The job's lease has ended, or its consumer group was reset. Another worker may have the
+    /// item.
     #[error("the job is no longer leased to this worker")]
     Stale,
     /// No running keeper has an intact copy of some items.
@@ -110,7 +112,8 @@ pub enum Error {
         /// The limit.
         max: u64,
     },
-    /// The batch exceeds [`MAX_BATCH_ITEMS`](super::MAX_BATCH_ITEMS) or [`MAX_BATCH_BYTES`](super::MAX_BATCH_BYTES).
+    /// The batch exceeds [`MAX_BATCH_ITEMS`](super::MAX_BATCH_ITEMS) or
+    /// [`MAX_BATCH_BYTES`](super::MAX_BATCH_BYTES).
     #[error("a batch can have at most 8,192 items and 2 MiB")]
     BatchTooLarge,
     /// The item would be due after more than [`MAX_DELAY`](super::MAX_DELAY).

@@ -25,7 +25,7 @@ pub(crate) fn topic(bytes: &[u8]) -> bool {
     assert!(
         appended
             .iter()
-            .all(|it| verify(&it.records).0 == it.records.len())
+            .all(|part| verify(&part.records).0 == part.records.len())
     );
     [
         !appended.is_empty(),

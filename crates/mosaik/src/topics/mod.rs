@@ -1,7 +1,8 @@
 //! Topics: durable streams with replay and consumer groups.
 //!
-//! A topic is a log of items that the [servers](crate::keepers::Server) replicate on their disks. A [`Publisher`]
-//! appends to it, each [`Reader`] gets all items in order, and the [`Worker`]s of a consumer group share them.
+//! A topic is a log of items that the [servers](crate::keepers::Server) replicate on their disks. A
+//! [`Publisher`] appends to it, each [`Reader`] gets all items in order, and the [`Worker`]s of a
+//! consumer group share them.
 //!
 //! ```no_run
 //! use mosaik::topics::{Error, Start};
@@ -20,7 +21,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! With [`Value`](crate::dynamic::Value) as their item type, the same handles use a topic of any type.
+//! With [`Value`](crate::dynamic::Value) as their item type, the same handles use a topic of any
+//! type.
 
 pub(crate) mod client;
 mod config;
@@ -50,7 +52,8 @@ pub use {
 
 /// The largest encoded item.
 pub const MAX_ITEM_BYTES: usize = state::MAX_ITEM_BYTES;
-/// The limit on an item's headers. Each counts with its name, its value and two or three more bytes.
+/// The limit on an item's headers. Each counts with its name, its value and two or three more
+/// bytes.
 pub const MAX_HEADER_BYTES: usize = state::MAX_HEADER_BYTES;
 /// The most items in a [`Batch`].
 pub const MAX_BATCH_ITEMS: usize = state::MAX_BATCH;

@@ -66,9 +66,9 @@ pub(crate) async fn call(
     stamp: Option<Stamp>,
     call: Call,
 ) -> Result<(Option<Stamp>, Reply), CallError<Fault>> {
-    // A cluster that has an epoch has no server of 0.6.0.
+    // Keep a copy for a server of 0.6.0, unless the cluster has an epoch and so has no such server.
     let bare = stamp
-        .is_none_or(|it| it.epoch.time == 0)
+        .is_none_or(|stamp| stamp.epoch.time == 0)
         .then(|| call.clone());
     match (
         calls
@@ -187,7 +187,8 @@ impl Request {
         }
     }
 
-    /// Every write has a sequence number in a session.
+    /// Returns how the request may be repeated. Every write can be, because it has a sequence
+    /// number in a session.
     pub(crate) const fn repeat(&self) -> Repeat {
         if matches!(self.class(), Class::Write) {
             Repeat::Idempotently
@@ -277,7 +278,8 @@ pub(crate) enum Answer {
         at: Place,
         records: Bytes,
     },
-    /// A command's outcome, with the records that a claim has leased, or [the end](released::encode_end) before a publish.
+    /// A command's outcome, with the records that a claim has leased, or [the
+    /// end](released::encode_end) before a publish.
     Done(Outcome, Bytes),
     /// The consumer group has acknowledged every item.
     Drained,

@@ -1,4 +1,5 @@
-//! The registry's grants, limits and revocations, and the rule that decides a request by them (ADR 50).
+//! The registry's grants, limits and revocations, and the rule that decides a request by them (ADR
+//! 50).
 
 mod need;
 #[cfg(test)]
@@ -77,7 +78,8 @@ impl Grant {
         }
     }
 
-    /// Names another consumer group, or a prefix followed by `*`. Has no effect on other rights than [`Right::Work`].
+    /// Names another consumer group, or a prefix followed by `*`. Has no effect on other rights
+    /// than [`Right::Work`].
     #[must_use]
     pub fn with_group(mut self, group: &str) -> Self {
         if self.right == Right::Work {
@@ -103,7 +105,7 @@ pub fn option(name: impl fmt::Display, value: &str) -> String {
     let separator = if value.starts_with('-') { '=' } else { ' ' };
     if value
         .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "-_./:".contains(it))
+        .all(|character| character.is_ascii_alphanumeric() || "-_./:".contains(character))
     {
         return format!("--{name}{separator}{value}");
     }
@@ -127,7 +129,8 @@ impl Amount {
     };
 }
 
-/// Identifies credentials by 48 bits of their key. The other bits are the day after they expire, when a revocation can be forgotten.
+/// Identifies credentials by 48 bits of their key. The other bits are the day after they expire,
+/// when a revocation can be forgotten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Serial(pub [u8; 8]);
 
@@ -159,7 +162,8 @@ impl fmt::Display for Serial {
     }
 }
 
-/// The registry's log stores these. Released servers refuse all requests of a client whose type has a further variant.
+/// A change of the grants, as the registry's log stores it. Add no variant: released servers would
+/// refuse all requests of a client that has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     Grant(Vec<Grant>),
@@ -169,10 +173,12 @@ pub enum Change {
 }
 
 pub fn check_service(name: &str) -> Result<(), String> {
-    let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit();
+    let is_plain = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit();
     if name.len() <= MAX_SERVICE_BYTES
         && name.starts_with(is_plain)
-        && name.chars().all(|it| is_plain(it) || "-_.@".contains(it))
+        && name
+            .chars()
+            .all(|character| is_plain(character) || "-_.@".contains(character))
     {
         return Ok(());
     }
@@ -192,7 +198,7 @@ fn check_pattern(pattern: &str, max: usize) -> Result<(), String> {
     } else if pattern.strip_suffix('*').unwrap_or(pattern).contains('*') {
         "may have * only at its end"
     } else if pattern.trim() != pattern
-        || pattern.contains(|it: char| it.is_control() || it == '\u{feff}')
+        || pattern.contains(|character: char| character.is_control() || character == '\u{feff}')
     {
         "has a control character, a byte-order mark, or a space at one end"
     } else {
@@ -259,8 +265,8 @@ impl Grants {
         let rights = self
             .services
             .get(&grant.service)
-            .and_then(|it| it.get(&grant.objects));
-        rights.is_some_and(|it| it.contains(&(grant.right, grant.group.clone())))
+            .and_then(|patterns| patterns.get(&grant.objects));
+        rights.is_some_and(|rights| rights.contains(&(grant.right, grant.group.clone())))
     }
 
     /// Returns whether everything that `change` asks for is so already.
@@ -300,7 +306,7 @@ impl Grants {
                     .sum();
                 let new = grants
                     .iter()
-                    .filter(|it| matches!(change, Change::Grant(_)) && !self.has(it));
+                    .filter(|grant| matches!(change, Change::Grant(_)) && !self.has(grant));
                 at_most(known + new.count(), MAX_GRANTS, "grants; use prefixes")
             }
             Change::Limit(pattern, max) => {
@@ -319,7 +325,7 @@ impl Grants {
                 let others = self
                     .revoked
                     .iter()
-                    .filter(|it| *it != id && !it.has_expired(now));
+                    .filter(|serial| *serial != id && !serial.has_expired(now));
                 at_most(
                     others.count() + 1,
                     MAX_REVOKED,
@@ -334,23 +340,23 @@ impl Grants {
         (self.revision, self.epoch) = (now.max(self.revision.saturating_add(1)), epoch);
         match change {
             Change::Grant(grants) => {
-                for it in grants {
+                for grant in grants {
                     self.services
-                        .entry(it.service)
+                        .entry(grant.service)
                         .or_default()
-                        .entry(it.objects)
+                        .entry(grant.objects)
                         .or_default()
-                        .insert((it.right, it.group));
+                        .insert((grant.right, grant.group));
                 }
             }
             Change::Revoke(grants) => {
-                for it in grants {
+                for grant in grants {
                     if let Some(rights) = self
                         .services
-                        .get_mut(&it.service)
-                        .and_then(|all| all.get_mut(&it.objects))
+                        .get_mut(&grant.service)
+                        .and_then(|all| all.get_mut(&grant.objects))
                     {
-                        rights.remove(&(it.right, it.group));
+                        rights.remove(&(grant.right, grant.group));
                     }
                 }
                 self.services.retain(|_, patterns| {
@@ -361,9 +367,10 @@ impl Grants {
             Change::Limit(pattern, Amount::UNLIMITED) => drop(self.limits.remove(&pattern)),
             Change::Limit(pattern, max) => drop(self.limits.insert(pattern, max)),
             Change::RevokeCredentials(id) => {
-                // Only lack of room forgets revocations, so that a clock that is briefly ahead does not.
+                // Forget expired revocations only when the table is full, so that a clock that is
+                // briefly ahead loses none.
                 if self.revoked.len() == MAX_REVOKED {
-                    self.revoked.retain(|it| !it.has_expired(now));
+                    self.revoked.retain(|serial| !serial.has_expired(now));
                 }
                 self.revoked.insert(id);
             }

@@ -48,7 +48,7 @@ impl Stamp {
                 || planted("continues-any-generation"))
     }
 
-    /// Succeeds if a server with this stamp may answer a client that has `expected` other data, or the same.
+    /// Succeeds if a server with this stamp may answer a client that has `expected` the other one.
     pub fn meets(&self, expected: &Self, is_handshake: bool) -> Result<(), Refusal<NoObject>> {
         self.follows(expected)?;
         if is_handshake || self.continues(expected) {
@@ -128,8 +128,8 @@ impl Trust {
         self.is_pinned
     }
 
-    /// Returns the stamp for a request of the handle with this history. Fails if the handle needs a new handshake,
-    /// because another handle has seen a later epoch.
+    /// Returns the stamp for a request of the handle with this history. Fails if the handle needs a
+    /// new handshake, because another handle has seen a later epoch.
     pub fn expectation(
         &self,
         history: &History,
@@ -174,7 +174,7 @@ pub struct History {
 }
 
 impl History {
-    /// Follows a server's greeting, and returns whether the data has been replaced.
+    /// Adopts the stamp of a handshake, and returns whether the data has been replaced.
     pub fn greeted(&mut self, stamp: Option<Stamp>) -> bool {
         let is_reset = !self.answered(stamp);
         if is_reset {
@@ -186,7 +186,8 @@ impl History {
     /// Returns whether a reply is about this handle's data.
     pub fn answered(&mut self, stamp: Option<Stamp>) -> bool {
         let Some(mut stamp) = stamp else { return true };
-        // An object shows its generation from its first write on, and replies overtake each other.
+        // Keep the known generation if the reply has none. It may be a late reply from before the
+        // object's first write.
         let known = self.stamp.filter(|known| known.epoch.id == stamp.epoch.id);
         stamp.generation = stamp
             .generation
@@ -208,7 +209,7 @@ pub struct Identity {
     pub epoch: Epoch,
 }
 
-/// What other servers are to this one.
+/// How another server's cluster and epoch relate to this server's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Relation {
     Same,
@@ -247,7 +248,8 @@ impl Identity {
 }
 
 impl Relation {
-    /// Returns whether a server refuses new clients while such servers have a majority, and are in contact.
+    /// Returns whether a server refuses new clients while such servers have a majority, and are in
+    /// contact.
     pub fn suspends(self) -> bool {
         match self {
             Self::Same => false,

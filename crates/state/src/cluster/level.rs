@@ -7,7 +7,8 @@ use {
 
 /// A cluster's feature level. Servers propose no command and write no format above it.
 ///
-/// Applying a command must not depend on the level, because an object's log is not ordered with the registry's.
+/// Applying a command must not depend on the level, because an object's log is not ordered with the
+/// registry's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 pub struct Level(u8);
@@ -30,7 +31,8 @@ impl Default for Level {
     }
 }
 
-/// A later release's level cannot be decoded, so the registry stops on a server that lacks the level.
+/// A later release's level cannot be decoded, so the registry stops on a server that lacks the
+/// level.
 impl TryFrom<u8> for Level {
     type Error = String;
 

@@ -47,7 +47,8 @@ pub enum Output {
 pub struct Search {
     timing: Timing,
     unasked: VecDeque<usize>,
-    /// The servers from this one on are of younger clusters, and are asked only if all others are silent.
+    /// The servers from this one on are of younger clusters, and are asked only if all others are
+    /// silent.
     first_reserve: usize,
     pending: usize,
     ask_at: Instant,

@@ -1,7 +1,8 @@
 //! Decides which of a name's collections accepts writes.
 //!
-//! A collection loses its name only while it is sealed. The seal of a handover contains the name's revision, and is lifted only
-//! once the name has another revision. No other state is kept, so any server can take the next step.
+//! A collection loses its name only while it is sealed. The seal of a handover contains the name's
+//! revision, and is lifted only once the name has another revision. No other state is kept, so any
+//! server can take the next step.
 
 use {
     super::{Generation, namesakes::Summary},
@@ -55,17 +56,21 @@ pub fn seal(revision: Generation) -> Seal {
     ]))
 }
 
-/// Moves the name along a migration. An ancestry counts only if the predecessor's own seal confirms it, which took the right to write there.
+/// Moves the name along a migration. An ancestry counts only if the predecessor's own seal confirms
+/// it, which took the right to write there.
 pub fn follow(all: &[Namesake]) -> Option<Step> {
     all.iter()
-        .filter(|it| it.is_bound)
+        .filter(|collection| collection.is_bound)
         .find_map(|Namesake { summary: old, .. }| {
             let successor = old.succession.migration().map(|seal| seal.successor);
-            let new = all.iter().map(|it| &it.summary).find(|new| {
-                new.id != old.id
-                    && (Some(new.id) == successor || planted("trusts-ancestry"))
-                    && new.succession.ancestors().contains(&old.id)
-            })?;
+            let new = all
+                .iter()
+                .map(|collection| &collection.summary)
+                .find(|new| {
+                    new.id != old.id
+                        && (Some(new.id) == successor || planted("trusts-ancestry"))
+                        && new.succession.ancestors().contains(&old.id)
+                })?;
             Some(Step::Bind {
                 group: new.id,
                 released: vec![old.id],
@@ -88,7 +93,8 @@ pub fn next(own: &Namesake, all: &[Namesake], revision: Generation) -> Step {
         None => {}
     }
     let is_in_use = |other: &&Summary| match &other.succession.arrival {
-        // It opens only by sealing its predecessor.
+        // A migration from `group` does not block it, because the target opens only after sealing
+        // `group`.
         Some(arrival) if other.succession.is_arriving() => arrival.from != group,
         _ => {
             other.has_content && !planted("takes-any")
@@ -101,8 +107,8 @@ pub fn next(own: &Namesake, all: &[Namesake], revision: Generation) -> Step {
     };
     let holders = all
         .iter()
-        .filter(|it| it.is_bound && it.summary.id != group)
-        .map(|it| &it.summary);
+        .filter(|collection| collection.is_bound && collection.summary.id != group)
+        .map(|collection| &collection.summary);
     let (used, spare): (Vec<_>, Vec<_>) = holders.partition(is_in_use);
     // Both sides of a split name stay usable until an operator drops one.
     let blocks = |other: &&&Summary| {
@@ -133,7 +139,7 @@ pub fn next(own: &Namesake, all: &[Namesake], revision: Generation) -> Step {
     if !own.is_bound || !spare.is_empty() || is_leaving {
         return Step::Bind {
             group,
-            released: spare.iter().map(|it| it.id).collect(),
+            released: spare.iter().map(|other| other.id).collect(),
         };
     }
     succession

@@ -21,10 +21,10 @@ pub struct Summary {
     pub succession: Succession,
 }
 
-/// How a collection that accepts writes conflicts with a namesake.
+/// How a collection that accepts writes conflicts with another of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conflict {
-    /// The namesake is its successor, as after a restore.
+    /// The other collection is its successor, as after a restore.
     Stray,
     /// Both accept writes and have content.
     Split,
@@ -40,8 +40,8 @@ impl Summary {
         }
     }
 
-    /// Returns whether a client of `group` that migrates from `predecessors` would miss this collection's content.
-    /// `theirs` is the state of `group`, if that is open.
+    /// Returns whether a client of `group` that migrates from `predecessors` would miss this
+    /// collection's content. `theirs` is the state of `group`, if that is open.
     pub fn is_stranded_by(
         &self,
         group: &GroupId,
@@ -49,22 +49,23 @@ impl Summary {
         predecessors: &[GroupId],
     ) -> bool {
         let own = &self.succession;
-        // A migration reports on its own collections.
+        // Exempt the collections of a migration, which reports its own problems.
         let is_related = match theirs {
             Some(theirs) if theirs.migration().is_some() || own.is_migrating() => true,
             Some(theirs) if theirs.has_arrived() => theirs.ancestors().contains(&self.id),
             Some(_) if planted("checks-only-new") => true,
             _ => {
                 predecessors.contains(&self.id)
-                    || own
-                        .seal
-                        .is_some_and(|it| it.phase == Phase::Complete || planted("trusts-any-seal"))
+                    || own.seal.is_some_and(|seal| {
+                        seal.phase == Phase::Complete || planted("trusts-any-seal")
+                    })
             }
         };
         self.has_content && !is_related && !own.ancestors().contains(group)
     }
 
-    /// Counts earlier use as content. A lock is empty whenever it is free, but its users may return.
+    /// Counts earlier use as content. A lock is empty whenever it is free, but its users may
+    /// return.
     pub fn of_lock(mut self) -> Self {
         self.has_content =
             self.version > self.succession.transitions || self.succession.has_arrived();
@@ -86,7 +87,7 @@ impl Summary {
     /// Returns whether a search by name should pass over this collection. A drained queue still
     /// outranks one that was only opened.
     pub fn is_superseded_by(&self, namesake: &Self) -> bool {
-        let rank = |it: &Self| (it.has_content, it.version > 0);
+        let rank = |summary: &Self| (summary.has_content, summary.version > 0);
         !namesake.succession.is_closed() && rank(self) < rank(namesake)
     }
 }

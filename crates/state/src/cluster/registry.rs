@@ -1,4 +1,5 @@
-//! The keepers' registry: names the keepers, records how each group began, and lists the objects with their names.
+//! The keepers' registry: names the keepers, records how each group began, and lists the objects
+//! with their names.
 
 use {
     super::{
@@ -29,8 +30,8 @@ pub const MIN_UNWRITTEN: usize = 64;
 const MIN_UNWRITTEN_OF_PREFIX: u64 = 16;
 const MAX_EPOCHS: usize = 1_024;
 
-/// Add variants last. Those after `Change` wait until no keeper runs 0.6.0, and `Begin` is the first of them.
-/// Those after `Raise` need [`Level::SECOND`].
+/// Add variants last. Those after `Change` wait until no keeper runs 0.6.0, and `Begin` is the
+/// first of them. Those after `Raise` need [`Level::SECOND`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// A node has registered its stored groups. The first `of` nodes become the keepers.
@@ -54,7 +55,8 @@ pub enum Command {
         from: Vec<Digest>,
         to: Vec<Digest>,
     },
-    /// Begins the epoch of a lineage, or resumes it after that of the time `after` has superseded it.
+    /// Begins the epoch of a lineage, or resumes it after it was superseded by the epoch with the
+    /// time `after`.
     Begin {
         id: u64,
         after: u64,
@@ -74,20 +76,23 @@ pub enum Command {
         limit: u32,
         needs_tombstone: bool,
     },
-    /// Gives an object a slot and its name, and takes the name from others, if the name still has this revision.
+    /// Gives an object a slot and its name, and takes the name from others, if the name still has
+    /// this revision.
     Bind {
         group: GroupId,
         revision: Generation,
         released: Vec<GroupId>,
         limit: u32,
     },
-    /// Removes objects of one name, if that still has this revision. Later fencing tokens exceed `token`.
+    /// Removes objects of one name, if that still has this revision. Later fencing tokens exceed
+    /// `token`.
     Drop {
         groups: Vec<GroupId>,
         revision: Generation,
         token: u64,
     },
-    /// Removes those of the objects that hold no slot, and the records of adopted groups that no server has opened.
+    /// Removes those of the objects that hold no slot, and the records of adopted groups that no
+    /// server has opened.
     Evict(Vec<GroupId>),
     /// Records that these objects are in use.
     Touch(Vec<GroupId>),
@@ -187,8 +192,9 @@ pub struct Directory {
     pub erase_upto: u64,
     pub purge_upto: u64,
     pub erased: BTreeMap<Digest, Erased>,
-    /// The topics that only workers have opened, and the collections that only services without the right to write have.
-    /// They hold no slot until `Keep` or `Bind`. Such a topic is never evicted, because it has consumer groups.
+    /// The topics that only workers have opened, and the collections that only services without the
+    /// right to write have. They hold no slot until `Keep` or `Bind`. Such a topic is never
+    /// evicted, because it has consumer groups.
     #[serde(skip)]
     pub tentative: BTreeSet<GroupId>,
 }
@@ -212,7 +218,7 @@ pub struct State {
     pub roster: Roster,
 }
 
-/// Returns what stands for the kind and name in a description.
+/// Returns the hash of the kind and name in a description.
 pub fn name_of(description: &[u8]) -> Digest {
     match postcard::from_bytes::<(Digest, &str, &str)>(description) {
         Ok((store, _, of)) if !description.starts_with(TOPIC_PREFIX) => {
@@ -259,14 +265,19 @@ impl Directory {
         self.lasting() - self.tentative_topics()
     }
 
-    /// Returns whether fewer than `limit` slots are taken. Counts them only when the answer is in doubt.
+    /// Returns whether fewer than `limit` slots are taken. Counts them only when the answer is in
+    /// doubt.
     pub fn has_slot(&self, limit: usize) -> bool {
         self.objects.len() < limit || self.slots() < limit
     }
 
     /// Returns the objects of a name.
     pub fn named(&self, name: &Digest) -> impl Iterator<Item = (GroupId, &Object)> + use<'_> {
-        let groups = self.names.get(name).into_iter().flat_map(|it| &it.groups);
+        let groups = self
+            .names
+            .get(name)
+            .into_iter()
+            .flat_map(|entry| &entry.groups);
         groups.filter_map(|id| Some((*id, self.objects.get(id)?)))
     }
 
@@ -274,7 +285,7 @@ impl Directory {
     pub fn is_sole_holder(&self, group: &GroupId) -> bool {
         self.objects.get(group).is_some_and(|own| {
             self.named(&own.name)
-                .all(|(id, it)| (it.standing == Standing::Bound) == (id == *group))
+                .all(|(id, object)| (object.standing == Standing::Bound) == (id == *group))
         })
     }
 
@@ -317,7 +328,8 @@ impl Directory {
                 ..self.position()
             });
             self.ends.truncate(MAX_EPOCHS);
-            // This registry may lag behind the objects, so their content must decide who has a name.
+            // Bind every object, so that content decides which one keeps a name. A recovered
+            // registry may lag behind the objects.
             for object in self
                 .objects
                 .values_mut()
@@ -349,7 +361,7 @@ impl Directory {
         let (name, revision) = (self.objects.get(group)?.name, self.position());
         self.names
             .get_mut(&name)
-            .filter(|it| it.revision == expected || planted("any-revision"))?
+            .filter(|entry| entry.revision == expected || planted("any-revision"))?
             .revision = revision;
         Some(name)
     }
@@ -374,7 +386,8 @@ impl State {
         }
     }
 
-    /// Fails with the reason if a snapshot is of a later release. The errors of [`Self::decode`] have no text.
+    /// Fails with the reason if a snapshot is of a later release. The errors of [`Self::decode`]
+    /// have no text.
     pub fn check_level(bytes: &[u8]) -> Result<(), String> {
         let level = bytes.strip_prefix(RAISED).and_then(<[u8]>::first);
         level.map_or(Ok(()), |number| Level::try_from(*number).map(drop))
@@ -440,14 +453,16 @@ impl State {
         pattern: &'a String,
     ) -> impl Iterator<Item = (&'a GroupId, &'a Object)> {
         self.directory.objects.iter().filter(move |(id, _)| {
-            self.target(id).is_some_and(|it| {
-                it.covering(&self.grants.limits)
+            self.target(id).is_some_and(|target| {
+                target
+                    .covering(&self.grants.limits)
                     .any(|(own, _)| own == pattern)
             })
         })
     }
 
-    /// Returns a limit that leaves no slot for this object, with its prefix. A topic's workers depend on its dead letters, so those always get one.
+    /// Returns a limit that leaves no slot for this object, with its prefix. A topic's workers
+    /// depend on its dead letters, so those always get one.
     pub fn reached_limit(&self, group: &GroupId, description: &[u8]) -> Option<(String, u64)> {
         let target = Target::described(group, description);
         if self.directory.holds_slot(group)
@@ -471,7 +486,8 @@ impl State {
         self.reached_limit(group, self.descriptions.get(group)?)
     }
 
-    /// Returns the bound that leaves no room for this tentative topic. There may be as many of those as there are slots.
+    /// Returns the bound that leaves no room for this tentative topic. There may be as many of
+    /// those as there are slots.
     pub fn reached_tentative_limit(
         &self,
         group: &GroupId,
@@ -496,21 +512,23 @@ impl State {
             })
     }
 
-    /// Returns the unwritten object that makes way for a `new` one of its prefix, so that one tenant's readers do not evict another's.
+    /// Returns the unwritten object that makes way for a `new` one of its prefix, so that one
+    /// tenant's readers do not evict another's.
     fn displaced_by(&self, new: &Target) -> Option<GroupId> {
         new.covering(&self.grants.limits)
             .find_map(|(pattern, max)| {
                 let unwritten: Vec<_> = self
                     .covered(pattern)
-                    .filter(|(_, it)| it.standing == Standing::Unwritten)
+                    .filter(|(_, object)| object.standing == Standing::Unwritten)
                     .collect();
-                let (oldest, _) = unwritten.iter().min_by_key(|(_, it)| it.used_at)?;
+                let (oldest, _) = unwritten.iter().min_by_key(|(_, object)| object.used_at)?;
                 (unwritten.len() as u64 >= max.objects.max(MIN_UNWRITTEN_OF_PREFIX))
                     .then_some(**oldest)
             })
     }
 
-    /// Returns how many recoveries a copy of `group` must have had. Retiring the keeper that has recovered it gives its writes up.
+    /// Returns how many recoveries a copy of `group` must have had. Retiring the keeper that has
+    /// recovered it gives its writes up.
     pub fn recoveries(&self, group: &GroupId) -> u64 {
         self.directory
             .recoveries
@@ -521,7 +539,7 @@ impl State {
 
     pub fn fate(&self, group: &GroupId, generation: Generation) -> Fate {
         let directory = &self.directory;
-        let listed = directory.objects.get(group).map(|it| it.generation);
+        let listed = directory.objects.get(group).map(|object| object.generation);
         let was_listed = if generation == Generation::ADOPTED {
             // Keepers' own programs may have founded the id again, without a description.
             directory.tombstones.contains(group)
@@ -542,7 +560,8 @@ impl State {
         }
     }
 
-    /// Applies a command that was committed at the time `now`. Returns `None` if a condition of it does not hold.
+    /// Applies a command that was committed at the time `now`. Returns `None` if a condition of it
+    /// does not hold.
     pub fn apply(&mut self, command: Command, now: u64) -> Option<()> {
         self.directory.index += u64::from(self.is_upgraded());
         // Without a limit, the command only records that the object has content.
@@ -605,7 +624,7 @@ impl State {
                     directory
                         .objects
                         .entry(other)
-                        .and_modify(|it| it.standing = Standing::Kept);
+                        .and_modify(|object| object.standing = Standing::Kept);
                 }
             }
             Command::Drop {
@@ -638,7 +657,7 @@ impl State {
                     directory
                         .objects
                         .entry(group)
-                        .and_modify(|it| it.used_at = now);
+                        .and_modify(|object| object.used_at = now);
                 }
             }
             Command::Recovered {
@@ -710,16 +729,17 @@ impl State {
         }
         let unwritten = objects
             .iter()
-            .filter(|(_, it)| it.standing == Standing::Unwritten);
+            .filter(|(_, object)| object.standing == Standing::Unwritten);
         if let Some(oldest) = self.displaced_by(&Target::described(&group, &description)) {
             self.remove(&oldest);
         } else if objects.len() >= MAX_GROUPS.min(limit)
             && objects.len() >= MAX_GROUPS.min(directory.lasting() + limit.max(MIN_UNWRITTEN))
-            && let Some((&oldest, _)) = unwritten.min_by_key(|(_, it)| it.used_at)
+            && let Some((&oldest, _)) = unwritten.min_by_key(|(_, object)| object.used_at)
         {
             self.remove(&oldest);
         }
-        // A snapshot of 0.6.0 has no times, and all keepers must arrive at the same state.
+        // Record no time before the first epoch, because a snapshot of 0.6.0 has none, and all
+        // keepers must reach the same state.
         let now = if self.is_upgraded() { now } else { 0 };
         let is_adopted = !self.is_upgraded() || self.origins.contains_key(&group);
         self.directory.list(group, &description, is_adopted, now);
@@ -741,7 +761,8 @@ impl State {
         }
     }
 
-    /// A full registry founds nothing either, so a group that it cannot record stays unique.
+    /// Records a group's origin, unless the registry is full. A full registry also bootstraps
+    /// nothing, so an unrecorded group is never created twice.
     fn record(&mut self, group: GroupId, genesis: Option<Vec<u8>>) {
         if self.origins.len() < MAX_GROUPS && self.origins.entry(group).or_insert(genesis).is_none()
         {

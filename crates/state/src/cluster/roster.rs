@@ -15,7 +15,7 @@ const MAX_STEPS: usize = 16;
 pub struct Roster {
     /// The N of each node whose role is `server:N`.
     pub copies: BTreeMap<Digest, u32>,
-    /// The latest last.
+    /// The retired servers, oldest first.
     pub retired: VecDeque<Digest>,
     pub paused_until: u64,
     /// The time and reason of the latest steps. The times ascend strictly.
@@ -80,7 +80,8 @@ impl State {
                 .all(|id| self.roster.copies.contains_key(id))
     }
 
-    /// Returns a hash of everything in the registry on which a step depends. Replicas of all releases must compute the same.
+    /// Returns a hash of everything in the registry on which a step depends. Replicas of all
+    /// releases must compute the same.
     pub fn basis(&self) -> Digest {
         let (directory, roster) = (&self.directory, &self.roster);
         let servers = (
@@ -138,7 +139,7 @@ impl State {
 
     fn declare(&mut self, node: Digest, copies: Option<u32>) {
         let known = &mut self.roster.copies;
-        // A node declares its role before it enrols, and may die in between.
+        // Prune the nodes that have declared a role, but died before enrolling.
         if known.len() >= 2 * MAX_NODES {
             known.retain(|id, _| self.nodes.iter().any(|(enrolled, _)| enrolled == id));
         }

@@ -2,7 +2,8 @@
 
 use {crate::collections::planted::planted, std::collections::BTreeMap};
 
-/// A peer that is alone can take `common` slots. As many again are reserved for peers that hold fewer than `own`.
+/// A peer that is alone can take `common` slots. As many again are reserved for peers that hold
+/// fewer than `own`.
 #[derive(Debug)]
 pub struct Shares<P> {
     common: usize,

@@ -1,7 +1,8 @@
 //! Decides which groups a server hands to other leaders (ADR 61).
 //!
-//! Each server decides alone, and only about the groups that it leads. Every figure comes from the server that it
-//! describes, so servers that disagree about what is busy, or about the preferred location, still come to rest.
+//! Each server decides alone, and only about the groups that it leads. Every figure comes from the
+//! server that it describes, so servers that disagree about what is busy, or about the preferred
+//! location, still come to rest.
 
 #[cfg(all(test, feature = "planted"))]
 mod tests;
@@ -24,7 +25,8 @@ const STAYING_RATE: f64 = 1.0;
 /// How long a group stays busy below `STAYING_RATE`.
 const COOLING: Duration = Duration::from_mins(5);
 
-/// Whether a group is busy. One burst does not begin that, and one pause does not end it.
+/// Tracks whether a group is busy. One burst does not make it busy, and one pause does not make it
+/// idle.
 #[derive(Clone, Copy, Debug)]
 pub struct Activity {
     committed: u64,
@@ -43,7 +45,8 @@ impl Activity {
         }
     }
 
-    /// Takes the number of commands that the group has ever committed, and returns whether it is busy.
+    /// Takes the number of commands that the group has ever committed, and returns whether it is
+    /// busy.
     pub fn observe(&mut self, committed: u64, now: Instant) -> bool {
         let elapsed = now.since(self.measured_at);
         if elapsed >= WINDOW {
@@ -100,7 +103,8 @@ pub struct Handover<S> {
     pub reason: Reason,
 }
 
-/// Chooses new leaders for some of the `offered` groups. `others` has the reports of all other listed servers.
+/// Chooses new leaders for some of the `offered` groups. `others` has the reports of all other
+/// listed servers.
 pub fn decide<S: Copy + Ord>(
     own: &Report,
     others: &BTreeMap<S, Report>,

@@ -51,7 +51,8 @@ pub struct Command(pub Option<Turn>, pub Operation);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Operation {
-    /// Creates the topic, and sets the limits that it lacks, if its rules are still the `checked` ones.
+    /// Creates the topic, and sets the limits that it lacks, if its rules are still the `checked`
+    /// ones.
     Create {
         declared: Settings,
         checked: Option<Rules>,
@@ -68,16 +69,18 @@ pub enum Operation {
     Leave(String),
     Claim(Claim, Listing),
     Settle(String, Vec<Settlement>),
-    /// Forgets the dead letters with these offsets and tokens, because their topic has them. Without a group, see
-    /// [`Operation::accept_loss`].
+    /// Forgets the dead letters with these offsets and tokens, because their topic has them.
+    /// Without a group, see [`Operation::accept_loss`].
     Buried(String, Vec<(u64, u64)>),
     /// Applies the limit on age, and ends leases.
     Tick,
-    /// Records that this incarnation of a keeper has every item, or with `None`, that the keeper lacks some.
+    /// Records that this incarnation of a keeper has every item, or with `None`, that the keeper
+    /// lacks some.
     Holds(Digest, Option<u64>),
     /// Makes the next item start a new segment.
     Roll,
-    /// Like `Publish`, for drafts that may have headers, and are each followed by an optional [`Due`].
+    /// Like `Publish`, for drafts that may have headers, and are each followed by an optional
+    /// [`Due`].
     Append(Bytes, Option<Whole>),
     /// Removes the items that have these ids and are not due. The outcome is `Settled`.
     Cancel(Vec<u128>),
@@ -93,7 +96,8 @@ pub enum Operation {
     Resolve(Resolution),
     /// Moves the kept items with these handles and records to a new shelf.
     Shelve(Vec<u64>, Bytes),
-    /// Sets [`State::counts_exactly`](super::State::counts_exactly). Needs the second feature level.
+    /// Sets [`State::counts_exactly`](super::State::counts_exactly). Needs the second feature
+    /// level.
     CountExactly,
 }
 
@@ -109,7 +113,7 @@ impl Operation {
         match self {
             Self::Settle(_, all) => !all
                 .iter()
-                .any(|it| matches!(it.verdict, Verdict::Fail { .. })),
+                .any(|settlement| matches!(settlement.verdict, Verdict::Fail { .. })),
             Self::Append(..)
             | Self::Cancel(_)
             | Self::Select(..)
@@ -128,10 +132,11 @@ impl Operation {
         let Self::Append(drafts, _) = self else {
             return false;
         };
-        Draft::decode_all(drafts, true).is_ok_and(|all| all.iter().any(|it| it.1.is_some()))
+        Draft::decode_all(drafts, true).is_ok_and(|all| all.iter().any(|draft| draft.1.is_some()))
     }
 
-    /// Returns the stored size of an atomic batch, or else of the largest item that the operation publishes.
+    /// Returns the stored size of an atomic batch, or else of the largest item that the operation
+    /// publishes.
     pub fn indivisible_bytes(&self) -> Result<u64, Refusal> {
         let (drafts, is_whole) = match self {
             Self::Publish(drafts) => (Draft::decode_all(drafts, false)?, false),

@@ -1,4 +1,5 @@
-//! [`Consumers`]: a consumer group's position, and a window of the items that it has not acknowledged.
+//! [`Consumers`]: a consumer group's position, and a window of the items that it has not
+//! acknowledged.
 
 mod window;
 
@@ -103,7 +104,7 @@ impl Consumers {
             );
             (offset, saved)
         });
-        let details = details.filter(|(_, it)| !matches!(it, (None, None, None)));
+        let details = details.filter(|(_, saved)| !matches!(saved, (None, None, None)));
         Supplement(self.later.clone(), details.collect())
     }
 
@@ -116,29 +117,33 @@ impl Consumers {
                 .map(|(offset, (returned, worker, error))| {
                     let details = Details {
                         returned,
-                        worker: worker.map(|it| clip(&it, MAX_WORKER_BYTES).into()),
-                        error: error.map(|it| clip(&it, MAX_REASON_BYTES).into()),
+                        worker: worker.map(|worker| clip(&worker, MAX_WORKER_BYTES).into()),
+                        error: error.map(|error| clip(&error, MAX_REASON_BYTES).into()),
                     };
                     (offset, details)
                 }),
         );
     }
 
-    /// Checks a group from an export, of a topic that has come as far as `end`, and hands its leased items back.
+    /// Checks a group from an export, of a topic that has come as far as `end`, and hands its
+    /// leased items back.
     pub(super) fn imported(mut self, supplement: Supplement, end: Reach) -> Option<Self> {
         self.complete(supplement);
-        let fits = |(offset, it): (u64, &Pending)| {
-            let is_placed = it.details.returned.map_or(offset < self.next.offset, |it| {
-                it.before <= end.next.offset && it.nth < self.later.returns
-            });
+        let fits = |(offset, pending): (u64, &Pending)| {
+            let is_placed = pending
+                .details
+                .returned
+                .map_or(offset < self.next.offset, |returned| {
+                    returned.before <= end.next.offset && returned.nth < self.later.returns
+                });
             is_placed
-                && it.size <= 2 * MAX_CLAIMED_BYTES
-                && !matches!(&it.phase, Phase::Dead(why) if why.len() > MAX_REASON_BYTES)
+                && pending.size <= 2 * MAX_CLAIMED_BYTES
+                && !matches!(&pending.phase, Phase::Dead(why) if why.len() > MAX_REASON_BYTES)
         };
         if !end.covers(&self.reach())
             || self.window.len() > MAX_WINDOW
             || !self.window.iter().all(fits)
-            || self.filter().is_some_and(|it| it.check().is_err())
+            || self.filter().is_some_and(|filter| filter.check().is_err())
             || self
                 .later
                 .returns
@@ -150,10 +155,11 @@ impl Consumers {
             return None;
         }
         let leased = self.window.iter();
-        let leased = leased.filter(|(_, it)| matches!(it.phase, Phase::Leased { .. }));
-        for offset in leased.map(|it| it.0).collect::<Vec<_>>() {
-            self.window.change(offset, |it| {
-                (it.phase, it.deliveries) = (Phase::Waiting, it.deliveries.saturating_sub(1));
+        let leased = leased.filter(|(_, pending)| matches!(pending.phase, Phase::Leased { .. }));
+        for offset in leased.map(|entry| entry.0).collect::<Vec<_>>() {
+            self.window.change(offset, |pending| {
+                (pending.phase, pending.deliveries) =
+                    (Phase::Waiting, pending.deliveries.saturating_sub(1));
             });
         }
         Some(self)
@@ -164,7 +170,10 @@ impl Consumers {
     }
 
     pub fn filter(&self) -> Option<&Filter> {
-        self.later.selection.as_ref().map(|it| &it.filter)
+        self.later
+            .selection
+            .as_ref()
+            .map(|selection| &selection.filter)
     }
 
     pub const fn reach(&self) -> Reach {
@@ -185,25 +194,26 @@ impl Consumers {
     /// Returns the oldest offset of the log that the group holds back.
     pub fn floor(&self) -> u64 {
         let first = self.window.ranks(None).next();
-        first.map_or(self.next.offset, |it| it.before.min(self.next.offset))
+        first.map_or(self.next.offset, |rank| rank.before.min(self.next.offset))
     }
 
     /// Returns the lowest offset that the group has reached and not finished, or else its next one.
     pub fn oldest(&self) -> u64 {
         let first = self.window.iter().next();
-        first.map_or(self.next.offset, |it| it.0.min(self.next.offset))
+        first.map_or(self.next.offset, |entry| entry.0.min(self.next.offset))
     }
 
     /// Returns when the next lease or delay ends.
     pub fn due(&self) -> u64 {
-        self.window.next_timer().map_or(u64::MAX, |it| it.0)
+        self.window.next_timer().map_or(u64::MAX, |timer| timer.0)
     }
 
     pub fn has_news(&self, now: u64) -> bool {
         self.window.ready_len() > 0 || self.due() <= now || self.unreported > 0
     }
 
-    /// Returns whether a claim of `count` items should bring a scan. Looking ahead leaves items for concurrent claims.
+    /// Returns whether a claim of `count` items should bring a scan. Looking ahead leaves items for
+    /// concurrent claims.
     pub fn wants_scan(&self, count: u32, end: Reach) -> bool {
         !self.reach().covers(&end)
             && !self.is_full()
@@ -211,11 +221,11 @@ impl Consumers {
     }
 
     pub fn dead(&self) -> impl Iterator<Item = Burial> {
-        self.window.dead().map(|(offset, it, reason)| Burial {
-            grant: it.grant(offset),
-            token: it.token,
+        self.window.dead().map(|(offset, pending, reason)| Burial {
+            grant: pending.grant(offset),
+            token: pending.token,
             reason: reason.to_owned(),
-            worker: it.details.worker.clone(),
+            worker: pending.details.worker.clone(),
         })
     }
 
@@ -226,7 +236,7 @@ impl Consumers {
 
     pub(super) fn handles(&self) -> impl Iterator<Item = (u64, u64)> {
         let items = self.window.iter();
-        items.filter_map(|(offset, it)| Some((offset, it.details.returned?.handle)))
+        items.filter_map(|(offset, pending)| Some((offset, pending.details.returned?.handle)))
     }
 
     pub fn standing(&self, offset: u64) -> Option<Standing> {
@@ -241,19 +251,22 @@ impl Consumers {
 
     fn finish(&mut self, offset: u64) {
         let returned = self.window.remove(offset).details.returned;
-        self.finished.extend(returned.map(|it| it.handle));
+        self.finished
+            .extend(returned.map(|returned| returned.handle));
     }
 
     pub(super) fn expire(&mut self, now: u64) {
         while let Some((until, offset)) = self.window.next_timer()
             && until <= now
         {
-            self.window.change(offset, |it| {
-                // A state that 0.6.0 can read has neither workers nor errors.
-                if matches!(it.phase, Phase::Leased { .. }) && it.details.worker.is_some() {
-                    it.details.error = Some(LEASE_ENDED.into());
+            self.window.change(offset, |pending| {
+                // Set the error only if a worker is recorded, because a state that 0.6.0 can read
+                // has neither.
+                if matches!(pending.phase, Phase::Leased { .. }) && pending.details.worker.is_some()
+                {
+                    pending.details.error = Some(LEASE_ENDED.into());
                 }
-                it.phase = match it.phase {
+                pending.phase = match pending.phase {
                     Phase::Leased { is_last: true, .. } => {
                         Phase::Dead("the lease of the last delivery ended".to_owned())
                     }
@@ -281,7 +294,8 @@ impl Consumers {
         }
     }
 
-    /// Adds the item with this number in the line, unless the group has passed it. Returns whether it was added.
+    /// Adds the item with this number in the line, unless the group has passed it. Returns whether
+    /// it was added.
     pub(super) fn admit_due(&mut self, number: u64, before: u64, item: &Kept) -> bool {
         let is_new = number >= self.later.due;
         self.pass(Reach {
@@ -309,14 +323,14 @@ impl Consumers {
     /// Adds the item of a dead letter behind all others, unless the group is working on it again.
     pub(super) fn revive(&mut self, offset: u64, item: &Kept, now: u64) -> bool {
         let known = self.window.get(offset);
-        if known.is_some_and(|it| matches!(it.phase, Phase::Dead(_))) {
+        if known.is_some_and(|pending| matches!(pending.phase, Phase::Dead(_))) {
             self.finish(offset);
         }
         if self.window.len() == 0 {
             self.progressed_at = now;
         }
         let last = self.window.ranks(None).next_back();
-        self.add_kept(offset, last.map_or(0, |it| it.before), item)
+        self.add_kept(offset, last.map_or(0, |rank| rank.before), item)
     }
 
     pub(super) fn note_closed(&mut self, letters: u32) {
@@ -330,7 +344,7 @@ impl Consumers {
         self.later.due = self.later.due.max(to.due);
     }
 
-    /// Prepares for items that follow `end`.
+    /// Restarts the stall timer of a drained group, before items are added after `end`.
     pub(super) fn note_news(&mut self, end: Reach, now: u64) {
         if self.window.len() == 0 && self.reach().covers(&end) {
             self.progressed_at = now;
@@ -364,11 +378,12 @@ impl Consumers {
         selection.filter.selects(key).then_some(selection.tag)
     }
 
-    /// Passes over an item that becomes due at `end`, if the group has come that far and is known not to select it.
+    /// Passes over an item that becomes due at `end`, if the group has come that far and is known
+    /// not to select it.
     pub(super) fn note_arrival(&mut self, item: &Kept, end: Reach, now: u64) {
         self.note_news(end, now);
-        let is_for_others = self.later.selection.as_ref().is_some_and(|it| {
-            it.since <= item.handle && ![it.tag, u32::MAX].contains(&item.audience)
+        let is_for_others = self.later.selection.as_ref().is_some_and(|selection| {
+            selection.since <= item.handle && ![selection.tag, u32::MAX].contains(&item.audience)
         });
         self.later.due += u64::from(is_for_others && self.later.due == end.due);
     }
@@ -385,19 +400,21 @@ impl Consumers {
             && bytes < MAX_CLAIMED_BYTES
             && let Some((offset, first)) = self.window.first_ready()
         {
-            // A repeated item goes alone, or one that crashes its worker would use up its neighbours' deliveries.
+            // Deliver a repeated item alone, so that one that crashes its worker does not use up
+            // other items' attempts.
             let deliveries = first.deliveries.saturating_add(1);
             if deliveries > 1 && !grants.is_empty() {
                 break;
             }
-            self.window.change(offset, |it| {
-                (it.deliveries, it.token, it.details.worker) = (deliveries, token, worker.cloned());
-                it.phase = Phase::Leased {
+            self.window.change(offset, |pending| {
+                (pending.deliveries, pending.token, pending.details.worker) =
+                    (deliveries, token, worker.cloned());
+                pending.phase = Phase::Leased {
                     until: now.saturating_add(claim.lease_ms),
                     is_last: deliveries >= claim.max_deliveries,
                 };
-                bytes += it.size;
-                grants.push(it.grant(offset));
+                bytes += pending.size;
+                grants.push(pending.grant(offset));
             });
             if deliveries > 1 {
                 break;
@@ -416,8 +433,11 @@ impl Consumers {
         }: Settlement,
         now: u64,
     ) -> bool {
-        let held = self.window.get(offset).filter(|it| it.token == token);
-        let Some(&Phase::Leased { is_last, .. }) = held.map(|it| &it.phase) else {
+        let held = self
+            .window
+            .get(offset)
+            .filter(|pending| pending.token == token);
+        let Some(&Phase::Leased { is_last, .. }) = held.map(|pending| &pending.phase) else {
             return false;
         };
         let after = |delay_ms| now.saturating_add(delay_ms);
@@ -436,13 +456,13 @@ impl Consumers {
             Verdict::Release => Phase::Waiting,
             Verdict::Reject(why) => dead(why),
         };
-        self.window.change(offset, |it| {
-            it.phase = phase;
+        self.window.change(offset, |pending| {
+            pending.phase = phase;
             match verdict {
-                Verdict::Release => it.deliveries -= 1,
-                Verdict::Retry { .. } => it.details.error = None,
+                Verdict::Release => pending.deliveries -= 1,
+                Verdict::Retry { .. } => pending.details.error = None,
                 Verdict::Fail { error, .. } => {
-                    it.details.error = Some(clip(&error, MAX_REASON_BYTES).into());
+                    pending.details.error = Some(clip(&error, MAX_REASON_BYTES).into());
                 }
                 _ => {}
             }
@@ -450,10 +470,11 @@ impl Consumers {
         true
     }
 
-    /// Ends an item as an acknowledgement does, unless it is a dead letter. Returns whether it was unfinished.
+    /// Ends an item as an acknowledgement does, unless it is a dead letter. Returns whether it was
+    /// unfinished.
     pub(super) fn complete_item(&mut self, offset: u64, now: u64) -> bool {
         let item = self.window.get(offset);
-        let is_unfinished = item.is_some_and(|it| !matches!(it.phase, Phase::Dead(_)));
+        let is_unfinished = item.is_some_and(|pending| !matches!(pending.phase, Phase::Dead(_)));
         if is_unfinished {
             self.finish(offset);
             self.progressed_at = now;
@@ -464,16 +485,19 @@ impl Consumers {
     /// Ends the delay after an item's failure. Returns whether there was one.
     pub(super) fn hasten(&mut self, offset: u64) -> bool {
         let item = self.window.get(offset);
-        let is_delayed = item.is_some_and(|it| matches!(it.phase, Phase::Delayed { .. }));
+        let is_delayed = item.is_some_and(|pending| matches!(pending.phase, Phase::Delayed { .. }));
         if is_delayed {
-            self.window.change(offset, |it| it.phase = Phase::Waiting);
+            self.window
+                .change(offset, |pending| pending.phase = Phase::Waiting);
         }
         is_delayed
     }
 
-    pub(super) fn buried(&mut self, offset: u64, token: u64, now: u64) {
+    pub(super) fn finish_dead_letter(&mut self, offset: u64, token: u64, now: u64) {
         let item = self.window.get(offset);
-        if item.is_some_and(|it| matches!(it.phase, Phase::Dead(_)) && it.token == token) {
+        if item.is_some_and(|pending| {
+            matches!(pending.phase, Phase::Dead(_)) && pending.token == token
+        }) {
             self.finish(offset);
             (self.dead_letters, self.progressed_at) = (self.dead_letters + 1, now);
         }
@@ -491,8 +515,8 @@ impl Consumers {
         }
     }
 
-    /// Gives up the log's items from the offset `from` to before `end`, as far as the group has reached them. Of those
-    /// that follow the window, `apart` are not missed.
+    /// Gives up the log's items from the offset `from` to before `end`, as far as the group has
+    /// reached them. Of those that follow the window, `apart` are not missed.
     pub(super) fn skip(&mut self, from: u64, end: Place, apart: u64) {
         if (from..end.offset).contains(&self.next.offset) {
             self.miss((end.offset - self.next.offset).saturating_sub(apart));
@@ -501,17 +525,21 @@ impl Consumers {
         let ranks = self
             .window
             .ranks(None)
-            .take_while(|it| it.before < end.offset);
-        let plain = ranks.filter(|it| it.before >= from && self.handle(it.offset).is_none());
-        self.give_up(plain.map(|it| it.offset).collect::<Vec<_>>());
+            .take_while(|rank| rank.before < end.offset);
+        let plain = ranks.filter(|rank| rank.before >= from && self.handle(rank.offset).is_none());
+        self.give_up(plain.map(|rank| rank.offset).collect::<Vec<_>>());
     }
 
-    /// Gives up the kept items that precede this offset. `due` is the number of the first later one in the line.
+    /// Gives up the kept items that precede this offset. `due` is the number of the first later one
+    /// in the line.
     pub(super) fn skip_arrivals(&mut self, before: u64, due: u64) {
         self.miss(due.saturating_sub(self.later.due));
         self.later.due = self.later.due.max(due);
-        let ranks = self.window.ranks(None).take_while(|it| it.before < before);
-        self.give_up(ranks.map(|it| it.offset).collect::<Vec<_>>());
+        let ranks = self
+            .window
+            .ranks(None)
+            .take_while(|rank| rank.before < before);
+        self.give_up(ranks.map(|rank| rank.offset).collect::<Vec<_>>());
     }
 
     /// Returns how many items workers hold, and how many wait after a failure.

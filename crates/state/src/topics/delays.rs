@@ -1,6 +1,8 @@
-//! Delayed items, from when they are published until every consumer group has finished them (ADR 53).
+//! Delayed items, from when they are published until every consumer group has finished them (ADR
+//! 53).
 //!
-//! Groups pass over such an item at its offset. Once it is due, it joins a line that each group merges with the log.
+//! Groups pass over such an item at its offset. Once it is due, it joins a line that each group
+//! merges with the log.
 
 use {
     super::{
@@ -12,7 +14,7 @@ use {
     std::collections::{BTreeMap, VecDeque},
 };
 
-/// The most items that a topic keeps apart, which bounds its memory at about 1 GiB.
+/// The most delayed and retried items of a topic, which bounds its memory at about 1 GiB.
 pub(super) const MAX_KEPT: usize = 10_000_000;
 const MAX_RELEASED_PER_COMMAND: usize = 4_096;
 
@@ -46,13 +48,16 @@ impl Line {
 
     /// Returns the number of the first arrival that follows the item before `offset`.
     pub(super) fn number_at(&self, offset: u64) -> u64 {
-        self.first + self.arrivals.partition_point(|it| it.before < offset) as u64
+        self.first
+            + self
+                .arrivals
+                .partition_point(|arrival| arrival.before < offset) as u64
     }
 }
 
 impl Table {
     pub(super) fn refer(&mut self, handle: u64) {
-        if let Some(item) = self.get(handle).filter(|it| it.due().is_none()) {
+        if let Some(item) = self.get(handle).filter(|item| item.due().is_none()) {
             self.put(item.released(item.references() + 1));
         }
     }
@@ -67,7 +72,7 @@ impl State {
     pub fn delayed_from(&self, offset: u64) -> impl Iterator<Item = &Kept> {
         self.kept
             .range(offset..RETRIED)
-            .filter(|it| it.due().is_some())
+            .filter(|item| item.due().is_some())
     }
 
     pub const fn delayed_count(&self) -> u64 {
@@ -78,8 +83,8 @@ impl State {
         self.kept.next_due().filter(|_| !self.is_importing())
     }
 
-    /// Returns whether a due item has left the line, and is kept only for the groups that are working on it. A group
-    /// that has been created or reset since then must take it from the log.
+    /// Returns whether a due item has left the line, and is kept only for the groups that are
+    /// working on it. A group that has been created or reset since then must take it from the log.
     pub(super) fn has_left_line(&self, offset: u64) -> bool {
         let references = self.kept.get(offset).map_or(0, Kept::references);
         let holders = self
@@ -134,7 +139,8 @@ impl State {
         }
     }
 
-    /// The outcome lists the ids that no item is waiting under.
+    /// Cancels the delayed items with these ids. The outcome lists the indices of the ids that
+    /// matched none.
     pub(super) fn cancel(&mut self, ids: &[u128]) -> Outcome {
         let mut unknown = Vec::new();
         for (id, index) in ids.iter().zip(0..) {
@@ -162,8 +168,8 @@ impl State {
             return;
         }
         let groups = self.groups.values_mut();
-        let mut handles: Vec<_> = groups.flat_map(|it| it.finished.drain(..)).collect();
-        let reached = self.groups.values().map(|it| it.reach().due).min();
+        let mut handles: Vec<_> = groups.flat_map(|group| group.finished.drain(..)).collect();
+        let reached = self.groups.values().map(|group| group.reach().due).min();
         while reached.is_none_or(|reached| self.line.first < reached)
             && let Some(arrival) = self.line.arrivals.pop_front()
         {
@@ -176,14 +182,15 @@ impl State {
     }
 
     pub(super) fn drop_reference(&mut self, handle: u64) {
-        match self.kept.get(handle).map(|it| (*it, it.references())) {
+        match self.kept.get(handle).map(|item| (*item, item.references())) {
             None | Some((_, 0)) => {}
             Some((_, 1)) => self.forget(handle),
             Some((item, references)) => self.kept.put(item.released(references - 1)),
         }
     }
 
-    /// Returns whether retention could, from this operation on, remove an item without counting it as missed.
+    /// Returns whether retention could, from this operation on, remove an item without counting it
+    /// as missed.
     pub fn may_miscount(&self, next: &Operation) -> bool {
         let will_drop = matches!(next, Operation::Configure(new) | Operation::Create { declared: new, .. } if new.drops_oldest());
         !self.counts_exactly && self.kept.len > 0 && (will_drop || self.settings.drops_oldest())

@@ -19,7 +19,7 @@ impl Filter {
     }
 
     pub fn check(&self) -> Result<(), Refusal> {
-        // An unset variable must not select every tenant's items.
+        // Refuse an empty filter, so that an unset variable does not select every tenant's items.
         if self.bytes().is_empty() {
             return Err(Refusal::invalid("a filter's key or prefix is empty"));
         }

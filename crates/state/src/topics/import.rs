@@ -77,10 +77,12 @@ impl State {
         self.is_open && !self.exists
     }
 
-    /// Refuses every operation during an import. Servers call this before they propose an operation.
+    /// Refuses every operation during an import. Servers call this before they propose an
+    /// operation.
     ///
-    /// Applying even a refused operation releases due items and enforces retention, and the consumer groups that
-    /// are not imported yet would miss those items. `apply` must keep doing so, for released logs to replay unchanged.
+    /// Applying even a refused operation releases due items and enforces retention, and the
+    /// consumer groups that are not imported yet would miss those items. `apply` must keep doing
+    /// so, for released logs to replay unchanged.
     pub fn check_proposal(&self, operation: &Operation) -> Result<(), Refusal> {
         if self.is_importing() {
             return Err(refusal(operation));
@@ -108,20 +110,23 @@ impl State {
             cancelled: self.line.cancelled.clone(),
             ..Line::default()
         };
-        let parts = arrivals.chunks(STEP_LEN).map(|it| Line {
-            arrivals: it.iter().copied().collect(),
+        let parts = arrivals.chunks(STEP_LEN).map(|chunk| Line {
+            arrivals: chunk.iter().copied().collect(),
             ..Line::default()
         });
         let line = [head].into_iter().chain(parts).filter(|_| self.is_extended);
         let letters = self.letters.clone().into_iter();
-        let items = items.chunks(STEP_LEN).map(|it| Import::Kept(it.to_vec()));
+        let items = items
+            .chunks(STEP_LEN)
+            .map(|chunk| Import::Kept(chunk.to_vec()));
         items
-            .chain(line.map(|it| Import::Line(encode(&it).into())))
+            .chain(line.map(|part| Import::Line(encode(&part).into())))
             .chain(letters.map(|(name, closed)| Import::Letters(name, closed)))
             .collect()
     }
 
-    /// Returns the steps of an import that precede the [files](Self::files), and those that follow them.
+    /// Returns the steps of an import that precede the [files](Self::files), and those that follow
+    /// them.
     pub fn export(&self) -> [Vec<Import>; 2] {
         let types = self.types.iter().cloned().map(Import::Type);
         let groups = self.groups.iter().map(|(name, group)| {
@@ -198,8 +203,10 @@ impl State {
                     position,
                 };
                 require(follows(start) && len == records.len() && len as u64 <= MAX_SEGMENT_BYTES)?;
-                let (mut end, mut last_time) =
-                    (start, self.segments.back().map_or(0, |it| it.last_time));
+                let (mut end, mut last_time) = (
+                    start,
+                    self.segments.back().map_or(0, |segment| segment.last_time),
+                );
                 for record in Record::all(&records) {
                     require(
                         record.offset == end.offset
@@ -233,16 +240,18 @@ impl State {
             }
             Import::Group(name, group) => self.import_group(name, &group)?,
             Import::Open => {
-                self.shelves.all.retain(|_, it| it.live > 0);
+                self.shelves.all.retain(|_, shelf| shelf.live > 0);
                 let unused = self.kept.range(0..u64::MAX);
-                let unused = unused.filter(|it| it.due().is_none() && it.references() == 0);
-                for handle in unused.map(|it| it.handle).collect::<Vec<_>>() {
+                let unused = unused.filter(|item| item.due().is_none() && item.references() == 0);
+                for handle in unused.map(|item| item.handle).collect::<Vec<_>>() {
                     self.forget(handle);
                 }
                 (self.exists, self.is_open) = (true, false);
             }
             Import::Shelf(shelf, records) => self.import_shelf(&shelf, &records, out)?,
-            Import::Kept(items) => items.into_iter().try_for_each(|it| self.import_kept(it))?,
+            Import::Kept(items) => items
+                .into_iter()
+                .try_for_each(|item| self.import_kept(item))?,
             Import::Line(part) => self.import_line(postcard::from_bytes(&part).ok()?)?,
             Import::Letters(name, closed) => {
                 require(
@@ -266,8 +275,10 @@ impl State {
             rest => postcard::from_bytes(rest).ok()?,
         };
         let group = group.imported(supplement, self.reach())?;
-        let is_due = |handle| self.kept(handle).is_some_and(|it| it.due().is_none());
-        require(group.handles().all(|it| is_due(it.1)) && group.reach().due >= self.line.first)?;
+        let is_due = |handle| self.kept(handle).is_some_and(|item| item.due().is_none());
+        require(
+            group.handles().all(|pair| is_due(pair.1)) && group.reach().due >= self.line.first,
+        )?;
         for (_, handle) in group.handles() {
             self.kept.refer(handle);
         }
@@ -293,16 +304,23 @@ impl State {
                 && verify(records) == (records.len(), shelf.file.checksum)
                 && (1..=MAX_SEGMENT_BYTES).contains(&len)
                 && shelf.file.start.offset < shelf.file.end.offset
-                && last.is_none_or(|it| it.file.end.position <= id)
-                && Record::all(records).all(|it| self.knows(it.schema))
+                && last.is_none_or(|previous| previous.file.end.position <= id)
+                && Record::all(records).all(|record| self.knows(record.schema))
                 && self.kept.len == 0,
         )?;
         if id < SHELF_POSITIONS {
-            // It has left the log, which continues behind it.
-            require(end < MAX_NUMBER && self.segments.front().is_none_or(|it| end <= it.id()))?;
+            // This shelf is a former segment, so it must precede the log.
+            require(
+                end < MAX_NUMBER
+                    && self
+                        .segments
+                        .front()
+                        .is_none_or(|segment| end <= segment.id()),
+            )?;
             self.end.position = self.end.position.max(end);
         } else {
-            self.shelves.written = Some(end - SHELF_POSITIONS).filter(|it| *it < MAX_NUMBER)?;
+            self.shelves.written =
+                Some(end - SHELF_POSITIONS).filter(|written| *written < MAX_NUMBER)?;
         }
         self.is_extended = true;
         self.shelves.all.insert(id, shelf);
@@ -350,13 +368,17 @@ impl State {
             return Some(());
         }
         for arrival in part.arrivals {
-            let last = self.line.arrivals.back().map_or(0, |it| it.before);
+            let last = self
+                .line
+                .arrivals
+                .back()
+                .map_or(0, |previous| previous.before);
             require(
                 (last..=self.end.offset).contains(&arrival.before)
                     && self.line.arrivals.len() < MAX_KEPT
                     && self
                         .kept(arrival.handle)
-                        .is_none_or(|it| it.due().is_none()),
+                        .is_none_or(|item| item.due().is_none()),
             )?;
             self.kept.refer(arrival.handle);
             self.line.arrivals.push_back(arrival);

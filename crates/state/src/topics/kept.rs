@@ -1,5 +1,6 @@
-//! [`Table`]: the items that a topic keeps apart from the order of its log: delayed ones, and dead letters that are
-//! being retried. There can be millions, so the table is compact, and cheap to freeze for a snapshot.
+//! [`Table`]: the items that a topic keeps apart from the order of its log: delayed ones, and dead
+//! letters that are being retried. There can be millions, so the table is compact, and cheap to
+//! freeze for a snapshot.
 
 use {
     core::ops::Range,
@@ -12,7 +13,8 @@ use {
 
 /// The first handle of a retried dead letter. A delayed item's handle is its offset.
 pub(super) const RETRIED: u64 = 1 << 62;
-/// A `due` from here on belongs to an item that is due, and counts the references to it.
+/// Marks an item that has become due. Its `due` is then this value plus the number of references to
+/// it.
 const RELEASED: u64 = 1 << 63;
 const CHUNK_LEN: usize = 128;
 
@@ -28,7 +30,8 @@ pub struct Kept {
     pub(super) key: u64,
     /// The id until the item is due, or zeros.
     pub(super) id: [u8; 16],
-    /// Which filters selected the item when it was published: 0 for none, the tag that they share, or `u32::MAX`.
+    /// Which filters selected the item when it was published: 0 for none, the tag that they share,
+    /// or `u32::MAX`.
     pub(super) audience: u32,
 }
 
@@ -74,9 +77,9 @@ struct Chunk {
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    /// Runs of items in the order of their handles, by a handle that is not above their first.
+    /// Runs of items in the order of their handles. Each key is at most the run's first handle.
     chunks: BTreeMap<u64, Chunk>,
-    /// Each chunk, after the time at which its first item is due.
+    /// The earliest due time of each chunk, with the chunk's key.
     soonest: BTreeSet<(u64, u64)>,
     /// A part of each id, followed by the item's handle.
     ids: BTreeSet<[u32; 3]>,
@@ -87,22 +90,26 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn chunks(&self) -> impl Iterator<Item = &Items> {
-        self.chunks.values().map(|it| &it.items)
+        self.chunks.values().map(|chunk| &chunk.items)
     }
 
     pub(super) fn get(&self, handle: u64) -> Option<&Kept> {
         let items = &self.chunks.range(..=handle).next_back()?.1.items;
-        items.get(items.binary_search_by_key(&handle, |it| it.handle).ok()?)
+        items.get(
+            items
+                .binary_search_by_key(&handle, |item| item.handle)
+                .ok()?,
+        )
     }
 
     fn slices(&self, Range { start, end }: Range<u64>) -> impl Iterator<Item = &[Kept]> {
         let first = self.chunks.range(..=start).next_back();
-        let chunks = self.chunks.range(first.map_or(start, |it| *it.0)..);
+        let chunks = self.chunks.range(first.map_or(start, |entry| *entry.0)..);
         chunks
             .take_while(move |(first, _)| **first < end && start < end)
             .map(move |(_, Chunk { items, .. })| {
                 let [from, upto] =
-                    [start, end].map(|at| items.partition_point(|it| it.handle < at));
+                    [start, end].map(|at| items.partition_point(|item| item.handle < at));
                 &items[from..upto]
             })
     }
@@ -112,14 +119,14 @@ impl Table {
     }
 
     pub(super) fn count(&self, handles: Range<u64>) -> u64 {
-        self.slices(handles).map(|it| it.len() as u64).sum()
+        self.slices(handles).map(|slice| slice.len() as u64).sum()
     }
 
     pub(super) fn with_id(&self, id: u128) -> Option<&Kept> {
         self.ids
             .range([id as u32, 0, 0]..=[id as u32, u32::MAX, u32::MAX])
             .filter_map(|[_, high, low]| self.get(u64::from(*high) << 32 | u64::from(*low)))
-            .find(|it| it.id() == Some(id))
+            .find(|item| item.id() == Some(id))
     }
 
     pub(super) fn next_due(&self) -> Option<u64> {
@@ -127,11 +134,12 @@ impl Table {
         Some(*due).filter(|due| *due < RELEASED)
     }
 
-    /// Returns the item that is due next, if that is by `now`. Items of the same time go by their offsets.
+    /// Returns the item that is due next, if that is by `now`. Items of the same time go by their
+    /// offsets.
     pub(super) fn due_by(&self, now: u64) -> Option<Kept> {
         let due = self.next_due().filter(|due| *due <= now)?;
         let items = &self.chunks.get(&self.soonest.first()?.1)?.items;
-        items.iter().find(|it| it.due == due).copied()
+        items.iter().find(|item| item.due == due).copied()
     }
 
     /// Adds an item, or replaces the one with its handle.
@@ -149,7 +157,9 @@ impl Table {
             items.len() < CHUNK_LEN || items.last().is_some_and(|last| handle <= last.handle)
         };
         let first = match self.chunks.range(..=handle).next_back() {
-            Some((first, it)) if fits(&it.items) && (*first < RETRIED) == (handle < RETRIED) => {
+            Some((first, chunk))
+                if fits(&chunk.items) && (*first < RETRIED) == (handle < RETRIED) =>
+            {
                 *first
             }
             _ => handle,
@@ -159,7 +169,7 @@ impl Table {
             soonest: u64::MAX,
         });
         let items = Arc::make_mut(&mut chunk.items);
-        let old = match (items.binary_search_by_key(&handle, |it| it.handle), new) {
+        let old = match (items.binary_search_by_key(&handle, |item| item.handle), new) {
             (Ok(at), Some(new)) => Some(core::mem::replace(&mut items[at], new)),
             (Ok(at), None) => Some(items.remove(at)),
             (Err(at), _) => {
@@ -170,10 +180,10 @@ impl Table {
         if items.len() < items.capacity() / 4 {
             items.shrink_to_fit();
         }
-        let soonest = if old.is_some_and(|it| it.due == chunk.soonest) {
-            items.iter().map(|it| it.due).min().unwrap_or(u64::MAX)
+        let soonest = if old.is_some_and(|item| item.due == chunk.soonest) {
+            items.iter().map(|item| item.due).min().unwrap_or(u64::MAX)
         } else {
-            new.map_or(chunk.soonest, |it| it.due.min(chunk.soonest))
+            new.map_or(chunk.soonest, |item| item.due.min(chunk.soonest))
         };
         if soonest != chunk.soonest {
             self.soonest.remove(&(chunk.soonest, first));

@@ -1,6 +1,8 @@
-//! Retries and discards dead letters. They stay in their topic, so this one records which are closed.
+//! Retries and discards dead letters. They stay in their topic, so this one records which are
+//! closed.
 //!
-//! Closing a letter and giving its item back to the group are one command, so no letter is retried twice.
+//! Closing a letter and giving its item back to the group are one command, so no letter is retried
+//! twice.
 
 use {
     super::{
@@ -18,7 +20,8 @@ pub(super) const MAX_CLOSED_EARLY: usize = 16_384;
 /// Deleted groups count too, so that a group which is created again does not repeat closed letters.
 pub(super) const MAX_REMEMBERED_GROUPS: usize = 2 * MAX_GROUPS;
 
-/// An item of the topic of dead letters. The time comes first, because offsets restart if that topic is dropped.
+/// An item of the topic of dead letters. The time comes first, because offsets restart if that
+/// topic is dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Letter {
     pub time: u64,
@@ -53,7 +56,7 @@ impl State {
         self.letters.get(group).cloned().unwrap_or_default()
     }
 
-    /// Returns whether a letter's item can be given back after the items of `pending` bytes.
+    /// Succeeds if a letter's item can be retried, in addition to `pending` bytes of other items.
     fn check_retry(&self, record: &Record<'_>, pending: u64) -> Result<(), Refusal> {
         if !self.knows(record.schema) || record.offset >= self.end.offset {
             return Err(Refusal::WrongType(format!(
@@ -69,7 +72,8 @@ impl State {
         Ok(())
     }
 
-    /// The outcome counts the letters that were closed. That stops at the first that does not fit.
+    /// Retries or discards letters, up to the first that does not fit. The outcome counts those
+    /// that were closed.
     pub(super) fn resolve(
         &mut self,
         resolution: &Resolution,
@@ -108,8 +112,11 @@ impl State {
         closed.before = match stopped {
             Err(refusal) if count == 0 => return Err(refusal),
             Err(_) => {
-                let open = resolution.letters.iter().find(|it| !closed.contains(it));
-                open.map_or(resolution.before, |it| resolution.before.min(*it))
+                let open = resolution
+                    .letters
+                    .iter()
+                    .find(|letter| !closed.contains(letter));
+                open.map_or(resolution.before, |letter| resolution.before.min(*letter))
             }
             Ok(()) => resolution.before,
         }

@@ -10,36 +10,41 @@ impl State {
     pub fn loss_of(&self, lost: Vec<Segment>) -> Operation {
         let mut lost: Vec<_> = lost
             .into_iter()
-            .map(|it| match it.id() {
+            .map(|file| match file.id() {
                 id if self.is_shelf(id) => (SHELF | id, 0),
-                _ => (it.start.offset, it.end.offset),
+                _ => (file.start.offset, file.end.offset),
             })
             .collect();
         lost.sort_unstable();
         Operation::loss(lost)
     }
 
-    /// Gives up kept items, and returns their offsets. A group that has yet to pass one in the log misses it there.
+    /// Gives up kept items, and returns their offsets. A group that has yet to pass one in the log
+    /// misses it there.
     fn lose_kept(&mut self, handles: Vec<u64>, is_in_log: bool) -> Vec<u64> {
         let mut offsets = Vec::new();
         for group in self.groups.values_mut() {
             let is_lost = |handle: &u64| handles.binary_search(handle).is_ok();
             let is_passed = |handle: &u64| !is_in_log || *handle < group.next.offset;
-            let waiting = handles.iter().filter(|it| is_passed(it));
-            let waiting =
-                waiting.filter(|it| self.kept.get(**it).is_some_and(|it| it.due().is_some()));
+            let waiting = handles.iter().filter(|handle| is_passed(handle));
+            let waiting = waiting.filter(|handle| {
+                self.kept
+                    .get(**handle)
+                    .is_some_and(|item| item.due().is_some())
+            });
             let arrived = (group.reach().due..).map_while(|number| self.line.get(number));
-            let arrived = arrived.filter(|it| is_lost(&it.handle) && is_passed(&it.handle));
+            let arrived =
+                arrived.filter(|arrival| is_lost(&arrival.handle) && is_passed(&arrival.handle));
             let missed = waiting.count() + arrived.count();
             let held: Vec<_> = group
                 .handles()
-                .filter(|it| is_lost(&it.1))
-                .map(|it| it.0)
+                .filter(|pair| is_lost(&pair.1))
+                .map(|pair| pair.0)
                 .collect();
             offsets.extend(&held);
             group.miss(missed as u64);
             group.give_up(held);
-            group.finished.retain(|it| !is_lost(it));
+            group.finished.retain(|handle| !is_lost(handle));
         }
         for handle in handles {
             offsets.extend((handle < self.end.offset).then_some(handle));
@@ -50,9 +55,10 @@ impl State {
 
     pub(super) fn accept_loss(&mut self, lost: &[(u64, u64)]) -> Outcome {
         let mut runs: Vec<(u64, u64)> = Vec::new();
-        // A segment that has grown since has items that no keeper was asked about.
-        let is_lost = |it: &Segment| {
-            lost.binary_search(&(it.start.offset, it.end.offset))
+        // Match both offsets, because a segment that has grown since has items that no keeper was
+        // asked about.
+        let is_lost = |segment: &Segment| {
+            lost.binary_search(&(segment.start.offset, segment.end.offset))
                 .is_ok()
         };
         for segment in self
@@ -65,7 +71,10 @@ impl State {
             let (first, next) = (segment.start.offset, segment.end.offset);
             self.is_open &= segment.end != self.end;
             self.lose_kept(
-                self.kept.range(first..next).map(|it| it.handle).collect(),
+                self.kept
+                    .range(first..next)
+                    .map(|item| item.handle)
+                    .collect(),
                 true,
             );
             for group in self.groups.values_mut() {
@@ -73,12 +82,14 @@ impl State {
             }
             runs.push((first, next));
         }
-        self.segments.retain(|it| !is_lost(it));
-        for (id, _) in lost.iter().filter(|it| it.0 >= SHELF) {
+        self.segments.retain(|segment| !is_lost(segment));
+        for (id, _) in lost.iter().filter(|file| file.0 >= SHELF) {
             let shelf = self.shelves.all.get(&(id - SHELF)).into_iter();
-            let handles = shelf.flat_map(|it| self.on_shelf(it)).map(|it| it.handle);
+            let handles = shelf
+                .flat_map(|shelf| self.on_shelf(shelf))
+                .map(|item| item.handle);
             let offsets = self.lose_kept(handles.collect(), false);
-            runs.extend(offsets.into_iter().map(|it| (it, it + 1)));
+            runs.extend(offsets.into_iter().map(|offset| (offset, offset + 1)));
         }
         runs.sort_unstable();
         runs.dedup();
@@ -98,7 +109,7 @@ impl State {
             .segments
             .iter()
             .skip(1)
-            .map(|it| it.start)
+            .map(|segment| segment.start)
             .chain([self.end]);
         let pairs = self.segments.iter().zip(following);
         pairs.filter_map(|(segment, next)| (segment.end != next).then_some(next.offset))

@@ -1,7 +1,8 @@
 //! A topic's replicated state: everything but the items' bytes. This module does no I/O.
 //!
-//! The state decides where each item lies in which [`Segment`], and keeps the segments' checksums. Every keeper can
-//! therefore tell whether its files are complete, and verify those that it fetches.
+//! The state decides where each item lies in which [`Segment`], and keeps the segments' checksums.
+//! Every keeper can therefore tell whether its files are complete, and verify those that it
+//! fetches.
 
 mod command;
 mod consumers;
@@ -61,7 +62,8 @@ pub use {
 };
 
 const MAX_SEGMENT_BYTES: u64 = 4 << 20;
-/// A segment spans at most this fraction of the limits on size and age, which is how exact retention is.
+/// A segment spans at most this fraction of the limits on size and age, which is how exact
+/// retention is.
 const SEGMENTS_PER_LIMIT: u64 = 16;
 const MAX_HOLDERS: usize = 64;
 const MAX_GROUPS: usize = 256;
@@ -103,12 +105,14 @@ pub struct State {
     /// The time of the latest command.
     pub now: u64,
     pub exists: bool,
-    /// The access rules are `None` only until the topic is first created. They outlast its deletion.
+    /// The access rules are `None` only until the topic is first created. They outlast its
+    /// deletion.
     pub settings: Settings,
     pub types: Vec<Type>,
     pub types_version: u64,
     pub segments: VecDeque<Segment>,
-    /// Where the next item goes. Deleting the topic does not move it back, so no offset is used twice.
+    /// Where the next item goes. Deleting the topic does not move it back, so no offset is used
+    /// twice.
     pub end: Place,
     /// Whether the last segment takes further items.
     pub is_open: bool,
@@ -119,10 +123,12 @@ pub struct State {
     ids: Ids,
     /// The keepers that have every item, with their incarnations, the latest last.
     pub holders: Vec<(Digest, u64)>,
-    /// Whether a command has been applied that 0.6.0 does not know. Until then, the remaining fields are empty.
+    /// Whether a command has been applied that 0.6.0 does not know. Until then, the remaining
+    /// fields are empty.
     #[serde(skip)]
     pub is_extended: bool,
-    /// Whether a group's missed items include the due ones that were kept only for other groups. 0.7.0 leaves them out.
+    /// Whether a group's missed items include the due ones that were kept only for other groups.
+    /// 0.7.0 leaves them out.
     #[serde(skip)]
     pub counts_exactly: bool,
     #[serde(skip)]
@@ -131,7 +137,8 @@ pub struct State {
     line: Line,
     #[serde(skip)]
     shelves: Shelves,
-    /// By consumer group. They outlast the topic's deletion, as the dead letters do.
+    /// The closed dead letters of each consumer group. They outlast the topic's deletion, as the
+    /// letters do.
     #[serde(skip)]
     letters: BTreeMap<String, Closed>,
 }
@@ -156,8 +163,8 @@ impl State {
     /// Estimates the memory that the state takes.
     pub fn memory_bytes(&self) -> u64 {
         let windows: usize = self.groups.values().map(Consumers::window_len).sum();
-        let types: usize = self.types.iter().map(|it| it.shape.len()).sum();
-        let closed: usize = self.letters.values().map(|it| it.later.len()).sum();
+        let types: usize = self.types.iter().map(|declared| declared.shape.len()).sum();
+        let closed: usize = self.letters.values().map(|closed| closed.later.len()).sum();
         (192 * windows
             + 96 * self.kept.len
             + 32 * closed
@@ -170,10 +177,11 @@ impl State {
 
     /// Returns the segment that has `offset`, or `None` for the topic's end.
     pub fn locate(&self, offset: u64) -> Result<Option<Segment>, Refusal> {
-        let segment = self
-            .segments
-            .get(self.segments.partition_point(|it| it.end.offset <= offset));
-        let first = segment.map_or(self.end, |it| it.start).offset;
+        let segment = self.segments.get(
+            self.segments
+                .partition_point(|segment| segment.end.offset <= offset),
+        );
+        let first = segment.map_or(self.end, |segment| segment.start).offset;
         if offset < first {
             Err(Refusal::Gap {
                 missed: first - offset,
@@ -191,17 +199,21 @@ impl State {
     /// Returns the log's first segment whose id is at least `id`.
     pub fn segment_from(&self, id: u64) -> Option<Segment> {
         self.segments
-            .get(self.segments.partition_point(|it| it.id() < id))
+            .get(self.segments.partition_point(|segment| segment.id() < id))
             .copied()
     }
 
     /// Returns the segment or shelf with this id.
     pub fn segment(&self, id: u64) -> Option<Segment> {
-        self.file_from(id).filter(|it| it.id() == id)
+        self.file_from(id).filter(|file| file.id() == id)
     }
 
     pub fn knows(&self, schema: u32) -> bool {
-        schema == 0 || self.types.iter().any(|it| it.fingerprint == schema)
+        schema == 0
+            || self
+                .types
+                .iter()
+                .any(|declared| declared.fingerprint == schema)
     }
 
     pub fn apply(
@@ -254,7 +266,8 @@ impl State {
             }
             Operation::Holds(node, incarnation) => {
                 self.holders.retain(|(other, _)| *other != node);
-                self.holders.extend(incarnation.map(|it| (node, it)));
+                self.holders
+                    .extend(incarnation.map(|incarnation| (node, incarnation)));
                 self.holders
                     .drain(..self.holders.len().saturating_sub(MAX_HOLDERS));
             }
@@ -298,7 +311,8 @@ impl State {
             }
             Operation::Claim(claim, listing) => {
                 self.report_gap(&claim.group)?;
-                // Such a listing knows neither filters nor delays.
+                // Ignore a listing of 0.6.0 in an extended topic, because it knows neither filters
+                // nor delays.
                 if !self.is_extended {
                     self.group(&claim.group)?.extend(listing);
                 }
@@ -327,14 +341,16 @@ impl State {
                 let stale = settlements
                     .into_iter()
                     .zip(0..)
-                    .filter_map(|(it, index)| (!group.settle(it, now)).then_some(index));
+                    .filter_map(|(settlement, index)| {
+                        (!group.settle(settlement, now)).then_some(index)
+                    });
                 return Ok(Outcome::Settled(stale.collect()));
             }
             Operation::Buried(name, lost) if is_loss(&name) => return Ok(self.accept_loss(&lost)),
             Operation::Buried(name, letters) => {
                 let group = self.group(&name)?;
                 for (offset, token) in letters {
-                    group.buried(offset, token, now);
+                    group.finish_dead_letter(offset, token, now);
                 }
             }
             Operation::Tick => self.groups.values_mut().for_each(|group| group.expire(now)),

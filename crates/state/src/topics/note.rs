@@ -1,14 +1,15 @@
 //! The note of a record: the origin of a dead letter, followed by an [`Annex`].
 //!
-//! Clients of 0.6.0 decode only an origin, and ignore what follows it. They take a note that starts with
-//! [`NO_ORIGIN`] for an empty one.
+//! Clients of 0.6.0 decode only an origin, and ignore what follows it. They take a note that starts
+//! with [`NO_ORIGIN`] for an empty one.
 
 use {
     crate::{collections::Raw, compat::NO_ORIGIN},
     serde::{Deserialize, Serialize},
 };
 
-/// The limit on an item's encoded headers: their names and values, with about two more bytes for each.
+/// The limit on an item's encoded headers: their names and values, with about two more bytes for
+/// each.
 pub const MAX_HEADER_BYTES: usize = 4 << 10;
 
 /// The stored form of `mosaik::topics::DeadLetter`.

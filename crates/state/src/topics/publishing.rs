@@ -14,7 +14,7 @@ use {
 
 /// Beyond this number, as when a stopped group holds old items back, segments end only by size.
 const MAX_SMALL_SEGMENTS: usize = 4_096;
-/// Clients check the limit on delays by their own clocks.
+/// The tolerance on the longest delay, because clients check that limit by their own clocks.
 const CLOCK_TOLERANCE_MS: u64 = 86_400_000;
 
 /// A draft with the time at which it is due.
@@ -27,7 +27,7 @@ struct Timed<'a> {
 impl Timed<'_> {
     fn draft(&self) -> Draft<'_> {
         Draft {
-            note: self.due.as_ref().map_or(self.draft.note, |it| Raw(&it.1)),
+            note: self.due.as_ref().map_or(self.draft.note, |due| Raw(&due.1)),
             ..self.draft
         }
     }
@@ -43,7 +43,7 @@ impl State {
     }
 
     fn timed<'a>(&self, (draft, due): (Draft<'a>, Option<Due>)) -> Result<Timed<'a>, Refusal> {
-        let Some(time) = due.map(|it| it.time(self.now)) else {
+        let Some(time) = due.map(|due| due.time(self.now)) else {
             return Ok(Timed { draft, due: None });
         };
         if time > self.now + MAX_DELAY_MS + CLOCK_TOLERANCE_MS {
@@ -74,9 +74,9 @@ impl State {
         if !drafts.iter().all(|(draft, _)| self.knows(draft.schema)) {
             return Ok(Outcome::Undeclared);
         }
-        let items = drafts.into_iter().map(|it| self.timed(it));
+        let items = drafts.into_iter().map(|draft| self.timed(draft));
         let items = items.collect::<Result<Vec<_>, _>>()?;
-        let delayed = items.iter().filter(|it| it.due.is_some()).count();
+        let delayed = items.iter().filter(|item| item.due.is_some()).count();
         if delayed > 0 && self.kept.len + delayed > MAX_KEPT {
             return Err(Refusal::DiskFull(format!(
                 "a topic has at most {MAX_KEPT} delayed items"
@@ -88,7 +88,7 @@ impl State {
                 self.offset_of(draft.id).is_none() && draft.id.is_none_or(|id| ids.insert(id))
             });
             let bytes: usize = new.map(Timed::size).sum();
-            // A batch that is repeated with its ids has moved the end itself.
+            // A retried batch is already stored, so skip the `expected_end` check.
             let is_repeat = bytes == 0 && !items.is_empty();
             if expected_end.is_some_and(|end| end != self.end.offset) && !is_repeat {
                 return Ok(Outcome::Moved(self.end.offset));
@@ -103,8 +103,9 @@ impl State {
         }
         let mut runs: Vec<(u64, u32)> = Vec::new();
         let mut left = items.iter().map(Timed::size).sum();
-        // An id may leave the table of the latest ones during the batch, and must then need no room.
-        let known = whole.map(|_| items.iter().map(|it| self.offset_of(it.draft.id)));
+        // Look up an atomic batch's ids first. The batch itself may evict one, and no space was
+        // reserved for that item.
+        let known = whole.map(|_| items.iter().map(|item| self.offset_of(item.draft.id)));
         let mut known = known.map(Vec::from_iter).unwrap_or_default().into_iter();
         for item in &items {
             let known = known.next().flatten();
@@ -122,7 +123,8 @@ impl State {
         Ok(Outcome::Published(runs, None))
     }
 
-    /// `left` is the size of the batch's records from this one on.
+    /// Appends one item, and returns its offset. `left` is the size of the batch's records from
+    /// this one on.
     fn append(
         &mut self,
         item: &Timed<'_>,
@@ -164,7 +166,7 @@ impl State {
         segment.checksum = record.encode(segment.checksum, records);
         self.end = at.after(record.size());
         (segment.end, segment.last_time, self.refused_bytes) = (self.end, time, 0);
-        match item.due.as_ref().map(|it| it.0).filter(|due| *due > time) {
+        match item.due.as_ref().map(|due| due.0).filter(|due| *due > time) {
             Some(due) => self.delay(&draft, at, due, &records[start..]),
             None => self.offer(&draft, at),
         }
@@ -175,7 +177,8 @@ impl State {
         if let Some(id) = draft.id {
             self.ids.insert(id, at.offset);
         }
-        // Groups that have a filter follow the end, so that the items of others cost them nothing.
+        // Advance the filtered groups at once, so that items which they do not select cost them no
+        // scan.
         if self.is_extended {
             let end = self.reach();
             for group in self.groups.values_mut() {

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The stored form of `mosaik::topics::Error`, which documents the variants. The state produces only
-/// some of them, but their names and order are part of the format.
+/// The stored form of `mosaik::topics::Error`, which documents the variants. The state produces
+/// only some of them, but their names and order are part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
     Unavailable(String),

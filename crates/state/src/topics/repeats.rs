@@ -19,7 +19,8 @@ pub struct Sessions {
     pub(super) weight: u64,
     /// The latest version whose request has been evicted.
     forgotten: u64,
-    /// The number of each session's latest request, and the topic's end before it. Snapshots lack this, so no command may depend on it.
+    /// The number of each session's latest request, and the topic's end before it. Snapshots lack
+    /// this, so no command may depend on it.
     #[serde(skip)]
     ends: BTreeMap<u128, (u64, u64)>,
 }
@@ -39,7 +40,8 @@ impl Sessions {
         self.versions.contains_key(&session)
     }
 
-    /// Returns the outcome of a request that must not be executed, because it may have been already.
+    /// Returns the outcome of a request that must not be executed, because it may have been
+    /// already.
     pub fn recall(&self, turn: &Turn) -> Option<Outcome> {
         match self
             .versions
@@ -52,7 +54,8 @@ impl Sessions {
         }
     }
 
-    /// Returns the offset that the request's first new item got, unless this state has the request from a snapshot.
+    /// Returns the offset that the request's first new item got, unless this state has the request
+    /// from a snapshot.
     pub fn end_before(&self, turn: &Turn) -> Option<u64> {
         let (number, end) = self.ends.get(&turn.session)?;
         (*number == turn.number).then_some(*end)

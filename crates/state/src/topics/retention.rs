@@ -38,15 +38,20 @@ impl State {
         (!settings.drops_oldest() && group.floor() < oldest.end.offset).then_some(name)
     }
 
-    /// Returns the group with the most unfinished items, or an empty name if the shelves have only items that are not due.
+    /// Returns the group with the most unfinished items, or an empty name if the shelves have only
+    /// items that are not due.
     pub(super) fn keeps_apart(&self) -> &str {
-        let busy = self.groups.iter().filter(|(_, it)| !self.is_drained(it));
-        busy.max_by_key(|(_, it)| self.lag(it))
+        let busy = self
+            .groups
+            .iter()
+            .filter(|(_, group)| !self.is_drained(group));
+        busy.max_by_key(|(_, group)| self.lag(group))
             .filter(|_| self.kept.len > self.kept.waiting)
             .map_or(DELAYED_ITEMS, |(name, _)| name)
     }
 
-    /// Returns the group because of which publishers are refused. The name is empty if delayed items fill the topic.
+    /// Returns the group because of which publishers are refused. The name is empty if delayed
+    /// items fill the topic.
     pub fn blocked_by(&self) -> Option<&str> {
         if self.bytes() + self.refused_bytes <= self.settings.max_bytes() {
             return None;
@@ -66,7 +71,9 @@ impl State {
 
     pub(super) fn can_trim(&self, room: u64, now: u64) -> bool {
         let oldest = self.segments.front();
-        oldest.is_some_and(|it| self.may_remove(&self.settings, it, self.bytes() + room, now))
+        oldest.is_some_and(|segment| {
+            self.may_remove(&self.settings, segment, self.bytes() + room, now)
+        })
     }
 
     pub(super) fn trim(&mut self, room: u64) {

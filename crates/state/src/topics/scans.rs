@@ -1,7 +1,9 @@
-//! [`Scan`]: the next items of a consumer group. A keeper reads them, because the state machine never reads the disk.
+//! [`Scan`]: the next items of a consumer group. A keeper reads them, because the state machine
+//! never reads the disk.
 //!
-//! A group's order is that of the log, without the items that are kept apart, and with each delayed item where the log
-//! ended when it became due. A group that starts after all others have reached such an item gets it at its offset.
+//! A group's order is that of the log, without the items that are kept apart, and with each delayed
+//! item where the log ended when it became due. A group that starts after all others have reached
+//! such an item gets it at its offset.
 
 use {
     super::{Consumers, Filter, Listing, MAX_CLAIMED, Place, Refusal, State, key_hash},
@@ -9,7 +11,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// A keeper may have to read the delayed items of a scan.
+/// Bounds the delayed items of one scan, because a keeper may have to read them all.
 const MAX_DUE_BYTES: usize = 4 << 20;
 
 /// How far a group has come in the log, and in the line of items that have become due.
@@ -33,14 +35,14 @@ pub enum Listed {
         size: u32,
         key: Option<u64>,
     },
-    /// With its number in the line.
+    /// A delayed item that has become due, with its number in the line.
     Due { number: u64, offset: u64 },
 }
 
 /// The items that a group selects between two of its positions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Scan {
-    /// Tells the group from earlier ones of its name.
+    /// Distinguishes the group from earlier ones of its name.
     pub born: u64,
     pub from: Reach,
     pub to: Reach,
@@ -64,8 +66,8 @@ impl Scan {
             Listed::Due { .. } => None,
         });
         Listing {
-            at: items.clone().next().map(|it| it.0).unwrap_or_default(),
-            items: items.map(|it| it.1).collect(),
+            at: items.clone().next().map(|item| item.0).unwrap_or_default(),
+            items: items.map(|item| item.1).collect(),
         }
     }
 }
@@ -79,14 +81,18 @@ impl State {
         }
     }
 
-    /// Continues a scan through the `records` that start at its end. The caller applies `filter` to the delayed items,
-    /// whose keys the state does not have.
+    /// Continues a scan through the `records` that start at its end. The caller applies `filter` to
+    /// the delayed items, whose keys the state does not have.
     pub fn scan(&self, scan: &mut Scan, records: &[u8], filter: Option<&Filter>) {
         let (mut records, mut due_bytes) = (Record::all(records), 0);
         scan.to.due = scan.to.due.max(self.line.first);
         while scan.items.len() < MAX_CLAIMED as usize && due_bytes < MAX_DUE_BYTES {
             let Reach { next: at, due } = scan.to;
-            if let Some(arrival) = self.line.get(due).filter(|it| it.before <= at.offset) {
+            if let Some(arrival) = self
+                .line
+                .get(due)
+                .filter(|arrival| arrival.before <= at.offset)
+            {
                 scan.to.due += 1;
                 if let Some(item) = self.kept.get(arrival.handle) {
                     due_bytes += item.size as usize;
@@ -99,7 +105,7 @@ impl State {
             }
             let Some(record) = records.next() else { return };
             scan.to.next = at.after(record.size());
-            if filter.is_none_or(|it| it.selects(record.key))
+            if filter.is_none_or(|filter| filter.selects(record.key))
                 && (!self.is_apart(at.offset) || self.has_left_line(at.offset))
             {
                 scan.items.push(Listed::Log {
@@ -116,7 +122,8 @@ impl State {
         group.window_len() == 0 && group.reach().covers(&self.reach())
     }
 
-    /// Returns the number of each group's unfinished items. Beyond its window, that includes those it will not select.
+    /// Returns the number of each group's unfinished items. Beyond its window, that includes those
+    /// it will not select.
     pub fn lags(&self) -> impl Iterator<Item = u64> {
         let beyond = self.beyond_line();
         self.groups.values().map(move |group| {
@@ -125,7 +132,8 @@ impl State {
         })
     }
 
-    /// Like [`lags`](Self::lags), without the items that have left the line. The outcomes of released commands depend on this.
+    /// Like [`lags`](Self::lags), without the items that have left the line. The outcomes of
+    /// released commands depend on this.
     pub fn lag(&self, group: &Consumers) -> u64 {
         let ahead = group.next.offset..self.end.offset;
         (ahead.end - ahead.start).saturating_sub(self.count_apart(ahead))
@@ -133,7 +141,8 @@ impl State {
             + group.window_len() as u64
     }
 
-    /// Returns whether a group may hold back items although it has nothing to do. Its leader then scans for it.
+    /// Returns whether a group may hold back items although it has nothing to do. Its leader then
+    /// scans for it.
     pub fn needs_scan(&self, group: &Consumers) -> bool {
         let Reach { next, due } = group.reach();
         group.window_len() == 0

@@ -20,7 +20,8 @@ pub enum WhenFull {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
     pub publishers: BTreeSet<Digest>,
-    /// Includes the [marked](Self::for_workers) rules for workers, since the format has no room for another field.
+    /// Includes the [marked](Self::for_workers) rules for workers, since the format has no room for
+    /// another field.
     pub readers: BTreeSet<Digest>,
 }
 
@@ -29,7 +30,8 @@ impl Rules {
         self.publishers.union(&self.readers)
     }
 
-    /// A program that states no rule for workers keeps running when the topic gets one.
+    /// Returns whether a program's `declared` rules match these. It may omit the rule for workers,
+    /// so that it keeps running when the topic gets one.
     pub fn agree_with(&self, declared: &Self) -> bool {
         self == declared
             || self.publishers == declared.publishers

@@ -1,7 +1,8 @@
 //! [`Shelves`]: the files that hold kept items outside the log (ADR 53).
 //!
-//! A segment that retention removes stays as a shelf while it has such items, and only those count towards the topic's
-//! size. The leader then moves them to a new shelf, so that the rest is deleted.
+//! A segment that retention removes stays as a shelf while it has such items, and only those count
+//! towards the topic's size. The leader then moves them to a new shelf, so that the rest is
+//! deleted.
 
 use {
     super::{Appended, Kept, Place, Segment, State},
@@ -14,7 +15,7 @@ use {
 /// The positions of new shelves start here, far beyond those of the log.
 pub const SHELF_POSITIONS: u64 = 1 << 62;
 const MAX_MOVED_BYTES: u64 = 1 << 20;
-/// This many shelves, each smaller than a segment by the same factor, are merged.
+/// Shelves are merged once this many are each smaller than a segment divided by this number.
 const MERGED: u64 = 8;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -66,7 +67,7 @@ impl Shelves {
 impl State {
     /// Returns the segments and the shelves, by id.
     pub fn files(&self) -> impl Iterator<Item = Segment> {
-        let shelves = |ids: Range<u64>| self.shelves.all.range(ids).map(|(_, it)| it.file);
+        let shelves = |ids: Range<u64>| self.shelves.all.range(ids).map(|(_, shelf)| shelf.file);
         shelves(0..SHELF_POSITIONS)
             .chain(self.segments.iter().copied())
             .chain(shelves(SHELF_POSITIONS..u64::MAX))
@@ -74,7 +75,12 @@ impl State {
 
     /// Returns the first file whose id is at least `id`.
     pub fn file_from(&self, id: u64) -> Option<Segment> {
-        let shelf = self.shelves.all.range(id..).next().map(|(_, it)| it.file);
+        let shelf = self
+            .shelves
+            .all
+            .range(id..)
+            .next()
+            .map(|(_, shelf)| shelf.file);
         let candidates = shelf.into_iter().chain(self.segment_from(id));
         candidates.min_by_key(Segment::id)
     }
@@ -82,8 +88,11 @@ impl State {
     pub fn file_of(&self, item: &Kept) -> Option<Segment> {
         let shelf = self.shelves.all.range(..=item.position).next_back();
         let segment = self.locate(item.handle).ok().flatten();
-        let mut files = shelf.map(|(_, it)| it.file).into_iter().chain(segment);
-        files.find(|it| (it.id()..it.end.position).contains(&item.position))
+        let mut files = shelf
+            .map(|(_, shelf)| shelf.file)
+            .into_iter()
+            .chain(segment);
+        files.find(|file| (file.id()..file.end.position).contains(&item.position))
     }
 
     pub fn is_shelf(&self, id: u64) -> bool {
@@ -116,33 +125,39 @@ impl State {
     }
 
     pub(super) fn kept_bytes(&self, handles: Range<u64>) -> u64 {
-        self.kept.range(handles).map(|it| u64::from(it.size)).sum()
+        self.kept
+            .range(handles)
+            .map(|item| u64::from(item.size))
+            .sum()
     }
 
     pub(super) fn on_shelf(&self, shelf: &Shelf) -> impl Iterator<Item = &Kept> {
         let positions = shelf.file.id()..shelf.file.end.position;
         let items = self.kept.range(shelf.handles.clone());
-        items.filter(move |it| positions.contains(&it.position))
+        items.filter(move |item| positions.contains(&item.position))
     }
 
-    /// Returns the items that the leader should move next. Moving them frees more than it writes, or merges files.
+    /// Returns the items that the leader should move next. Moving them frees more than it writes,
+    /// or merges files.
     pub fn to_shelve(&self) -> Vec<Kept> {
-        let is_small = |it: &&Shelf| (it.file.len() as u64) < self.segment_bytes() / MERGED;
+        let is_small = |shelf: &&Shelf| (shelf.file.len() as u64) < self.segment_bytes() / MERGED;
         let shelves = self.shelves.all.values();
         let merges = shelves.clone().filter(is_small).count() as u64 >= MERGED;
-        let chosen = shelves.filter(|it| {
-            let len = it.file.len() as u64;
+        let chosen = shelves.filter(|shelf| {
+            let len = shelf.file.len() as u64;
             // Items that retention has removed must leave the disk.
-            it.file.id() < SHELF_POSITIONS && it.live < len
-                || 2 * it.live < len
-                || merges && is_small(it)
+            shelf.file.id() < SHELF_POSITIONS && shelf.live < len
+                || 2 * shelf.live < len
+                || merges && is_small(shelf)
         });
         let (mut bytes, max) = (0, MAX_MOVED_BYTES.min(self.segment_bytes()));
-        let items = chosen.flat_map(|it| self.on_shelf(it)).take_while(|it| {
-            let has_room = bytes < max;
-            bytes += u64::from(it.size);
-            has_room
-        });
+        let items = chosen
+            .flat_map(|shelf| self.on_shelf(shelf))
+            .take_while(|item| {
+                let has_room = bytes < max;
+                bytes += u64::from(item.size);
+                has_room
+            });
         items.copied().collect()
     }
 

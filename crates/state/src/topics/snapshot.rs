@@ -1,5 +1,6 @@
-//! The saved form of a topic's state: the fields that 0.6.0 knows, and then, once a later command has been applied, the
-//! [`Extension`] and the chunks of kept items. An empty chunk stands for [`State::counts_exactly`].
+//! The saved form of a topic's state: the fields that 0.6.0 knows, and then, once a later command
+//! has been applied, the [`Extension`] and the chunks of kept items. An empty chunk stands for
+//! [`State::counts_exactly`].
 
 use {
     super::{
@@ -54,7 +55,7 @@ impl State {
     /// Returns the same bytes for states that have applied the same commands.
     pub fn encode(&self) -> Vec<u8> {
         let Frozen(mut bytes, chunks) = self.freeze();
-        let items: Vec<_> = chunks.iter().flat_map(|it| it.iter()).collect();
+        let items: Vec<_> = chunks.iter().flat_map(|chunk| chunk.iter()).collect();
         if !items.is_empty() {
             bytes.extend(encode(&items));
         }

@@ -100,10 +100,15 @@ impl Topic {
             .locate(next)
             .ok()
             .flatten()
-            .map_or(self.state.end, |it| it.start);
+            .map_or(self.state.end, |segment| segment.start);
         let items = Record::all(&self.log[at.position as usize..])
-            .take_while(|it| self.state.locate(it.offset).is_ok())
-            .map(|it| (it.size() as u32, it.key.first().copied().map(u64::from)));
+            .take_while(|record| self.state.locate(record.offset).is_ok())
+            .map(|record| {
+                (
+                    record.size() as u32,
+                    record.key.first().copied().map(u64::from),
+                )
+            });
         let claim = Claim {
             group: GROUP.into(),
             count,
@@ -169,7 +174,7 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
                 }
                 3 | 4 => match topic.claim(1 + random.below(4) as u32) {
                     Outcome::Claimed { token, grants } => {
-                        granted.extend(grants.into_iter().map(|it| (it, token)));
+                        granted.extend(grants.into_iter().map(|grant| (grant, token)));
                     }
                     Outcome::Refused(Refusal::Gap { missed, .. }) => gaps += missed,
                     other => panic!("{other:?}"),
@@ -211,17 +216,19 @@ fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() 
             }
             let dead: Vec<_> = topic.state.groups[GROUP]
                 .dead()
-                .map(|it| (it.grant.at.offset, it.token))
+                .map(|letter| (letter.grant.at.offset, letter.token))
                 .collect();
             assert!(dead.iter().all(|(offset, _)| finished.insert(*offset)));
             topic.run(Operation::Buried(GROUP.into(), dead));
             for (Grant { at, deliveries, .. }, token) in granted {
                 let Record { offset, key, .. } = topic.record(at);
-                let mut earlier = (topic.state.first().offset..offset).filter(|it| {
-                    !key.is_empty() && keys[*it as usize] == key && topic.state.locate(*it).is_ok()
+                let mut earlier = (topic.state.first().offset..offset).filter(|other| {
+                    !key.is_empty()
+                        && keys[*other as usize] == key
+                        && topic.state.locate(*other).is_ok()
                 });
                 assert!(
-                    earlier.all(|it| finished.contains(&it)),
+                    earlier.all(|other| finished.contains(&other)),
                     "seed {seed}: out of order"
                 );
                 assert!(offset == at.offset && deliveries <= 3 && !finished.contains(&offset));

@@ -62,7 +62,8 @@ pub(super) trait Operation: Clone + Send + Sync + 'static {
 
     fn bytes(&self) -> usize;
 
-    /// A server without sessions fails a whole batch that has ids, so writes without one go in other batches.
+    /// Returns whether this is a write with an id. Those get batches of their own, because a server
+    /// without sessions fails any batch that has an id.
     fn has_id(&self) -> bool {
         false
     }
@@ -100,7 +101,7 @@ impl Operation for Write {
                 .author
                 .declared
                 .as_ref()
-                .map_or(0, |it| it.declared().shape.0.len())
+                .map_or(0, |declared| declared.declared().shape.0.len())
     }
 }
 
@@ -136,7 +137,8 @@ impl Batcher {
         }
     }
 
-    /// The result has batches of its own, so that no operation waits behind one with a longer timeout.
+    /// Returns a batcher with this timeout. It has its own batches, so that no operation waits
+    /// behind one with a longer timeout.
     pub(super) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout: Some(timeout.min(MAX_TIMEOUT)),
@@ -209,7 +211,7 @@ impl<T: Operation> Sender<T> {
     async fn run(mut self) {
         let mut expected = 0;
         loop {
-            // Callers that have just been answered get to join the batch, even from other threads.
+            // Yield, so that the callers that have just been answered can join this batch.
             for _ in 0..MAX_YIELDS {
                 tokio::task::yield_now().await;
                 if T::lane(&self.batcher).lock().waiting.len() >= expected {
@@ -222,7 +224,12 @@ impl<T: Operation> Sender<T> {
                 return;
             }
             while let Some(last) = batch.last() {
-                let request = T::REQUEST(batch.iter().map(|it| it.operation.clone()).collect());
+                let request = T::REQUEST(
+                    batch
+                        .iter()
+                        .map(|waiting| waiting.operation.clone())
+                        .collect(),
+                );
                 let answers = self
                     .batcher
                     .connection
@@ -232,10 +239,10 @@ impl<T: Operation> Sender<T> {
                 if request.is_write() || answers.len() > batch.len() {
                     answers.resize(batch.len(), Err(Fault::Unknown));
                 }
-                // The server began to decline in the middle of the batch. Repeating the rest keeps the order.
+                // If the server declined the end of the batch, send that part again, in order.
                 if let Some(last) = answers
                     .iter()
-                    .rposition(|it| !matches!(it, Err(Fault::Offline)))
+                    .rposition(|answer| !matches!(answer, Err(Fault::Offline)))
                 {
                     answers.truncate(last + 1);
                 }

@@ -4,7 +4,7 @@ use {
     super::Excerpt,
     crate::{
         collections::{
-            reading::Access,
+            reading::ContentAccess,
             service::{
                 self, Pages,
                 wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, Sequence, Types},
@@ -43,7 +43,8 @@ use {
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a server takes to give up.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a call takes before its server is checked, and how long it may go on once another is chosen.
+/// How long a call takes before its server is checked, and how long it may go on once another is
+/// chosen.
 pub(super) const SLOW_CALL_THRESHOLD: Duration = Duration::from_millis(500);
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -79,16 +80,18 @@ pub(super) struct Connection {
     pub(super) site: Arc<Site>,
     pub(super) calls: Arc<Calls>,
     pub(super) config: GroupConfig,
-    /// A server acknowledges writes, so it needs a writer's tickets.
+    /// The ticket rule for servers. It includes the writers' rule, because a server acknowledges
+    /// writes.
     pub(super) servers: Policy,
-    pub(super) access: Access<Excerpt>,
-    /// The node that has proven that it can serve, which may be this one. Otherwise, why there is none.
+    pub(super) access: ContentAccess<Excerpt>,
+    /// The node that has proven that it can serve, which may be this one. Otherwise, why there is
+    /// none.
     pub(super) server: watch::Sender<Result<PeerId, Refusal>>,
     /// Asks `handshakes` to check the server.
     pub(super) recheck: Notify,
     /// Why no server that takes writes has been found for a while.
     pub(super) absence: Mutex<Option<String>>,
-    /// Why the keepers have come to object to a collection that works.
+    /// Why the servers now refuse a collection that this handle is already using.
     pub(super) objection: Mutex<Option<String>>,
     /// The kind of the problem that was logged last.
     pub(super) logged: Mutex<Option<&'static str>>,
@@ -107,7 +110,8 @@ fn fault(error: CallError<Fault>) -> Fault {
 }
 
 impl Connection {
-    /// A guest has an id of its own, so this node's replicas check it like any other client.
+    /// Returns the caller's id. A guest has its own, so this node's replicas check it like any
+    /// other client.
     pub(super) fn local(&self) -> PeerId {
         self.site.functions.caller_id()
     }
@@ -190,7 +194,7 @@ impl Connection {
             self.site
                 .discovery
                 .any_entry(server)
-                .filter(|it| access.trusts(it))
+                .filter(|entry| access.trusts(entry))
                 .ok_or(Fault::Offline)?;
         }
         if self.servers.needs_tickets() {
@@ -308,7 +312,7 @@ impl Connection {
         self.recheck.notify_one();
     }
 
-    /// Also returns the data that the pages are from.
+    /// Starts a scan, and returns its pages with the stamp of their data.
     #[mosaik_macros::precompiled]
     pub(super) async fn scan(
         &self,
@@ -316,7 +320,9 @@ impl Connection {
         mut scan: Scan,
     ) -> Result<(Pages, Option<Stamp>), Fault> {
         let history = self.expectation(false)?;
-        scan.since = scan.since.filter(|it| it.history == history_mark(history));
+        scan.since = scan
+            .since
+            .filter(|since| since.history == history_mark(history));
         if server == self.local() {
             let service = self
                 .site

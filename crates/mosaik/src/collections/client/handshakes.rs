@@ -1,10 +1,11 @@
-//! A collection handle's task, which makes the handshakes: it chooses a server, checks it, and replaces it when it fails.
+//! A collection handle's task, which makes the handshakes: it chooses a server, checks it, and
+//! replaces it when it fails.
 
 use {
     super::connection::Connection,
     crate::{
         collections::service::wire::{Fault, Refusal, Reply, Request},
-        groups::{keeping::Custody, naming::KEEPERS},
+        groups::{keeping::HostingMode, naming::KEEPERS},
         network::keepers::Located,
         util::{FunctionId, PeerId, inspection::node},
     },
@@ -44,7 +45,7 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
         let current = connection.server.borrow().clone().ok();
         match connection.find(current, &mut keepers).await {
             Ok((server, hello)) => {
-                let has_migrated = hello.answers.iter().flatten().any(|it| it.applied);
+                let has_migrated = hello.answers.iter().flatten().any(|answer| answer.applied);
                 let refusal = impairment(server, &hello);
                 refused_at = refusal.as_ref().and(refused_at.or(Some(Instant::now())));
                 connection.explain(
@@ -86,7 +87,7 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
 fn account(server: PeerId, why: &str) -> String {
     let why: String = why
         .chars()
-        .filter(|it| !it.is_control())
+        .filter(|character| !character.is_control())
         .take(MAX_REASON_CHARS)
         .collect();
     format!("server {} reports: {why}", server.fmt_short())
@@ -98,11 +99,12 @@ fn impairment(server: PeerId, hello: &Reply) -> Option<String> {
         .answers
         .iter()
         .flatten()
-        .find_map(|it| it.item.as_ref())?;
+        .find_map(|answer| answer.item.as_ref())?;
     Some(account(server, &String::from_utf8_lossy(why)))
 }
 
 impl Connection {
+    /// Records why there is no usable server, and logs each new reason.
     fn explain(&self, absence: Option<String>) {
         let before = core::mem::replace(&mut *self.absence.lock(), absence.clone());
         if let Some(why) = absence.filter(|why| before.as_ref() != Some(why)) {
@@ -112,20 +114,21 @@ impl Connection {
 
     fn choose(&self, server: Result<PeerId, Refusal>) {
         self.server
-            .send_if_modified(|it| core::mem::replace(it, server) != *it);
+            .send_if_modified(|chosen| core::mem::replace(chosen, server) != *chosen);
     }
 
-    async fn greet(&self, server: PeerId, limit: Duration) -> Result<(PeerId, Reply), Refusal> {
+    async fn handshake(&self, server: PeerId, limit: Duration) -> Result<(PeerId, Reply), Refusal> {
         let reply = timeout(limit, self.ask(server, None, Request::Hello)).await;
         Ok((server, reply.map_err(|_| Fault::Offline)??))
     }
 
-    /// Has the keepers create the collection, and returns them. Returns `None` without a client's role.
+    /// Has the keepers create the collection, and returns them. Returns `None` without a client's
+    /// role.
     #[mosaik_macros::precompiled]
     pub(super) async fn keepers(&self) -> Result<Option<Vec<Digest>>, Refusal> {
         let (site, used) = (&self.site, self.history.lock().stamp);
         let reply = match &site.keepers {
-            _ if matches!(self.config.custody, Custody::Exempt) => return Ok(None),
+            _ if matches!(self.config.hosting_mode, HostingMode::Exempt) => return Ok(None),
             Some(keepers) => Box::pin(keepers.request(&self.config, false, used, None)).await,
             None if site.functions.guest().is_none() => return Ok(None),
             None => Box::pin(site.locator.ask_for_guest(&self.config, used)).await,
@@ -136,7 +139,8 @@ impl Connection {
         }
     }
 
-    /// `keepers` are those known from earlier. Asking again would wait for a dead one, while leases run out.
+    /// Finds a server. `keepers` caches the list of servers, because asking for it again could wait
+    /// for a dead server while leases expire.
     async fn find(
         &self,
         current: Option<PeerId>,
@@ -145,19 +149,19 @@ impl Connection {
         let group = self.config.group_id();
         let own = self.site.services.get(group).map(|_| self.local());
         if let Some(first) = current.or(own)
-            && let Ok(found) = self.greet(first, HEAD_START).await
+            && let Ok(found) = self.handshake(first, HEAD_START).await
             && impairment(first, &found.1).is_none()
         {
             return Ok(found);
         }
-        // Any other node could be on a fork.
+        // Use only the listed keepers, because any other node could be on a fork.
         let is_listed = self
             .calls
             .requests
             .candidates()
             .borrow()
             .values()
-            .any(|it| it.entry().groups().contains(group));
+            .any(|candidate| candidate.entry().groups().contains(group));
         if keepers.as_ref().is_none_or(Vec::is_empty) || !is_listed {
             *keepers = self.keepers().await?;
         } else if let Some(known) = keepers
@@ -187,7 +191,7 @@ impl Connection {
         })
     }
 
-    /// Greets the `keepers`, or without them, the nodes that write the collection.
+    /// Makes handshakes with the `keepers`, or without that list, with the collection's writers.
     async fn search(
         &self,
         current: Option<PeerId>,
@@ -199,19 +203,19 @@ impl Connection {
         let entries = candidates
             .values()
             .map(crate::functions::status::CandidateInfo::entry);
-        let members = entries.filter(|it| {
-            !it.observes(group)
-                && keepers.map_or(it.groups().contains(group), |all| {
-                    all.contains(&node(it.id()))
+        let members = entries.filter(|entry| {
+            !entry.observes(group)
+                && keepers.map_or(entry.groups().contains(group), |all| {
+                    all.contains(&node(entry.id()))
                 })
         });
-        let mut servers: Vec<_> = members.map(|it| *it.id()).chain(own).collect();
+        let mut servers: Vec<_> = members.map(|entry| *entry.id()).chain(own).collect();
         let salt = Digest::random();
-        servers.sort_by_cached_key(|it| {
+        servers.sort_by_cached_key(|peer| {
             (
-                Some(*it) != own,
-                Some(*it) != current,
-                salt.derive(it.as_bytes()),
+                Some(*peer) != own,
+                Some(*peer) != current,
+                salt.derive(peer.as_bytes()),
             )
         });
         let located = self.site.locator.find(
@@ -219,12 +223,13 @@ impl Connection {
             servers,
             self.is_without_keepers,
             |server, all| async move {
-                let hello = self.greet(server, HELLO_TIMEOUT).await;
+                let hello = self.handshake(server, HELLO_TIMEOUT).await;
                 let rank = match &hello {
                     Ok((_, reply)) if impairment(server, reply).is_some() => Rank::Impaired,
-                    // The leader saves a hop, but a change would abandon the writes in flight.
+                    // Prefer the leader, which saves a hop. But stay with the current server,
+                    // because a change would abandon the writes in flight.
                     Ok((_, reply)) => {
-                        match all.iter().position(|it| Some(node(it)) == reply.leader) {
+                        match all.iter().position(|peer| Some(node(peer)) == reply.leader) {
                             Some(leader) if all[leader] != server && current != Some(server) => {
                                 Rank::Usable(Some(leader))
                             }
@@ -243,6 +248,7 @@ impl Connection {
         self.best(located.await)
     }
 
+    /// Returns the best successful handshake, or else a refusal that sums up the failures.
     fn best(
         &self,
         Located { answers, foreign }: Located<Result<(PeerId, Reply), Refusal>>,

@@ -5,7 +5,7 @@ use {
     crate::{
         collections::{
             Error, Guard, Lock, Locks, MAX_KEY_BYTES,
-            locks::target::Target,
+            locks::target::LockTarget,
             types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
         },
         util::{PeerId, leases::Action},
@@ -23,7 +23,7 @@ fn attempt(remote: &Remote, name: Option<&[u8]>, lease: Duration) -> Result<Atte
         });
     }
     Ok(Attempt::new(
-        Target::Remote(remote.clone(), name.map(Bytes::copy_from_slice)),
+        LockTarget::Remote(remote.clone(), name.map(Bytes::copy_from_slice)),
         remote.local(),
         lease,
     ))
@@ -64,11 +64,12 @@ impl LockClient {
         attempt(&self.remote, None, self.lease)?.once().await
     }
 
-    /// Renews or releases a lease that any client has [detached](Guard::detach). Returns whether it still held.
+    /// Renews or releases a lease that any client has [detached](Guard::detach). Returns whether it
+    /// still held.
     #[doc(hidden)]
     pub async fn settle(&self, lease: &LockLease, action: &Action) -> Result<bool, Error<()>> {
         lease
-            .settle(action, Target::Remote(self.remote.clone(), None))
+            .settle(action, LockTarget::Remote(self.remote.clone(), None))
             .await
     }
 
@@ -129,7 +130,7 @@ impl LocksClient {
         lease: &LockLease,
         action: &Action,
     ) -> Result<bool, Error<()>> {
-        let target = Target::Remote(self.remote.clone(), Some(Bytes::copy_from_slice(name)));
+        let target = LockTarget::Remote(self.remote.clone(), Some(Bytes::copy_from_slice(name)));
         lease.settle(action, target).await
     }
 }

@@ -17,7 +17,8 @@ use {
 /// Generates the methods that maps and sets share.
 macro_rules! keyed {
     () => {
-        /// Returns the time that `key` had left to live at the latest write, or `None` if it is absent or has no TTL.
+        /// Returns the time that `key` had left to live at the latest write, or `None` if it is
+        /// absent or has no TTL.
         pub async fn ttl<Q: ToOwned<Owned = K> + ?Sized>(
             &self,
             key: &Q,
@@ -30,7 +31,8 @@ macro_rules! keyed {
                 .map(Duration::from_millis))
         }
 
-        /// Resets an entry's TTL; `None` clears it. [`Version::applied`] tells whether the key existed.
+        /// Resets an entry's TTL; `None` clears it. [`Version::applied`] tells whether the key
+        /// existed.
         pub async fn set_ttl<Q: ToOwned<Owned = K> + ?Sized>(
             &self,
             key: &Q,
@@ -254,7 +256,8 @@ impl<K: Key, V: Integer> MapClient<K, V> {
 }
 
 impl<V: Value> MapClient<String, V> {
-    /// Lists the entries whose keys begin with `prefix`, in no particular order. The server examines every key.
+    /// Lists the entries whose keys begin with `prefix`, in no particular order. The server
+    /// examines every key.
     pub fn with_prefix(&self, prefix: &str) -> Listing<(String, V)> {
         self.remote
             .list(Selection::Prefix(prefix.to_owned()), Self::entry)

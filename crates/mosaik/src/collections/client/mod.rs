@@ -1,7 +1,7 @@
 //! Handles without a replica, for short-lived processes and large collections.
 //!
-//! A client asks a voting writer, such as a `mosaik server`, for each operation. It holds no content and is
-//! no member of the group, so it starts at once and any number of clients can run.
+//! A client asks a voting writer, such as a `mosaik server`, for each operation. It holds no
+//! content and is no member of the group, so it starts at once and any number of clients can run.
 //!
 //! ```
 #![doc = crate::util::example!(two_nodes)]
@@ -15,13 +15,14 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Reads are linearizable. An operation that finds no server for 10 s fails with [`Error::Offline`].
-//! If a server fails, a write is repeated on another one, and takes effect at most once. Without servers at feature level 2,
-//! it fails with [`Error::Unknown`] instead, unless it certainly did not run. [`dynamic`](super::dynamic) has the untyped forms.
+//! Reads are linearizable. An operation that finds no server for 10 s fails with
+//! [`Error::Offline`]. If a server fails, a write is repeated on another one, and takes effect at
+//! most once. Without servers at feature level 2, it fails with [`Error::Unknown`] instead, unless
+//! it certainly did not run. [`dynamic`](super::dynamic) has the untyped forms.
 //!
 //! # Cancel safety
-//! Nothing is sent until a future is polled. Reads, claims and streams are cancel safe. A cancelled write
-//! may still be committed.
+//! Nothing is sent until a future is polled. Reads, claims and streams are cancel safe. A cancelled
+//! write may still be committed.
 
 mod batches;
 mod cell;
@@ -67,8 +68,8 @@ fn encode_key<K: Key, Q: ToOwned<Owned = K> + ?Sized>(key: &Q) -> Result<Encoded
     Ok(Encoded::default().key(&key.to_owned())?)
 }
 
-/// Generates what clients share. A client has the field `remote`. The `open` form adds the constructors to the
-/// collection's type, and the `content` form the methods that locks lack.
+/// Generates what clients share. A client has the field `remote`. The `open` form adds the
+/// constructors to the collection's type, and the `content` form the methods that locks lack.
 macro_rules! client {
     (open [$($generics:tt)*] $collection:ty => $client:ty) => {
         impl<$($generics)*> $collection {
@@ -111,13 +112,16 @@ macro_rules! client {
                 Ok(self.len().await? == 0)
             }
 
-            /// Returns a handle for one write, which takes effect at most once, even if another process repeats it with this id.
+            /// Returns a handle for one write, which takes effect at most once, even if another
+            /// process repeats it with this id.
             ///
-            /// A repeat returns the first result, and a different write with the id fails with [`Error::Invalid`]. A collection
-            /// remembers the ids of its latest 100,000 such writes that had an effect. Needs servers at feature level 2.
+            /// A repeat returns the first result, and a different write with the id fails with
+            /// [`Error::Invalid`]. A collection remembers the ids of its latest 100,000 such writes
+            /// that had an effect. Needs servers at feature level 2.
             ///
-            /// A repeated `update` computes a different write, so that error means that the first
-            /// one has run. A migration, or a replica of mosaik 0.7.0, makes the servers forget the ids.
+            /// A call that reads first, such as `update`, sees its own earlier effect when it is
+            /// repeated. It then gets that error, or finds its condition unmet. A migration, or a
+            /// replica of mosaik 0.7.0, makes the servers forget the ids.
             #[must_use = "writes of other handles do not carry the id"]
             pub fn with_write_id(&self, id: impl AsRef<[u8]>) -> Self {
                 Self { remote: self.remote.with_write_id(id.as_ref()), ..self.clone() }
@@ -132,14 +136,16 @@ macro_rules! client {
     };
     ([$($generics:tt)*] $client:ty) => {
         impl<$($generics)*> $client {
-            /// Waits, without a timeout, until a server answers. Fails if a program or a setting must
-            /// change first, as with [`Error::NotKept`], [`Error::OtherType`] or [`Error::MigrationFailed`].
+            /// Waits, without a timeout, until a server answers. Fails if a program or a setting
+            /// must change first, as with [`Error::NotKept`], [`Error::OtherType`] or
+            /// [`Error::MigrationFailed`].
             pub async fn online(&self) -> Result<(), Error<()>> {
                 self.remote.online().await
             }
 
-            /// Sets how long an operation may take before it fails with [`Error::Offline`], or with [`Error::Unknown`] if a
-            /// write has been sent. By default, it looks for a server for 10 s. Calls that wait for a lock or a job keep waiting.
+            /// Sets how long an operation may take before it fails with [`Error::Offline`], or with
+            /// [`Error::Unknown`] if a write has been sent. By default, it looks for a server for
+            /// 10 s. Calls that wait for a lock or a job keep waiting.
             ///
             /// Writes keep their order only among the result and its clones.
             #[must_use]

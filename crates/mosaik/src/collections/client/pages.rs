@@ -1,4 +1,5 @@
-//! Listings and watches for gateways, which keep no state: each starts from a position, and ends when its server fails.
+//! Listings and watches for gateways, which keep no state: each starts from a position, and ends
+//! when its server fails.
 
 use {
     super::{Listing, Remote, streams::change},
@@ -58,7 +59,8 @@ fn piece<T>(
             let changes = edits.into_iter().map(|edit| {
                 // Only the new value matters, and the old one may have a type that is gone.
                 let before = edit.before.filter(|_| edit.after.is_none());
-                let [before, after] = [before, edit.after].map(|it| it.map(&decode).transpose());
+                let [before, after] =
+                    [before, edit.after].map(|item| item.map(&decode).transpose());
                 Ok(change(before?, after?, edit.is_expiry))
             });
             Piece::Changed(changes.collect::<Result<_, Error<()>>>()?)
@@ -75,7 +77,7 @@ impl Remote {
         let remote = self.clone();
         let pages = stream::unfold(Some(self.reading_once(scan)), |reading| async {
             let mut reading = reading?;
-            let page = reading.page().await.map(|it| (reading.history, it));
+            let page = reading.page().await.map(|page| (reading.history, page));
             let goes_on = page.is_ok();
             Some((page, goes_on.then_some(reading)))
         });

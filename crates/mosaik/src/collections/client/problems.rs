@@ -25,7 +25,8 @@ const fn not_kept(why: String) -> Finding {
 }
 
 impl Connection {
-    /// Notices when a namesake gains content, as when an old program writes to a queue that was empty.
+    /// Asks the servers periodically whether they still accept the collection. They stop if another
+    /// collection of its name gains content, as when an old program writes to an empty queue.
     pub(super) async fn follow_keepers(&self) {
         while self.site.keepers.is_some() {
             sleep(REFRESH_INTERVAL).await;

@@ -216,7 +216,8 @@ impl<P: OrderedKey, K: Key, V: Value> QueueClient<P, K, V> {
         self.claim_next_with(lease, RetryPolicy::default()).await
     }
 
-    /// Like [`claim_next`](Self::claim_next), but `policy` decides what happens if the attempt fails.
+    /// Like [`claim_next`](Self::claim_next), but `policy` decides what happens if the attempt
+    /// fails.
     pub async fn claim_next_with(
         &self,
         lease: Duration,

@@ -1,4 +1,4 @@
-//! [`Remote`]: what is behind every handle without a replica.
+//! [`Remote`]: the untyped core of every handle without a replica.
 
 use {
     super::{
@@ -12,7 +12,7 @@ use {
             Error, Token, Version,
             dynamic::RawKey,
             machine::Store,
-            reading::{Access, Reader},
+            reading::{ContentAccess, Reader},
             replicated::{Blueprint, Role},
             service::{
                 Served,
@@ -42,13 +42,13 @@ const MAX_OPERATION_BYTES: usize = 16 << 20;
 
 #[derive(Clone)]
 pub(in crate::collections) struct Remote {
-    pub(in crate::collections) access: Access<Excerpt>,
+    pub(in crate::collections) access: ContentAccess<Excerpt>,
     pub(super) batcher: Arc<Batcher>,
     write_id: Option<WriteId>,
 }
 
 impl Deref for Remote {
-    type Target = Access<Excerpt>;
+    type Target = ContentAccess<Excerpt>;
 
     fn deref(&self) -> &Self::Target {
         &self.access
@@ -79,10 +79,10 @@ impl Remote {
             Some(opening.name.clone().unwrap_or_default()),
             Some(description.as_str().into()),
         );
-        config.custody = opening.custody(&site.groups, description);
+        config.hosting_mode = opening.hosting_mode(&site.groups, description);
         let is_unusable = config.has_empty_secret();
         let store = Store::new(Excerpt::new(KeyHasher::of::<RawKey>(&Digest::zero())));
-        let access = Access::new(
+        let access = ContentAccess::new(
             Arc::new(store),
             Reader::new(
                 description.clone(),
@@ -118,7 +118,7 @@ impl Remote {
             session_version: Mutex::default(),
             idle_sessions: Mutex::default(),
         });
-        // A guest's mistakes are no problem of this node.
+        // Leave a guest's problems out of this node's report.
         if site.functions.guest().is_none() {
             site.discovery.links().probes().add(&connection);
         }
@@ -143,7 +143,7 @@ impl Remote {
         }
     }
 
-    pub(in crate::collections) fn with(&self, access: Access<Excerpt>) -> Self {
+    pub(in crate::collections) fn with(&self, access: ContentAccess<Excerpt>) -> Self {
         Self {
             access,
             batcher: Arc::clone(&self.batcher),
@@ -152,7 +152,7 @@ impl Remote {
     }
 
     pub(in crate::collections) fn fenced(&self, token: Token) -> Self {
-        self.with(Access {
+        self.with(ContentAccess {
             token: Some(token),
             ..self.access.clone()
         })
@@ -243,7 +243,7 @@ impl Remote {
                 Ok(_) => {
                     return self
                         .lasting_mismatch()
-                        .map_or(Ok(()), |it| Err(Error::OtherType((), it)));
+                        .map_or(Ok(()), |mismatch| Err(Error::OtherType((), mismatch)));
                 }
             }
         }
@@ -284,7 +284,8 @@ impl Remote {
         }
     }
 
-    /// Sends an operation, even if the future is never polled. See [`Write`] for the other arguments.
+    /// Sends an operation, even if the future is never polled. See [`Write`] for the other
+    /// arguments.
     pub(in crate::collections) fn send(
         &self,
         operation: postcard::Result<Vec<u8>>,
@@ -292,15 +293,15 @@ impl Remote {
         wants_item: bool,
     ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<> {
         let sent = match operation {
-            Ok(it) if it.len() > MAX_OPERATION_BYTES => Err(Error::TooLarge {
+            Ok(encoded) if encoded.len() > MAX_OPERATION_BYTES => Err(Error::TooLarge {
                 item: (),
-                bytes: it.len(),
+                bytes: encoded.len(),
                 max: MAX_OPERATION_BYTES,
             }),
-            Ok(it) => Ok(self.batcher.send(Write {
+            Ok(encoded) => Ok(self.batcher.send(Write {
                 author: self.author(),
-                operation: it.into(),
-                // A job's verdicts and renewals are not the write that the id stands for.
+                operation: encoded.into(),
+                // The write id does not apply to a job's verdicts and renewals.
                 id: self.write_id.filter(|_| claim.is_none()),
                 tag: None,
                 claimed_in: claim.as_ref().and_then(|(.., history)| *history),

@@ -1,4 +1,5 @@
-//! The route of a collection's requests. A batch of writes may be repeated if its server offers sessions.
+//! The route of a collection's requests. A batch of writes may be repeated if its server offers
+//! sessions.
 
 use {
     super::connection::{Connection, RETRY_DELAY, SLOW_CALL_THRESHOLD},
@@ -18,7 +19,8 @@ const NO_SESSIONS: &str = "a write with an id needs servers at feature level 2 (
 
 type Answers = Vec<Result<Answer, Fault>>;
 
-/// An attempt has no timeout of its own. It ends with its call, or when another server has been chosen.
+/// Returns a request's timeouts. An attempt has none: it ends with its call, or when another server
+/// has been chosen.
 pub(super) fn timeouts(deadline: Instant, is_strict: bool) -> Timeouts {
     Timeouts {
         total: deadline.saturating_duration_since(Instant::now()),
@@ -40,7 +42,8 @@ struct CollectionRoute<'a> {
 }
 
 impl Connection {
-    /// Returns at least one answer. If the deadline `is_strict`, it also ends a call that a server is working on.
+    /// Sends a request, with retries, and returns at least one answer. If the deadline `is_strict`,
+    /// it also ends a call that a server is working on.
     #[mosaik_macros::precompiled]
     pub(super) async fn exchange(
         &self,
@@ -83,7 +86,8 @@ impl Route for CollectionRoute<'_> {
     type Answer = Answers;
     type Error = Fault;
 
-    /// The handle's task makes the handshakes, so that an idle handle has a server too.
+    /// Waits for the server that the handle's task has chosen. That task makes the handshakes, so
+    /// that an idle handle has a server too.
     async fn connect(&mut self, _: Duration) -> Result<(PeerId, Repeat), Refusal> {
         let connection = self.connection;
         let server = connection.chosen(self.deadline).await?;
@@ -165,7 +169,8 @@ impl Route for CollectionRoute<'_> {
     }
 }
 
-/// Fails if repeating a session's batch could tell more about any of its writes.
+/// Checks the answers to a session's batch. Fails if a write has an unknown outcome that repeating
+/// the batch could reveal.
 fn settle(answers: &mut Answers, is_repeat: bool) -> Result<(), Fault> {
     for fault in answers
         .iter_mut()

@@ -26,15 +26,15 @@ use {
 
 /// The entries of one snapshot of a collection. They arrive in pages, as fast as they are taken.
 ///
-/// [`Error::Unreadable`] stands for one entry. Any other error ends the stream, and the listing is then
-/// incomplete. That includes `Overloaded`, after the stream was not polled for a minute.
+/// [`Error::Unreadable`] stands for one entry. Any other error ends the stream, and the listing is
+/// then incomplete. That includes `Overloaded`, after the stream was not polled for a minute.
 pub type Listing<T> = BoxStream<'static, Result<T, Error<()>>>;
 
-/// The content of a collection, followed by every change. After a change of server, or if the watcher
-/// lags, the stream continues with [`Update::Content`].
+/// The content of a collection, followed by every change. After a change of server, or if the
+/// watcher lags, the stream continues with [`Update::Content`].
 ///
-/// The stream yields [`Error::Offline`] about every 10 s while there is no server, and [`Error::Unreadable`]
-/// for each entry that the next update leaves out. Any other error ends it.
+/// The stream yields [`Error::Offline`] about every 10 s while there is no server, and
+/// [`Error::Unreadable`] for each entry that the next update leaves out. Any other error ends it.
 pub type Watch<T> = BoxStream<'static, Result<Update<T>, Error<()>>>;
 
 pub(super) struct Reading {
@@ -47,7 +47,7 @@ pub(super) struct Reading {
     content: Vec<Bytes>,
     /// Whether the reading ends with the first server that has sent a page.
     is_single: bool,
-    /// The data that the latest page is from.
+    /// The stamp of the latest page.
     pub(super) history: Option<Stamp>,
 }
 
@@ -112,7 +112,7 @@ impl Route for PageRoute<'_> {
         })
     }
 
-    /// `send` has done so, unless only the watcher was too slow.
+    /// Does nothing, because `send` has already given up a server that failed.
     fn disconnect(&mut self, _: PeerId) {}
 }
 
@@ -150,7 +150,7 @@ impl Reading {
                         version,
                         changes: edits
                             .into_iter()
-                            .map(|it| change(it.before, it.after, it.is_expiry))
+                            .map(|edit| change(edit.before, edit.after, edit.is_expiry))
                             .collect(),
                     });
                 }
@@ -255,8 +255,8 @@ impl Remote {
         let decode = self.decoder(read);
         let decoded = updates.flat_map(move |update| {
             let all = RefCell::new(Vec::new());
-            let update = update.map(|it| {
-                it.filter_map(|bytes| {
+            let update = update.map(|update| {
+                update.filter_map(|bytes| {
                     decode(bytes)
                         .map_err(|error| all.borrow_mut().push(Err(error)))
                         .ok()

@@ -8,7 +8,7 @@ use {
     crate::{
         collections::{
             Error, Version,
-            reading::Access,
+            reading::ContentAccess,
             state::{
                 Edit, Entry, Integer, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis,
             },
@@ -19,7 +19,7 @@ use {
     core::time::Duration,
 };
 
-pub(super) type Writer = Access<Keyed<MapKind>>;
+pub(super) type Writer = ContentAccess<Keyed<MapKind>>;
 
 /// One change in a transaction of an untyped map.
 #[derive(Clone, Debug, PartialEq)]

@@ -12,7 +12,7 @@ use {
             CollectionConfig, Error, MAX_VALUE_BYTES, Map, Migratable, PriorityQueue, StoreId,
             machine::Store,
             migration::{self, Converter, Migration, Moved},
-            reading::{Access, Reader},
+            reading::{ContentAccess, Reader},
             replicated::{Blueprint, Opening, Replicated},
             site::Site,
             state::{Item, Keyed, MapKind, Queued, Schema, State},
@@ -63,9 +63,9 @@ struct Conversion {
 }
 
 /// What encodes for the new collection.
-struct Target<S> {
+struct Destination<S> {
     /// Stays empty, so that every node encodes alike.
-    access: Access<S>,
+    access: ContentAccess<S>,
     /// `None` if the values keep their types.
     schema: Option<Arc<Schema>>,
     keeps_keys: bool,
@@ -126,7 +126,7 @@ impl Conversion {
             ));
         }
         let reader = Reader::new(expected.description, expected.schema, String::new());
-        let access = Access::new(Arc::new(Store::new(expected.empty)), reader);
+        let access = ContentAccess::new(Arc::new(Store::new(expected.empty)), reader);
         let keeps_values =
             self.convert.is_none() && self.new.of.value.is_none() && before.value == after.value;
         let schema = if keeps_values {
@@ -134,7 +134,7 @@ impl Conversion {
         } else {
             self.new.types(&access)?.pop()
         };
-        let target = Target {
+        let target = Destination {
             access,
             schema: schema.clone(),
             keeps_keys: self.convert.is_none() && before.key == after.key,
@@ -160,8 +160,8 @@ impl Conversion {
 
     fn entry<S: State>(
         &self,
-        old: &Access<S>,
-        new: &Target<S>,
+        old: &ContentAccess<S>,
+        new: &Destination<S>,
         item: &Item,
     ) -> Result<Moved, Error<()>> {
         let (priority, stored) = if self.old.of.kind() == Some(Kind::Queue) {

@@ -1,7 +1,7 @@
 //! [`Holding`]: lets an operator take a lock from its holder.
 
 use {
-    super::target::Target,
+    super::target::LockTarget,
     crate::{
         collections::{
             Error,
@@ -15,7 +15,7 @@ use {
 
 /// One acquisition of a lock, by any node. Not a stable API.
 pub struct Holding {
-    target: Target,
+    target: LockTarget,
     attempt: Bytes,
     holder: PeerId,
 }
@@ -24,7 +24,7 @@ impl_debug! { Holding { holder, .. } }
 
 impl Holding {
     /// Reads the current acquisition from the local replica.
-    pub(in crate::collections) fn of(target: Target) -> Option<Self> {
+    pub(in crate::collections) fn of(target: LockTarget) -> Option<Self> {
         let parts = |attempt: &[u8], holder: &[u8]| {
             Some((
                 Bytes::copy_from_slice(attempt),
@@ -32,11 +32,11 @@ impl Holding {
             ))
         };
         let (attempt, holder) = match &target {
-            Target::Single(shared, _) => {
+            LockTarget::Single(shared, _) => {
                 let held = shared.store.read().state.held.clone()?;
                 parts(held.key(), held.value())?
             }
-            Target::Named(shared, name) => {
+            LockTarget::Named(shared, name) => {
                 let (key, content) = (shared.id().derive(&name[..]), shared.store.read());
                 let holder = content.state.holder(key.as_bytes())?;
                 let held = content
@@ -45,7 +45,7 @@ impl Holding {
                     .find(|held| held.key() == key.as_bytes())?;
                 parts(held.value().strip_suffix(holder)?, holder)?
             }
-            Target::Remote(..) => return None,
+            LockTarget::Remote(..) => return None,
         };
         Some(Self {
             target,

@@ -1,4 +1,4 @@
-//! [`Target`]: identifies the lock being acquired or held, and how it is reached.
+//! [`LockTarget`]: identifies the lock being acquired or held, and how it is reached.
 
 use {
     super::{disposal::Disposal, turns::View},
@@ -23,7 +23,7 @@ use {
 };
 
 #[derive(Clone)]
-pub(in crate::collections) enum Target {
+pub(in crate::collections) enum LockTarget {
     /// A standalone lock, replicated by its own consensus group.
     Single(Replicated<Lease>, Option<Disposal>),
     Named(Replicated<Leases>, Bytes),
@@ -57,7 +57,7 @@ async fn changed<S: Served>(shared: &Replicated<S>, seen: u64) -> Result<(), Err
     Ok(())
 }
 
-impl Target {
+impl LockTarget {
     pub(in crate::collections) fn id(&self) -> &GroupId {
         match self {
             Self::Single(shared, _) => shared.id(),

@@ -4,8 +4,8 @@ use {
     super::Migratable,
     crate::collections::{
         self, Cell, Key, Lock, Locks, Map, Once, OrderedKey, PriorityQueue, Set, Unreadable, Value,
-        error::Refusal,
-        reading::{Access, try_key, unreadable::Place},
+        error::WriteRejection,
+        reading::{ContentAccess, try_key, unreadable::Place},
         replicated::Typed,
         state::{
             Entry, Failures, Item, KeyedOperation, ListOperation, Pushed, QueueOperation, Queued,
@@ -74,14 +74,19 @@ pub(in crate::collections) trait Entries<E>: Typed {
         None
     }
 
-    fn read(access: &Access<Self::State>, place: Place, item: &Item) -> Result<E, Unreadable>;
+    fn read(
+        access: &ContentAccess<Self::State>,
+        place: Place,
+        item: &Item,
+    ) -> Result<E, Unreadable>;
 
-    fn write(entry: &E) -> Result<Moved, Refusal>;
+    fn write(entry: &E) -> Result<Moved, WriteRejection>;
 
     fn operations(batch: &[Moved]) -> Operations<'_, Self>;
 }
 
-type ConvertItem<S> = dyn Fn(&Access<S>, Place, &Item) -> Result<Moved, String> + Send + Sync;
+type ConvertItem<S> =
+    dyn Fn(&ContentAccess<S>, Place, &Item) -> Result<Moved, String> + Send + Sync;
 
 /// Turns the items of an old collection, whose state is `S`, into those of its successor.
 pub(in crate::collections) struct Converter<S> {
@@ -96,7 +101,7 @@ pub(in crate::collections) struct Converter<S> {
 /// Converts all entries of `state`. Blocks.
 pub(super) fn convert_all<Old: Migratable>(
     converter: &Converter<Old::State>,
-    access: &Access<Old::State>,
+    access: &ContentAccess<Old::State>,
     state: &Old::State,
 ) -> Result<Vec<Moved>, String> {
     let items = Old::in_order(state);
@@ -156,11 +161,15 @@ impl<K: Key, V: Value> Entries<(K, V)> for Map<K, V> {
         Place::key::<K>()
     }
 
-    fn read(access: &Access<Self::State>, place: Place, item: &Item) -> Result<(K, V), Unreadable> {
+    fn read(
+        access: &ContentAccess<Self::State>,
+        place: Place,
+        item: &Item,
+    ) -> Result<(K, V), Unreadable> {
         Ok((try_key(item.key())?, access.try_value(place, item)?))
     }
 
-    fn write((key, value): &(K, V)) -> Result<Moved, Refusal> {
+    fn write((key, value): &(K, V)) -> Result<Moved, WriteRejection> {
         let encoded = Encoded::default().key(key)?.value(value)?;
         Ok(Moved::new(&[], encoded.nth(0), encoded.nth(1)))
     }
@@ -179,11 +188,11 @@ impl<T: Key> Entries<T> for Set<T> {
         Place::key::<T>()
     }
 
-    fn read(_: &Access<Self::State>, _: Place, item: &Item) -> Result<T, Unreadable> {
+    fn read(_: &ContentAccess<Self::State>, _: Place, item: &Item) -> Result<T, Unreadable> {
         try_key(item.key())
     }
 
-    fn write(value: &T) -> Result<Moved, Refusal> {
+    fn write(value: &T) -> Result<Moved, WriteRejection> {
         Ok(Moved::new(&[], Encoded::default().key(value)?.last(), &[]))
     }
 
@@ -223,11 +232,15 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Entries<(P, K, V)>
         })
     }
 
-    fn read(access: &Access<Self::State>, _: Place, item: &Item) -> Result<(P, K, V), Unreadable> {
+    fn read(
+        access: &ContentAccess<Self::State>,
+        _: Place,
+        item: &Item,
+    ) -> Result<(P, K, V), Unreadable> {
         access.job(item)
     }
 
-    fn write((priority, key, value): &(P, K, V)) -> Result<Moved, Refusal> {
+    fn write((priority, key, value): &(P, K, V)) -> Result<Moved, WriteRejection> {
         let encoded = Encoded::default().key(priority)?.key(key)?.value(value)?;
         Ok(Moved::new(encoded.nth(0), encoded.nth(1), encoded.nth(2)))
     }
@@ -264,11 +277,11 @@ macro_rules! values {
                 $place
             }
 
-            fn read(access: &Access<Self::State>, place: Place, item: &Item) -> Result<T, Unreadable> {
+            fn read(access: &ContentAccess<Self::State>, place: Place, item: &Item) -> Result<T, Unreadable> {
                 access.try_value(place, item)
             }
 
-            fn write(value: &T) -> Result<Moved, Refusal> {
+            fn write(value: &T) -> Result<Moved, WriteRejection> {
                 Ok(Moved::new(&[], &[], Encoded::default().value(value)?.last()))
             }
 
@@ -301,11 +314,11 @@ macro_rules! locks {
                 Vec::new()
             }
 
-            fn read(_: &Access<Self::State>, _: Place, _: &Item) -> Result<(), Unreadable> {
+            fn read(_: &ContentAccess<Self::State>, _: Place, _: &Item) -> Result<(), Unreadable> {
                 Ok(())
             }
 
-            fn write((): &()) -> Result<Moved, Refusal> {
+            fn write((): &()) -> Result<Moved, WriteRejection> {
                 Ok(Moved::new(&[], &[], &[]))
             }
 

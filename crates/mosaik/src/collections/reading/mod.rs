@@ -79,7 +79,7 @@ impl Reader {
 
 /// A handle's access to the content, which needs no group. A client's store has only the types.
 #[derive(Clone)]
-pub(crate) struct Access<S> {
+pub(crate) struct ContentAccess<S> {
     pub(crate) store: Arc<Store<S>>,
     pub(super) reader: Arc<Reader>,
     /// The fencing token attached to this handle's writes.
@@ -90,7 +90,7 @@ pub(crate) struct Access<S> {
     pub(super) remark: Option<bytes::Bytes>,
 }
 
-impl<S: State> Access<S> {
+impl<S: State> ContentAccess<S> {
     pub(super) fn new(store: Arc<Store<S>>, reader: Reader) -> Self {
         Self {
             store,
@@ -244,7 +244,7 @@ pub(super) fn try_key<K: Key>(bytes: &[u8]) -> Result<K, Unreadable> {
     })
 }
 
-impl<S: State + Tabled> Access<S> {
+impl<S: State + Tabled> ContentAccess<S> {
     pub(super) fn find<K, Q>(&self, key: &Q) -> Option<Item>
     where
         K: Key + Borrow<Q>,

@@ -4,7 +4,7 @@ use {
     super::{Opening, Replicated, Role},
     crate::{
         collections::{
-            reading::Access,
+            reading::ContentAccess,
             service::{Registration, Served},
             site::Site,
             state::succession::Phase,
@@ -124,7 +124,7 @@ pub(crate) fn other_type(mismatch: &impl ToString) -> Finding {
 /// `Group`, so the node leaves as soon as the last handle is dropped.
 struct Steward<S: Served> {
     site: Arc<Site>,
-    access: Access<S>,
+    access: ContentAccess<S>,
     group: Arc<Shared>,
     subject: Subject,
     is_internal: bool,

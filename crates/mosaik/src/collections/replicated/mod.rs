@@ -13,9 +13,9 @@ mod upgrade;
 use {
     super::{
         Error, Mismatch, Token, Version, When,
-        error::Refusal,
+        error::WriteRejection,
         machine::{Machine, Packed},
-        reading::Access,
+        reading::ContentAccess,
         state::{
             State,
             merge::Rules,
@@ -48,7 +48,7 @@ const REMIND_EVERY: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub(crate) struct Replicated<S: State> {
-    pub(super) access: Access<S>,
+    pub(super) access: ContentAccess<S>,
     pub(super) when: When,
     pub(crate) group: Group<Machine>,
     pub(crate) gate: Arc<Gate<S>>,
@@ -64,9 +64,9 @@ pub(crate) struct Replicated<S: State> {
 }
 
 impl<S: State> Deref for Replicated<S> {
-    type Target = Access<S>;
+    type Target = ContentAccess<S>;
 
-    fn deref(&self) -> &Access<S> {
+    fn deref(&self) -> &ContentAccess<S> {
         &self.access
     }
 }
@@ -81,7 +81,7 @@ impl<S: State> fmt::Debug for Replicated<S> {
 }
 
 impl<S: State> Replicated<S> {
-    pub(super) fn with(&self, access: Access<S>) -> Self {
+    pub(super) fn with(&self, access: ContentAccess<S>) -> Self {
         Self {
             access,
             ..self.clone()
@@ -90,7 +90,7 @@ impl<S: State> Replicated<S> {
 
     /// Returns a clone whose writes carry `token`.
     pub(super) fn fenced(&self, token: Token) -> Self {
-        self.with(Access {
+        self.with(ContentAccess {
             token: Some(token),
             ..self.access.clone()
         })
@@ -98,7 +98,7 @@ impl<S: State> Replicated<S> {
 
     /// Returns a clone whose operations carry `remark`.
     pub(super) fn remarking(&self, remark: Remark<'_>) -> Self {
-        self.with(Access {
+        self.with(ContentAccess {
             remark: Some(remark.encode().into()),
             ..self.access.clone()
         })
@@ -117,7 +117,7 @@ impl<S: State> Replicated<S> {
 
     /// Returns a clone whose writes may erase what the program cannot read.
     pub(super) fn lossy(&self) -> Self {
-        self.with(Access {
+        self.with(ContentAccess {
             is_lossy: true,
             ..self.access.clone()
         })
@@ -184,7 +184,7 @@ impl<S: State> Replicated<S> {
     pub(super) fn submit<T: Send + Sync + 'static>(
         &self,
         item: T,
-        operation: Result<S::Operation<'_>, &Refusal>,
+        operation: Result<S::Operation<'_>, &WriteRejection>,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
         self.submit_tagged(item, operation, None)
     }
@@ -193,14 +193,14 @@ impl<S: State> Replicated<S> {
     pub(super) fn submit_tagged<T: Send + Sync + 'static>(
         &self,
         item: T,
-        operation: Result<S::Operation<'_>, &Refusal>,
+        operation: Result<S::Operation<'_>, &WriteRejection>,
         tag: Option<&Tag>,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
         let need = operation.as_ref().map_or(Need::Write, S::need);
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
         let grows = operation.as_ref().is_ok_and(S::grows);
         let commands = operation
-            .map_err(Refusal::clone)
+            .map_err(WriteRejection::clone)
             .and_then(|operation| self.tagged_commands(operation, tag))
             .inspect_err(|refusal| self.group.count_failed_write(refusal.cause()));
         let done = commands.map(|commands| {
@@ -301,7 +301,10 @@ impl<S: State> Replicated<S> {
     }
 
     /// Encodes the operation, preceded by the value schema if that is not yet registered.
-    pub(super) fn commands(&self, operation: S::Operation<'_>) -> Result<Vec<Packed>, Refusal> {
+    pub(super) fn commands(
+        &self,
+        operation: S::Operation<'_>,
+    ) -> Result<Vec<Packed>, WriteRejection> {
         self.tagged_commands(operation, None)
     }
 
@@ -310,20 +313,20 @@ impl<S: State> Replicated<S> {
         &self,
         operation: S::Operation<'_>,
         tag: Option<&Tag>,
-    ) -> Result<Vec<Packed>, Refusal> {
+    ) -> Result<Vec<Packed>, WriteRejection> {
         if !self.permit.is_granted() {
-            return Err(Refusal::NotAllowed);
+            return Err(WriteRejection::NotAllowed);
         }
         if let Some(mismatch) = self.lasting_mismatch() {
-            return Err(Refusal::OtherType(mismatch));
+            return Err(WriteRejection::OtherType(mismatch));
         }
         let schema = self.value_type();
         let pack = |command: &Command<'_, S::Operation<'_>>, tag: Option<&Tag>, remark: &[u8]| {
             let mut bytes = tag
                 .map_or_else(|| encode(command), |tag| tag.encode(command))
-                .map_err(Refusal::Encoding)?;
+                .map_err(WriteRejection::Encoding)?;
             bytes.extend_from_slice(remark);
-            Ok::<_, Refusal>(Packed(bytes.into()))
+            Ok::<_, WriteRejection>(Packed(bytes.into()))
         };
         let command = match self.token {
             None => Command::Operate(schema.fingerprint, operation),
@@ -344,7 +347,7 @@ impl<S: State> Replicated<S> {
     pub(super) fn submit_some<T: Send + Sync + 'static>(
         &self,
         items: Vec<T>,
-        operation: Result<S::Operation<'_>, &Refusal>,
+        operation: Result<S::Operation<'_>, &WriteRejection>,
     ) -> impl Future<Output = Result<Version, Error<Vec<T>>>> + Send + Sync + 'static + use<S, T>
     {
         let submitted = if items.is_empty() {

@@ -9,7 +9,7 @@ use {
             description::Order,
             dynamic::CollectionType,
             machine::{Machine, Store},
-            reading::{Access, Reader},
+            reading::{ContentAccess, Reader},
             service::Served,
             site::Site,
             state::{Schema, State},
@@ -183,7 +183,7 @@ impl<S: Served> Blueprint<S> {
             schema,
             empty,
         } = self;
-        let custody = opening.custody(&site.groups, &description);
+        let hosting_mode = opening.hosting_mode(&site.groups, &description);
         let keepers = site
             .keepers
             .as_ref()
@@ -223,7 +223,7 @@ impl<S: Served> Blueprint<S> {
             .groups
             .with_key(GroupKey::new(secret))
             .with_secret(config.secret)
-            .with_custody(custody)
+            .with_hosting_mode(hosting_mode)
             .with_naming(naming)
             .with_name(name.as_deref().unwrap_or_default())
             .with_kind(&description, types)
@@ -268,7 +268,7 @@ impl<S: Served> Blueprint<S> {
         let mut replica = Replicated {
             _ticker: Ticker::of(&tasks, &store, &group),
             when: When::new(group.when().clone(), refusal_grace, Arc::clone(&gate) as _),
-            access: Access::new(store, Reader::new(description, schema, group.to_string())),
+            access: ContentAccess::new(store, Reader::new(description, schema, group.to_string())),
             gate,
             group,
             votes: is_voter,

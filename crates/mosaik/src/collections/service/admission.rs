@@ -6,7 +6,8 @@ use {
         wire::{Fault, Refusal, Reply, Request, Sequence},
     },
     crate::{
-        collections::site::Site, groups::terms::Intent, network::keepers::Keeper, peer::PeerInfo,
+        collections::site::Site, groups::peer_policy::Intent, network::keepers::Keeper,
+        peer::PeerInfo,
     },
     bytes::Bytes,
     mosaik_state::{
@@ -22,7 +23,7 @@ use {
 /// The sender of a request.
 pub(in crate::collections) struct Sender {
     pub(in crate::collections) peer: PeerInfo,
-    /// The data that the sender expects.
+    /// The stamp that the sender expects.
     pub(in crate::collections) history: Option<Stamp>,
 }
 
@@ -70,7 +71,7 @@ impl<'a> Incoming<'a> {
         })
     }
 
-    /// This node's own handles have the rights of its replica.
+    /// Returns whether the caller is one of this node's handles, which have its replica's rights.
     fn is_local(&self) -> bool {
         *self.client.id() == self.site.discovery.links().local_id()
     }
@@ -112,7 +113,8 @@ impl request::Request for Incoming<'_> {
             Some(Request::Take(_)) => return service.permit(site, client, Need::Work).await,
             Some(Request::Write(writes)) => writes,
         };
-        // A handle batches its calls, and a refused push must not fail an acknowledgement beside it.
+        // Check each write separately, so that a refused push does not fail an acknowledgement in
+        // the same batch.
         let mut verdicts = BTreeMap::new();
         for (position, write) in core::mem::take(writes).into_iter().enumerate() {
             let need = service.replica.need(&write.operation);
@@ -125,7 +127,8 @@ impl request::Request for Incoming<'_> {
                 Err(refusal) => self.denied.push((position, refusal.clone())),
             }
         }
-        // Even an empty batch would take the collection's name.
+        // Stop if all writes were denied, because even an empty batch would take the collection's
+        // name.
         if writes.is_empty() {
             return Err(self
                 .denied
@@ -178,7 +181,8 @@ impl request::Request for Incoming<'_> {
                 if write.tag.is_some() && !has_sessions {
                     return Err(Refusal::offline("the collection has no sessions now"));
                 }
-                // The number may now stand for another worker's claim. No claim has the number 0.
+                // Invalidate a claim from before a restore or drop, because its number may now be
+                // another worker's. No claim has the number 0.
                 if stamp
                     .zip(write.claimed_in)
                     .is_some_and(|(now, then)| !now.continues(&then))

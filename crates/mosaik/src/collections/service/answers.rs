@@ -13,7 +13,7 @@ use {
             Error, Token, Version,
             claims::{CANDIDATES, first_candidates},
             dynamic::undeclared,
-            reading::Access,
+            reading::ContentAccess,
             replicated::Replicated,
             state::{
                 Remark, Schema,
@@ -71,13 +71,13 @@ impl<S: Served> Backend for Replicated<S> {
     }
 
     fn need(&self, operation: &[u8]) -> Need {
-        postcard::from_bytes(operation).map_or(Need::Write, |it| S::need(&it))
+        postcard::from_bytes(operation).map_or(Need::Write, |operation| S::need(&operation))
     }
 
     fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Refusal>> {
         Box::pin(async move {
             let answers = match request {
-                Request::Hello => vec![Ok(self.greet().await?)],
+                Request::Hello => vec![Ok(self.answer_handshake().await?)],
                 Request::Read(reads) => self.answer_reads(&reads).await?,
                 Request::Write(writes) => {
                     let mut answers = self.answer_writes(&writes).await?;
@@ -122,9 +122,10 @@ impl<S: Served> Backend for Replicated<S> {
 }
 
 impl<S: Served> Replicated<S> {
-    async fn greet(&self) -> Result<Answer, Refusal> {
+    async fn answer_handshake(&self) -> Result<Answer, Refusal> {
         let status = self.status();
-        // One side of a split may have a leader, but takes no newcomers.
+        // Refuse new clients during a stall, unless its cause is a full disk. One side of a split
+        // may still have a leader.
         let ready = if status
             .stall
             .as_ref()
@@ -195,7 +196,7 @@ impl<S: Served> Replicated<S> {
             // The collection has forgotten the type, which the client learns from its next reply.
             (None, None) => return Err(Fault::Offline),
         };
-        Ok(self.with(Access {
+        Ok(self.with(ContentAccess {
             token: author.token,
             ..self.writing_as(schema)
         }))
@@ -210,17 +211,19 @@ impl<S: Served> Replicated<S> {
         // The lowest revision that a write needs and a member lacks.
         let mut outdated = None;
         for needed in [UPGRADED_REVISION, EXTENDED_REVISION] {
-            if S::HAS_LEASES && outdated.is_none() && writes.iter().any(|it| revision(it) == needed)
+            if S::HAS_LEASES
+                && outdated.is_none()
+                && writes.iter().any(|write| revision(write) == needed)
             {
                 let refusal = self.check_revision(needed).await.err();
                 outdated = refusal.map(|error| (needed, Fault::from(error)));
             }
         }
-        // Waiting here, and not in each write, keeps their order and bounds the time.
+        // Catch up once for the whole batch, which keeps the writes in order and bounds the wait.
         if self.gate.is_waiting()
             || writes
                 .iter()
-                .flat_map(|it| &it.claim)
+                .flat_map(|write| &write.claim)
                 .any(|(claim, _)| *claim > self.version().as_u64())
         {
             self.refreshed().await?;
@@ -278,7 +281,7 @@ impl<S: Served> Replicated<S> {
                         .is_some_and(|token| self.store.read().fences.is_stale(token.stored())),
                     item: written
                         .as_ref()
-                        .filter(|it| it.value().len() <= MAX_SUM_BYTES)
+                        .filter(|item| item.value().len() <= MAX_SUM_BYTES)
                         .map(pack),
                     ..Answer::default()
                 })
@@ -288,12 +291,13 @@ impl<S: Served> Replicated<S> {
         Ok(answers)
     }
 
-    /// Answers a batch of plain writes with one proposal. Of separate ones, the first would start a
-    /// round of replication that the others must wait for.
+    /// Submits a batch of plain writes as one proposal. With separate proposals, the later ones
+    /// would wait for the first one's round of replication.
     async fn answer_together(&self, writes: &[Write]) -> Option<Answers> {
         let author = &writes.first()?.author;
-        let is_plain = |it: &Write| it.author == *author && it.claim.is_none() && !it.wants_item;
-        let bytes: usize = writes.iter().map(|it| it.operation.len()).sum();
+        let is_plain =
+            |write: &Write| write.author == *author && write.claim.is_none() && !write.wants_item;
+        let bytes: usize = writes.iter().map(|write| write.operation.len()).sum();
         if author.token.is_some() || bytes > BATCH_BYTES || !writes.iter().all(is_plain) {
             return None;
         }
@@ -360,7 +364,8 @@ impl<S: Served> Replicated<S> {
                     count,
                 )
             };
-            // Only commands advance the wait after a recovery.
+            // During the wait after a recovery, submit one claim even without candidates, because
+            // only commands advance that wait.
             if candidates.is_empty() && !(answer.is_waiting_out && count == CANDIDATES[0]) {
                 break;
             }

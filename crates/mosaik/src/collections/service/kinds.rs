@@ -20,7 +20,8 @@ use {
 
 type Items<'a> = Box<dyn Iterator<Item = &'a Item> + Send + 'a>;
 
-/// The defaults are for the kinds to which a method does not apply.
+/// A collection's state, as clients read it. The defaults are for the kinds to which a method does
+/// not apply.
 pub(crate) trait Served: State {
     const IS_LOCK: bool = false;
 
@@ -118,7 +119,7 @@ macro_rules! keyed {
 keyed!(MapKind => Map<u8, u8>, SetKind => Set<u8>);
 
 impl<P: OrderedKey> Served for Queue<P> {
-    export!(UnboundedPriorityQueue<P, u8, u8>, |item| Queued::of(item).map(|it| (it.priority, it.value)));
+    export!(UnboundedPriorityQueue<P, u8, u8>, |item| Queued::of(item).map(|job| (job.priority, job.value)));
 
     fn get(&self, key: &[u8]) -> Option<&Item> {
         self.table.get(key)

@@ -1,6 +1,7 @@
 //! Serves this node's replicas to handles that have none (ADR 34).
 //!
-//! Two functions serve all collections of a node: one `answers` requests, and one `scans`. Both pass through `admission`.
+//! Two functions serve all collections of a node: one `answers` requests, and one `scans`. Both
+//! pass through `admission`.
 
 mod admission;
 mod answers;
@@ -47,7 +48,7 @@ pub(crate) use {super::migration::export::Sink, kinds::Served};
 
 /// The most snapshots that a node sends one client at once. Each keeps replaced entries in memory.
 const MAX_SNAPSHOTS: usize = 64;
-/// How many a client gets while others have taken those.
+/// How many snapshots a client still gets when others have taken `MAX_SNAPSHOTS`.
 const OWN_SNAPSHOTS: usize = 4;
 const MAX_CALLS: usize = 65_536;
 /// How long a client may leave a page unread.
@@ -110,7 +111,7 @@ impl Services {
             .lock()
             .get(group)?
             .iter()
-            .rfind(|it| !it.replica.has_ended())
+            .rfind(|service| !service.replica.has_ended())
             .cloned()
     }
 }
@@ -272,7 +273,7 @@ impl Outlet<'_> {
     async fn send(&self, page: Page) -> Result<(), Fault> {
         let Sender { peer, history } = &self.client;
         let discovery = &self.site.discovery;
-        // A watch outlasts the credentials with which it began.
+        // Check the client's current entry, because its credentials can expire during a watch.
         let current = if discovery.access().is_none()
             || peer.is_guest()
             || *peer.id() == discovery.links().local_id()

@@ -52,7 +52,7 @@ pub(super) async fn run<S: Served>(
         return scanner.content().await.map(drop);
     }
     let (mut applied, epoch) = replica.store.watch();
-    let since = scan.since.map(|it| (it.version, epoch));
+    let since = scan.since.map(|since| (since.version, epoch));
     let (mut version, mut epoch) = match since {
         Some(since) if since.0 <= replica.version().as_u64() => {
             scanner.send(since.0, Part::Heartbeat).await?;
@@ -73,7 +73,8 @@ pub(super) async fn run<S: Served>(
                     .all(|item| scanner.selects(item))
             };
             let selected: Vec<_> = changes.iter().filter(is_selected).collect();
-            has_missed = selected.iter().map(|it| it.bytes()).sum::<usize>() > MAX_CHANGE_BYTES;
+            has_missed =
+                selected.iter().map(|change| change.bytes()).sum::<usize>() > MAX_CHANGE_BYTES;
             if has_missed {
                 break;
             }
@@ -90,7 +91,7 @@ pub(super) async fn run<S: Served>(
         if has_missed {
             (version, epoch) = scanner.content().await?;
         } else if scanner.sent_at.elapsed() >= HEARTBEAT {
-            // A replica that is cut off must not pass for a quiet one.
+            // Confirm the majority first, so that a replica that is cut off sends no heartbeat.
             replica.refreshed().await?;
             scanner.send(version, Part::Heartbeat).await?;
         } else if steps.is_some_and(|steps| !steps.is_empty()) {
@@ -144,7 +145,7 @@ impl<S: Served> Scanner<'_, S> {
     /// Sends one page. The table has no order, so every page examines all keys.
     async fn window(&mut self, window: &Window) -> Result<(), Fault> {
         let (snapshots, peer) = (&self.out.site.services.snapshots, self.out.client.peer.id());
-        let _turn = timeout(HEARTBEAT, snapshots.acquire(*peer))
+        let _permit = timeout(HEARTBEAT, snapshots.acquire(*peer))
             .await
             .map_err(|_| Fault::Overloaded)?;
         let (state, version, _) = self
@@ -157,7 +158,7 @@ impl<S: Served> Scanner<'_, S> {
         let (mut first, mut total) = (BTreeMap::new(), 0);
         for (count, item) in (1..).zip(state.listed()) {
             let rank = self.selects(item).then(|| self.rank(item.key()));
-            if let Some(rank) = rank.filter(|it| Some(it) > after.as_ref()) {
+            if let Some(rank) = rank.filter(|rank| Some(rank) > after.as_ref()) {
                 total += 1;
                 first.insert(rank, item);
                 if first.len() > limit {
@@ -181,16 +182,16 @@ impl<S: Served> Scanner<'_, S> {
 
     /// Sends a snapshot, and returns its version and the history's epoch.
     async fn content(&mut self) -> Result<(u64, u64), Fault> {
-        let mut turn = pin!(
+        let mut permit = pin!(
             self.out
                 .site
                 .services
                 .snapshots
                 .acquire(*self.out.client.peer.id())
         );
-        let _turn = loop {
-            match timeout(HEARTBEAT, &mut turn).await {
-                Ok(turn) => break turn,
+        let _permit = loop {
+            match timeout(HEARTBEAT, &mut permit).await {
+                Ok(permit) => break permit,
                 Err(_) => self.send(0, Part::Heartbeat).await?,
             }
         };

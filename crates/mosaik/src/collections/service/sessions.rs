@@ -14,7 +14,7 @@ use {
                 sessions::{END, Effect, Recall, SESSIONS_REVISION, Tag},
             },
         },
-        groups::{Groups, patrol::Scope},
+        groups::{Groups, sweep::Scope},
         util::PeerId,
     },
     bytes::Bytes,
@@ -23,13 +23,15 @@ use {
     mosaik_state::cluster::Level,
 };
 
-/// How long sessions stay off after they have ended. Otherwise, a server that does not see the older replica would begin them again.
+/// How long sessions stay off after they have ended. Otherwise, a server that does not see the
+/// older replica would begin them again.
 const PAUSE: Duration = Duration::from_mins(1);
 
 /// Tags the writes of a call that has a sequence number.
 pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Sequence>) -> Request {
     if let (Request::Write(writes), Some(Sequence { turn, is_repeat })) = (&mut request, sequence) {
-        // Replicas can read the tags, and must not be able to write in another client's session.
+        // Mix the client's id into the session's. Replicas can read the tags, and could otherwise
+        // write in another client's session.
         let key = Digest::from_bytes(*client.as_bytes()).derive(turn.session.to_le_bytes());
         let session = *key.as_bytes().first_chunk().expect("a digest has 32 bytes");
         for (write, position) in writes.iter_mut().zip(0..) {
@@ -48,7 +50,8 @@ pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Seq
 }
 
 impl<S: Served> Replicated<S> {
-    /// The level vouches for the servers, but not for clients' replicas, which may even vote until they have been adopted.
+    /// Returns whether all replicas support sessions. The level shows that only for servers, not
+    /// for clients' replicas, which may even vote until the group has been adopted.
     pub(super) fn can_use_sessions(&self, level: Level) -> bool {
         level >= Level::SECOND
             && self
@@ -61,7 +64,8 @@ impl<S: Served> Replicated<S> {
                 || self.group.shared().has_only_listed_voters())
     }
 
-    /// Corrects the answers to tagged writes by the state's records, because the commands of a repeat were skipped.
+    /// Replaces the answers to tagged writes with their recorded results, because a repeated write
+    /// is skipped when it is applied.
     pub(super) fn recall(&self, writes: &[Write], answers: &mut [Result<Answer, Fault>]) {
         let content = self.store.read();
         for (write, answer) in writes.iter().zip(answers) {
@@ -97,7 +101,8 @@ impl<S: Served> Replicated<S> {
         }
     }
 
-    /// Lets a replica of 0.7.0 catch up, which can read neither the sessions nor the tagged commands in the log.
+    /// Ends the sessions and compacts the log whenever a replica of 0.7.0 needs to catch up. That
+    /// release can read neither sessions nor tagged commands.
     pub(super) async fn end_sessions_on_demand(self, groups: Groups) {
         loop {
             self.store.older_member.notified().await;

@@ -1,4 +1,5 @@
-//! Sends seeded requests to a real replica, and compares the size of each reply with what was asked for.
+//! Sends seeded requests to a real replica, and compares the size of each reply with what was asked
+//! for.
 
 use {
     super::{

@@ -39,8 +39,8 @@ pub(crate) const MAX_SKIPPED: usize = 4_096;
 /// How often a quiet watch hears that its server still has a majority.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(4);
 
-/// Decodes a list of up to `MAX` elements. Messages are decoded before their proof is checked, and an element
-/// takes far more memory than bytes.
+/// Decodes a list of up to `MAX` elements. Messages are decoded before their proof is checked, and
+/// an element takes far more memory than bytes.
 pub(crate) fn at_most<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize<'de>>(
     from: D,
 ) -> Result<Vec<T>, D::Error> {
@@ -67,7 +67,8 @@ pub(crate) fn at_most<'de, const MAX: usize, D: Deserializer<'de>, T: Deserializ
     from.deserialize_seq(Bounded(Vec::new(), MAX))
 }
 
-/// Proves that `from` has the group's key. Links authenticate both ids, so no other pair can use it.
+/// Proves that `from` has the group's key. Links authenticate both ids, so no other pair can use
+/// it.
 pub(crate) fn proof(config: &GroupConfig, from: &PeerId, to: &PeerId) -> Digest {
     config.key().secret().derive(
         [
@@ -92,10 +93,11 @@ pub(crate) struct Call<T> {
     /// The stamp of the types that the client knows.
     pub(crate) stamp: Option<u64>,
     pub(crate) body: T,
-    /// The data that the client expects, if it uses a cluster.
+    /// The stamp that the client expects, if it uses a cluster.
     #[serde(default)]
     pub(crate) history: Option<Stamp>,
-    /// The sequence number of a batch of writes that the client may repeat. A server that cannot honour it refuses the batch.
+    /// The sequence number of a batch of writes that the client may repeat. A server that cannot
+    /// honour it refuses the batch.
     #[serde(default)]
     pub(crate) sequence: Option<Sequence>,
 }
@@ -109,8 +111,8 @@ pub(crate) struct Sequence {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Asks whether the node can serve. `applied` in the answer tells whether a migration has ended, and `item`
-    /// why the node refuses writes.
+    /// Asks whether the node can serve. `applied` in the answer tells whether a migration has
+    /// ended, and `item` why the node refuses writes.
     Hello,
     Read(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Read>),
     Write(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Write>),
@@ -140,7 +142,7 @@ pub(crate) enum Read {
     Get(Bytes),
     /// Like `Get`, without the item. `applied` tells whether there is one.
     Has(Bytes),
-    /// A lock as an attempt to acquire it sees it. A standalone lock has no name.
+    /// Reads the state of a lock for one attempt to acquire it. A standalone lock has no name.
     Lock {
         name: Bytes,
         attempt: Bytes,
@@ -162,14 +164,15 @@ pub(crate) struct Write {
     pub(crate) author: Author,
     /// May be followed by a `Remark`.
     pub(crate) operation: Bytes,
-    /// The claim that the operation names, and its job's key. A merge or recovery may reuse the number.
+    /// The claim that the operation names, and its job's key. A merge or recovery may reuse the
+    /// number.
     pub(crate) claim: Option<(u64, Bytes)>,
     /// Whether the answer is to have the item that was written.
     pub(crate) wants_item: bool,
-    /// The data in which the claim was granted.
+    /// The stamp under which the claim was granted.
     #[serde(default)]
     pub(crate) claimed_in: Option<Stamp>,
-    /// Counts only in a call with a sequence number.
+    /// The caller's id for the write. It is ignored in a call without a sequence number.
     #[serde(default)]
     pub(crate) id: Option<WriteId>,
     /// The server derives this from the call's sequence number.
@@ -238,7 +241,9 @@ impl Answer {
 
 /// Returns whether a server has run none of these operations, although another one might.
 pub(crate) fn is_declined(answers: &[Result<Answer, Fault>]) -> bool {
-    answers.iter().all(|it| matches!(it, Err(Fault::Offline)))
+    answers
+        .iter()
+        .all(|answer| matches!(answer, Err(Fault::Offline)))
 }
 
 pub(crate) fn pack(item: &Item) -> Bytes {
@@ -290,7 +295,11 @@ impl Types {
     pub(crate) fn unless<S: State>(stamp: Option<u64>, content: &Content<S>) -> Option<Self> {
         (stamp != Some(content.schemas.stamp())).then(|| Self {
             retyped: content.succession.retyped,
-            declared: content.schemas.iter().map(|it| Type::of(it)).collect(),
+            declared: content
+                .schemas
+                .iter()
+                .map(|schema| Type::of(schema))
+                .collect(),
             key: content
                 .state
                 .items()
@@ -396,10 +405,10 @@ impl From<Error<()>> for Fault {
             Error::Fenced(()) => Self::Fenced,
             Error::Full(()) => Self::Full,
             Error::TooLarge { bytes, max, .. } => Self::TooLarge(bytes as u64, max as u64),
-            Error::OtherType((), it) => Self::OtherType(
-                it.ours().into(),
-                it.theirs().into(),
-                it.differences().into(),
+            Error::OtherType((), mismatch) => Self::OtherType(
+                mismatch.ours().into(),
+                mismatch.theirs().into(),
+                mismatch.differences().into(),
             ),
             Error::OutdatedMember((), peer) => Self::OutdatedMember(node(&peer)),
             Error::Migrated((), to) => Self::Migrated(to),

@@ -9,7 +9,7 @@ use {
             locks::{
                 disposal::Disposal,
                 holding::Holding,
-                target::{Sight, Target},
+                target::{LockTarget, Sight},
                 turns::{Step, Waiter},
             },
             recovery_notice::RecoveryNotice,
@@ -159,7 +159,7 @@ impl Lock {
     }
 
     fn attempt(&self) -> Attempt {
-        let target = Target::Single(self.shared.clone(), self.disposal.clone());
+        let target = LockTarget::Single(self.shared.clone(), self.disposal.clone());
         Attempt::new(target, self.local, self.lease)
     }
 
@@ -172,7 +172,7 @@ impl Lock {
     /// Returns the current acquisition according to the local replica.
     #[doc(hidden)]
     pub fn holding(&self) -> Option<Holding> {
-        Holding::of(Target::Single(self.shared.clone(), None))
+        Holding::of(LockTarget::Single(self.shared.clone(), None))
     }
 
     /// Returns a handle for awaiting state changes. [`When::updated`] also fires on a new holder.
@@ -196,7 +196,7 @@ impl Lock {
 
 /// An attempt to acquire a lock. Dropping it releases the lock, even with a request in flight.
 pub(in crate::collections) struct Attempt {
-    target: Target,
+    target: LockTarget,
     name: Digest,
     holder: PeerId,
     lease: Duration,
@@ -211,7 +211,7 @@ type Released = Pending<Result<Version, Error<()>>>;
 type Held = (Token, Instant);
 
 impl Attempt {
-    pub(in crate::collections) fn new(target: Target, holder: PeerId, lease: Duration) -> Self {
+    pub(in crate::collections) fn new(target: LockTarget, holder: PeerId, lease: Duration) -> Self {
         Self {
             target,
             name: Digest::random(),
@@ -299,7 +299,7 @@ impl Attempt {
     }
 
     async fn acquire(&mut self) -> Result<Option<Held>, Error<()>> {
-        if let Target::Single(shared, Some(disposal)) = &self.target {
+        if let LockTarget::Single(shared, Some(disposal)) = &self.target {
             disposal.lift(shared).await?;
         }
         let asked = Instant::now();
@@ -330,7 +330,7 @@ impl Attempt {
         acquired.await?;
         // There is no fencing token if someone else has the lock or our lease already expired.
         let token = self.look().await?.token;
-        if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
+        if let (LockTarget::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
             disposal.cover(token.number).await;
         }
         Ok(token.map(|token| (token, self.until(asked))))
@@ -347,7 +347,7 @@ impl Attempt {
 
     /// Renews the lease until the lock is lost.
     async fn keep_renewing(
-        target: Target,
+        target: LockTarget,
         name: Digest,
         lease: Duration,
         held: watch::Sender<Instant>,
@@ -508,7 +508,7 @@ impl LockLease {
     pub(in crate::collections) async fn settle(
         &self,
         action: &Action,
-        target: Target,
+        target: LockTarget,
     ) -> Result<bool, Error<()>> {
         let attempt = Raw(&self.attempt.as_bytes()[..16]);
         let operation = match action {

@@ -7,7 +7,7 @@ use {
             CollectionConfig, Error, Guard, StoreId, When,
             config::warn_if_split_brain_possible,
             lifecycle::lifecycle,
-            locks::{holding::Holding, target::Target},
+            locks::{holding::Holding, target::LockTarget},
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Leases, Schema},
         },
@@ -132,7 +132,7 @@ impl Locks {
     lifecycle!(member);
     lifecycle!(writer);
 
-    fn target(&self, name: impl AsRef<[u8]>) -> Target {
-        Target::Named(self.shared.clone(), name.as_ref().to_vec().into())
+    fn target(&self, name: impl AsRef<[u8]>) -> LockTarget {
+        LockTarget::Named(self.shared.clone(), name.as_ref().to_vec().into())
     }
 }

@@ -10,7 +10,7 @@ use {
         collections::{
             CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Unreadable, Value,
             Version, WRITER,
-            error::Refusal,
+            error::WriteRejection,
             handle::handle,
             reading::{try_key, unreadable::Place},
             replacing::Exchange,
@@ -241,7 +241,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     }
 
     /// Appends a value that is written whatever the preceding key holds.
-    fn overwriting(&self, encoded: Encoded, value: &V) -> Result<Encoded, Refusal> {
+    fn overwriting(&self, encoded: Encoded, value: &V) -> Result<Encoded, WriteRejection> {
         let key = encoded.last();
         self.shared
             .check_overwrite::<V>(Place::key::<K>(), key, |map| map.table.get(key))?;
@@ -369,7 +369,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         &self,
         key: &K,
         change: impl FnOnce(Option<V>) -> Option<V>,
-    ) -> Result<(Option<V>, Vec<u8>, Exchange), Refusal> {
+    ) -> Result<(Option<V>, Vec<u8>, Exchange), WriteRejection> {
         // Expect the stored bytes of both key and value. Encoding them again could give different
         // bytes, and the exchange would then never match.
         let encoded = self.shared.encode_key(key)?;

@@ -4,7 +4,7 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            error::Refusal,
+            error::WriteRejection,
             handle::handle,
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
@@ -208,13 +208,13 @@ impl<T: Value> Vec<T, WRITER> {
 
     /// Refuses a write if [`Vec::iter`] has skipped a value and one of `indices` is unreadable,
     /// because the program may then mean another position.
-    fn check_positions(&self, indices: RangeInclusive<u64>) -> Result<(), Refusal> {
+    fn check_positions(&self, indices: RangeInclusive<u64>) -> Result<(), WriteRejection> {
         let hidden = &self.shared.reader.hidden;
         if self.shared.is_lossy || !hidden.has_shifted.load(Ordering::Acquire) {
             return Ok(());
         }
         let mut values = indices.map_while(|index| self.try_get(index).transpose());
-        values.try_for_each(|value| value.map(drop).map_err(Refusal::Unreadable))
+        values.try_for_each(|value| value.map(drop).map_err(WriteRejection::Unreadable))
     }
 
     /// Submits an operation unless [`Vec::check_positions`] refuses it.

@@ -49,12 +49,12 @@ pub(super) enum Ended {
     /// A response or a final failure.
     Settled(Result<Answered, Failure>),
     /// The request was certainly not executed.
-    NotRun(Refusal),
+    NotRun(NotRunCause),
     /// The request may have been executed.
     Unknown(LinkError),
 }
 
-pub(super) enum Refusal {
+pub(super) enum NotRunCause {
     Rejected(Reason),
     Unreachable(LinkError),
 }
@@ -86,7 +86,7 @@ impl Pool {
             match ended {
                 // The handler does not recognise this caller's types. Retry with their descriptions
                 // attached, and attach them to later calls too.
-                Ended::NotRun(Refusal::Rejected(reason))
+                Ended::NotRun(NotRunCause::Rejected(reason))
                     if reason == UnknownType::REASON && !slot.record.needs_types() =>
                 {
                     slot.record.set_needs_types();
@@ -104,13 +104,15 @@ impl Pool {
                     Answered::Many { pending: first, .. } => *first = Some(pending),
                 }
             }
-            Ended::NotRun(Refusal::Rejected(reason)) => {
+            Ended::NotRun(NotRunCause::Rejected(reason)) => {
                 if *reason == NoCapacity::REASON {
                     slot.record.full();
                 }
                 pending.refused();
             }
-            Ended::Settled(Err(_)) | Ended::NotRun(Refusal::Unreachable(_)) | Ended::Unknown(_) => {
+            Ended::Settled(Err(_))
+            | Ended::NotRun(NotRunCause::Unreachable(_))
+            | Ended::Unknown(_) => {
                 pending.failed();
             }
         }
@@ -211,7 +213,7 @@ impl Pool {
                 self.answered(to, slot, encoded_call, types, answering)
                     .await
             }
-            Err(Unanswered::NotSent(error)) => Ended::NotRun(Refusal::Unreachable(error)),
+            Err(Unanswered::NotSent(error)) => Ended::NotRun(NotRunCause::Unreachable(error)),
             Err(Unanswered::Refused(reason)) => {
                 if reason == close::functions::DifferentType::REASON {
                     slot.record.set_form(None);
@@ -223,7 +225,7 @@ impl Pool {
                         why,
                     );
                 }
-                Ended::NotRun(Refusal::Rejected(reason))
+                Ended::NotRun(NotRunCause::Rejected(reason))
             }
             Err(Unanswered::Unknown(error)) => Ended::Unknown(error),
         }

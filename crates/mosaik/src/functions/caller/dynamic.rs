@@ -2,7 +2,7 @@
 
 use {
     super::{
-        attempt::{CONNECT_TIMEOUT, Ended, Refusal},
+        attempt::{CONNECT_TIMEOUT, Ended, NotRunCause},
         builder::Builder,
         engine::{Answered, EncodedCall},
         error::CallError,
@@ -161,13 +161,13 @@ impl Pool {
         let settled = |reply| Ended::Settled(Ok(Answered::One(reply, Readings::default())));
         match reply {
             Ok(reply) if reply.is_empty() => {
-                Ended::NotRun(Refusal::Rejected(FunctionNotFound::REASON))
+                Ended::NotRun(NotRunCause::Rejected(FunctionNotFound::REASON))
             }
             Ok(reply) => settled(Ok(reply)),
             Err(Unanswered::Refused(FunctionNotFound::REASON)) => settled(Err(Bytes::new())),
-            Err(Unanswered::Refused(reason)) => Ended::NotRun(Refusal::Rejected(reason)),
+            Err(Unanswered::Refused(reason)) => Ended::NotRun(NotRunCause::Rejected(reason)),
             Err(Unanswered::NotSent(error) | Unanswered::Unknown(error)) => {
-                Ended::NotRun(Refusal::Unreachable(error))
+                Ended::NotRun(NotRunCause::Unreachable(error))
             }
         }
     }

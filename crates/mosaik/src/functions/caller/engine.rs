@@ -5,7 +5,7 @@
 
 use {
     super::{
-        attempt::{Ended, Refusal},
+        attempt::{Ended, NotRunCause},
         pool::{Choice, Pool, Tried},
         prefer::Preference,
         record::{Pending, Slot},
@@ -107,7 +107,7 @@ struct Progress {
     begun: Instant,
     tried: Tried,
     running: usize,
-    refusal: Option<Refusal>,
+    refusal: Option<NotRunCause>,
     /// How long the most recently refused attempt took.
     refused_in: Duration,
     /// The error of an attempt whose outcome is unknown.
@@ -131,10 +131,10 @@ impl Progress {
             return Failure::Unknown(error);
         }
         match self.refusal.take() {
-            Some(Refusal::Rejected(reason)) if reason != FunctionNotFound::REASON => {
+            Some(NotRunCause::Rejected(reason)) if reason != FunctionNotFound::REASON => {
                 Failure::Rejected(reason)
             }
-            Some(Refusal::Unreachable(error)) => Failure::Transport(error),
+            Some(NotRunCause::Unreachable(error)) => Failure::Transport(error),
             // An attempt was under way, but the deadline passed before it sent the request.
             None if self.running > 0 => Failure::Transport(LinkError::Timeout),
             _ => Failure::Unavailable,
@@ -145,7 +145,7 @@ impl Progress {
         &mut self,
         peer: PeerId,
         retry_at: Option<Instant>,
-        refusal: Refusal,
+        refusal: NotRunCause,
         started: Instant,
     ) {
         self.tried.insert(peer, retry_at);
@@ -156,7 +156,7 @@ impl Progress {
     /// Returns `true` if `peer` refused and too little time remains to retry it.
     fn is_late(&self, peer: &PeerId, deadline: Instant) -> bool {
         // An unreachable handler never received the request, so retry until the deadline.
-        if !matches!(self.refusal, Some(Refusal::Rejected(_))) || !self.tried.has(peer) {
+        if !matches!(self.refusal, Some(NotRunCause::Rejected(_))) || !self.tried.has(peer) {
             return false;
         }
         let all = deadline.saturating_duration_since(self.begun);
@@ -303,8 +303,8 @@ impl Pool {
         let attempt = self.attempt(candidate, &slot, encoded_call, &is_sent);
         match tokio::time::timeout_at(encoded_call.deadline, attempt).await {
             Ok(Ended::Settled(settled)) => settled,
-            Ok(Ended::NotRun(Refusal::Rejected(reason))) => Err(Failure::Rejected(reason)),
-            Ok(Ended::NotRun(Refusal::Unreachable(error))) => Err(Failure::Transport(error)),
+            Ok(Ended::NotRun(NotRunCause::Rejected(reason))) => Err(Failure::Rejected(reason)),
+            Ok(Ended::NotRun(NotRunCause::Unreachable(error))) => Err(Failure::Transport(error)),
             Ok(Ended::Unknown(error)) => Err(Failure::Unknown(error)),
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
             Err(_) => Err(Failure::Transport(LinkError::Timeout)),
@@ -369,9 +369,9 @@ impl Pool {
     }
 
     /// Returns when to retry after `refusal`, or `None` if retrying is pointless.
-    fn retry_at(&self, refusal: &Refusal) -> Option<Instant> {
+    fn retry_at(&self, refusal: &NotRunCause) -> Option<Instant> {
         let now = Instant::now();
-        let Refusal::Rejected(reason) = refusal else {
+        let NotRunCause::Rejected(reason) = refusal else {
             return Some(now + RETRY_DELAY);
         };
         let permanent = [

@@ -12,7 +12,7 @@ use {
         run::Driver,
         timers::Timer,
     },
-    crate::groups::{WAKING, keeping::Custody},
+    crate::groups::{WAKING, keeping::HostingMode},
     core::time::Duration,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::PeerKey,
@@ -61,10 +61,12 @@ impl Member {
 
     /// Returns whether news can wait, because no caller depends on this group at the moment.
     fn is_idle(&self) -> bool {
-        self.shared.kept.is_some() && !matches!(self.config.custody, Custody::Registry(_)) && {
-            let status = self.shared.status.lock();
-            status.quiet || status.leader.is_none()
-        }
+        self.shared.kept.is_some()
+            && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
+            && {
+                let status = self.shared.status.lock();
+                status.quiet || status.leader.is_none()
+            }
     }
 
     fn is_waking(&self, since: Instant, io: &Io) -> bool {

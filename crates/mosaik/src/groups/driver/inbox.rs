@@ -117,9 +117,9 @@ pub(crate) enum Action {
     Vote(LeadershipPreference),
     /// Pass the latest knowledge of the keepers to the core.
     Keep,
-    /// The group's `Terms` have changed.
+    /// The group's `PeerPolicy` have changed.
     ReviewTerms,
-    Allow(PeerId, crate::groups::terms::Intent),
+    Allow(PeerId, crate::groups::peer_policy::Intent),
     Forget,
     Erase,
     /// Compacts the whole log, unless it starts after this index.
@@ -241,7 +241,7 @@ pub(crate) enum Command {
 
 /// Why a request was rejected. A rejected request has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum InboxError {
     Overloaded,
     Closed,
 }
@@ -287,12 +287,12 @@ impl Inbox {
         &self,
         command: Command,
         bytes: usize,
-    ) -> Result<(), (Refusal, Box<Command>)> {
+    ) -> Result<(), (InboxError, Box<Command>)> {
         let mut queue = self.queue.lock();
         let fits = queue.bytes == 0 || queue.bytes + bytes <= MAX_REQUEST_BYTES;
         let refusal = match queue.requests >= MAX_REQUESTS || !fits {
-            _ if queue.closed => Some(Refusal::Closed),
-            true => Some(Refusal::Overloaded),
+            _ if queue.closed => Some(InboxError::Closed),
+            true => Some(InboxError::Overloaded),
             false => None,
         };
         if let Some(refusal) = refusal {
@@ -352,7 +352,7 @@ mod tests {
         let inbox = Inbox::default();
         assert!(inbox.ask(request(), 2 * MAX_REQUEST_BYTES).is_ok());
         let refused = inbox.ask(request(), 1).map_err(|(refusal, _)| refusal);
-        assert_eq!(refused, Err(Refusal::Overloaded));
+        assert_eq!(refused, Err(InboxError::Overloaded));
         assert!(
             inbox.notify(Command::Applied(1)),
             "internal commands are unbounded"
@@ -372,7 +372,7 @@ mod tests {
         inbox.close();
         assert!(closed.try_recv().is_err());
         let refused = inbox.ask(request(), 0).map_err(|(refusal, _)| refusal);
-        assert_eq!(refused, Err(Refusal::Closed));
+        assert_eq!(refused, Err(InboxError::Closed));
         assert!(!inbox.notify(Command::Applied(1)));
     }
 }

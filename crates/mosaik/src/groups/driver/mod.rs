@@ -33,7 +33,7 @@ mod timers;
 pub(super) mod warden;
 
 pub(super) use {
-    inbox::{Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot},
+    inbox::{Action, Command, ErasedQuery, Inbox, InboxError, Propose, Reply, Settled, Slot},
     io::{peer_key, random, wall_clock},
     leaving::HAND_OVER_WINDOWS,
     run::Driver,

@@ -5,7 +5,7 @@ use {
     crate::{
         groups::{
             cursor::Cursor,
-            keeping::Custody,
+            keeping::HostingMode,
             status::{self, GroupStatus},
             when::Leadership,
         },
@@ -105,8 +105,8 @@ impl Member {
         };
         let (group, voters) = (self.config.group_id(), status.membership.voters().len());
         // A keeper that is down is reported once, for the registry.
-        let is_news =
-            self.shared.kept.is_none() || matches!(self.config.custody, Custody::Registry(_));
+        let is_news = self.shared.kept.is_none()
+            || matches!(self.config.hosting_mode, HostingMode::Registry(_));
         if is_news && before.is_some_and(|before| losses < before) {
             tracing::warn!(
                 ?group,

@@ -16,7 +16,7 @@ use {
         groups::{
             Config, WAKING,
             error::Halted,
-            keeping::Custody,
+            keeping::HostingMode,
             store::{self, Disk, Done, Opened, Store},
         },
         transport::links::Links,
@@ -219,7 +219,7 @@ impl Driver {
 
     fn on_command(&mut self, command: Command) {
         match command {
-            // The terms of all groups change when the registry loses its leader.
+            // The peer policies of all groups change when the registry loses its leader.
             Command::Action {
                 action: Action::ReviewTerms,
                 ..
@@ -472,7 +472,7 @@ impl Driver {
         match started {
             Ok(mut member) => {
                 member.on_shortage(&self.io);
-                if matches!(member.config.custody, Custody::Registry(_)) {
+                if matches!(member.config.hosting_mode, HostingMode::Registry(_)) {
                     self.registry = Some(id);
                 }
                 let listed_as = self.registry.filter(|_| member.config.naming.is_unlisted);

@@ -13,7 +13,7 @@ use {
             error::Halted,
             event::Event,
             index::Index,
-            keeping::Kept,
+            keeping::RoleState,
             metrics::Metrics,
             replica::carrier::Carrier,
             status::{GroupStatus, Role},
@@ -191,9 +191,9 @@ pub(crate) struct Shared {
     pub(crate) predecessors: Mutex<Vec<GroupId>>,
     /// The stored groups beside which this one must not be founded, each with a description.
     pub(crate) namesakes: Mutex<Vec<(GroupId, String)>>,
-    pub(crate) changes: Option<crate::groups::patrol::OwnChanges>,
+    pub(crate) changes: Option<crate::groups::sweep::OwnChanges>,
     /// Set if the group is under keepers.
-    pub(crate) kept: Option<Kept>,
+    pub(crate) kept: Option<RoleState>,
     /// Set when the group has ended on this node.
     pub(crate) ended: watch::Sender<bool>,
 }

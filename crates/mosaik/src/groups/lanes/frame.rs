@@ -16,7 +16,7 @@
 //! ones.
 
 use {
-    crate::groups::terms::Side,
+    crate::groups::peer_policy::Side,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     mosaik_primitives::Digest,
 };

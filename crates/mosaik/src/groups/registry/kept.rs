@@ -5,7 +5,7 @@ use {
     crate::{
         groups::{
             driver::{Action, Command},
-            terms::{Intent, Terms},
+            peer_policy::{Intent, PeerPolicy},
         },
         util::PeerId,
     },
@@ -40,12 +40,12 @@ impl Overview {
         }
     }
 
-    pub(crate) fn set_terms(&self, terms: Terms) {
+    pub(crate) fn set_peer_policy(&self, peer_policy: PeerPolicy) {
         if self
             .shared
             .kept
             .as_ref()
-            .is_some_and(|kept| kept.terms.lock().replace(terms) != Some(terms))
+            .is_some_and(|kept| kept.peer_policy.lock().replace(peer_policy) != Some(peer_policy))
         {
             self.act(Action::ReviewTerms);
         }

@@ -140,14 +140,14 @@ fn node_of<M: StateMachine>(
 }
 
 fn node(id: u8) -> Node {
-    node_with(id, Kept::default(), PanicPolicy::Halt, true)
+    node_with(id, CustomStore::default(), PanicPolicy::Halt, true)
 }
 
 /// An application-defined store.
 #[derive(Default)]
-struct Kept(InMemoryLogStore<u32>);
+struct CustomStore(InMemoryLogStore<u32>);
 
-impl Storage<u32> for Kept {
+impl Storage<u32> for CustomStore {
     fn append(&mut self, command: u32, term: Term) -> Index {
         self.0.append(command, term)
     }
@@ -305,7 +305,7 @@ async fn lineage_change_discards_partial_catch_up() {
     for starts_over in [true, false] {
         let (mut source, mut joiner) = (
             node(1),
-            node_with(2, Kept::default(), PanicPolicy::Halt, starts_over),
+            node_with(2, CustomStore::default(), PanicPolicy::Halt, starts_over),
         );
         joiner.bond(1);
         let all = entries(50, 1_000);
@@ -339,7 +339,7 @@ async fn lineage_change_without_a_session_keeps_the_state() {
 #[test]
 fn persistent_store_keeps_matching_commands_and_replaces_the_rest() {
     let all = entries(30, 1_000);
-    let mut log = Kept::default();
+    let mut log = CustomStore::default();
     for index in 1..=250u32 {
         // From index 205 on, store an outdated term, as if those commands were never committed.
         let term = if index < 205 {
@@ -367,7 +367,7 @@ fn persistent_store_keeps_matching_commands_and_replaces_the_rest() {
 #[test]
 fn commands_stored_by_another_lineage_are_replaced() {
     let all = entries(3, 1_000);
-    let mut log = Kept::default();
+    let mut log = CustomStore::default();
     for index in 1..=40u32 {
         // Only the first ten stored commands match the committed ones.
         let other = if index <= 10 { 0 } else { 5_000 };
@@ -438,7 +438,7 @@ fn panic_halts_or_skips_the_command_according_to_policy() {
         panic!("{stopped:?}");
     };
     assert!(index == 13 && message.contains("thirteen"));
-    let log = Kept::default();
+    let log = CustomStore::default();
     let mut skipping = node_with(2, log, PanicPolicy::Skip, true);
     skipping.replica.apply(&all).unwrap();
     assert_eq!(skipping.seen().len(), 19);

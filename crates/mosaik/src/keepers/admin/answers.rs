@@ -4,7 +4,7 @@ use {
     super::{
         Erasure, Error, Object, ObjectState, RETRY_DELAY, granting,
         route::Refusal,
-        wire::{Answer, Call, Head, Piece, Reply, Request, Target, proof},
+        wire::{Answer, Call, Head, ObjectRef, Piece, Reply, Request, proof},
     },
     crate::{
         collections::{
@@ -13,7 +13,7 @@ use {
         },
         discovery::Discovery,
         groups::naming::{ADMIN, EXPORT},
-        keepers::{collections::Hosting, topics},
+        keepers::{collections::CollectionServer, topics},
         network::{
             Network,
             keepers::{Keeper, RoleError},
@@ -48,7 +48,8 @@ const POLL: Duration = Duration::from_secs(2);
 const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time for which a new collection may be opening.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// A writer can raise its own lock's tokens at will, which must not use up those of all later locks.
+/// Caps the token floor that a drop sets. A writer can raise its own lock's tokens at will, and
+/// could otherwise use up those of all later locks.
 const MAX_TOKEN_FLOOR: u64 = 1 << 63;
 
 pub(in crate::keepers) struct Asker {
@@ -82,9 +83,9 @@ impl Outlet {
 struct Admin {
     keeper: Arc<Keeper>,
     discovery: Discovery,
-    collections: Arc<Hosting>,
-    topics: Arc<topics::Host>,
-    turns: Slots,
+    collections: Arc<CollectionServer>,
+    topics: Arc<topics::TopicServer>,
+    listings: Slots,
     exports: Slots,
 }
 
@@ -92,15 +93,15 @@ struct Admin {
 pub(in crate::keepers) fn serve(
     network: &Network,
     keeper: &Arc<Keeper>,
-    collections: &Arc<Hosting>,
-    topics: &Arc<topics::Host>,
+    collections: &Arc<CollectionServer>,
+    topics: &Arc<topics::TopicServer>,
 ) -> Result<impl Send + Sync + use<>, RoleError> {
     let admin = Arc::new(Admin {
         keeper: Arc::clone(keeper),
         discovery: network.discovery().clone(),
         collections: Arc::clone(collections),
         topics: Arc::clone(topics),
-        turns: Slots::new(16, 2),
+        listings: Slots::new(16, 2),
         exports: Slots::new(4, 1),
     });
     let (weak, other, tasks) = (
@@ -129,7 +130,7 @@ pub(in crate::keepers) fn serve(
         .handler()
         .with_function_id(EXPORT)
         .with_max_concurrent(MAX_CALLS)
-        .serve_stream(move |call: Call<Target>, context| {
+        .serve_stream(move |call: Call<ObjectRef>, context| {
             let (admin, asker) = (
                 other.upgrade(),
                 Asker {
@@ -203,7 +204,7 @@ impl request::Request for Incoming<'_> {
         Ok(granting::permit(keeper, &self.asker.peer, &self.request).await?)
     }
 
-    /// A request can concern many objects, so its answer checks the rules of each.
+    /// Does nothing. A request can concern many objects, so `answer` checks the rules of each.
     async fn check_tickets(&mut self) -> Result<(), Refusal> {
         Ok(())
     }
@@ -245,7 +246,7 @@ impl Admin {
                 self.keeper
                     .execute(Command::Purge)
                     .await
-                    .map_err(|it| unknown(&it))?;
+                    .map_err(|refusal| unknown(&refusal))?;
                 self.keeper
                     .audit(&asker.peer, format_args!("purged the deleted values"));
                 self.erasing()
@@ -276,9 +277,9 @@ impl Admin {
         ))
     }
 
-    fn target(&self, (id, generation): Target) -> Result<(Object, Option<Description>), Error> {
+    fn target(&self, (id, generation): ObjectRef) -> Result<(Object, Option<Description>), Error> {
         self.object(id)
-            .filter(|(it, _)| it.generation == generation)
+            .filter(|(object, _)| object.generation == generation)
             .ok_or_else(|| Error::NotFound("the object has been dropped meanwhile".to_owned()))
     }
 
@@ -301,15 +302,15 @@ impl Admin {
             .filter(|id| self.keeper.allows(&asker.peer, Need::See, id))
             .filter(|id| !self.keeper.hides(id, &asker.peer))
             .filter_map(|id| self.object(id))
-            .filter(|(it, _)| name.is_none_or(|name| it.has_name(name)))
+            .filter(|(object, _)| name.is_none_or(|name| object.has_name(name)))
             .take(PAGE)
             .collect()
     }
 
     async fn list(&self, name: Option<&str>, after: Option<GroupId>, asker: &Asker) -> Answer {
-        let _turn = self.turns.acquire(*asker.peer.id()).await;
+        let _permit = self.listings.acquire(*asker.peer.id()).await;
         let page = self.objects(name, after, asker);
-        let (count, more_after) = (page.len(), page.get(PAGE - 1).map(|(it, _)| it.id));
+        let (count, more_after) = (page.len(), page.get(PAGE - 1).map(|(object, _)| object.id));
         let described = page
             .into_iter()
             .map(|(mut object, description)| async move {
@@ -325,7 +326,8 @@ impl Admin {
                     Ok(()) => {}
                     Err(Error::NotAllowed(_))
                         if name.is_none()
-                            && description.is_none_or(|it| !it.tickets.is_empty()) =>
+                            && description
+                                .is_none_or(|description| !description.tickets.is_empty()) =>
                     {
                         return None;
                     }
@@ -344,8 +346,8 @@ impl Admin {
         }
     }
 
-    async fn drop(&self, targets: &[Target], asker: &Asker) -> Result<(), Error> {
-        // A repeated request finds nothing left to do.
+    async fn drop(&self, targets: &[ObjectRef], asker: &Asker) -> Result<(), Error> {
+        // Skip the objects that are gone, so that a repeated request succeeds.
         let mut objects: Vec<_> = targets
             .iter()
             .take(MAX_BATCH)
@@ -360,18 +362,19 @@ impl Admin {
         if targets.len() > MAX_BATCH
             || objects
                 .iter()
-                .any(|(it, _)| it.kind != first.kind || !it.has_name(&first.name))
+                .any(|(object, _)| object.kind != first.kind || !object.has_name(&first.name))
         {
             return Err(Error::Invalid(
                 "the objects to drop must have one name and kind".to_owned(),
             ));
         }
         if first.kind == "topic" {
-            // Dead letters that stayed would get the rules of the next topic with this name.
+            // Drop the dead letters too, or they would get the rules of the next topic with this
+            // name.
             objects.extend(
                 self.objects(Some(&first.name), None, asker)
                     .into_iter()
-                    .filter(|(it, _)| it.kind == first.kind),
+                    .filter(|(object, _)| object.kind == first.kind),
             );
         }
         let changed = || Error::Unavailable(format!("{first} is changing"));
@@ -380,9 +383,9 @@ impl Admin {
             let listed = directory
                 .objects
                 .get(&first.id)
-                .filter(|it| it.generation == first.generation);
+                .filter(|object| object.generation == first.generation);
             listed
-                .and_then(|it| directory.names.get(&it.name))
+                .and_then(|object| directory.names.get(&object.name))
                 .ok_or_else(changed)?
                 .revision
         };
@@ -404,7 +407,7 @@ impl Admin {
                 .map_err(|why| why.about(&format_args!("cannot drop the {object}")))?
                 .clamp(token, MAX_TOKEN_FLOOR);
         }
-        let groups = objects.iter().map(|(it, _)| it.id).collect();
+        let groups = objects.iter().map(|(object, _)| object.id).collect();
         self.keeper
             .execute(Command::Drop {
                 groups,
@@ -412,7 +415,7 @@ impl Admin {
                 token,
             })
             .await
-            .map_err(|it| unknown(&it))?;
+            .map_err(|refusal| unknown(&refusal))?;
         if self.target((first.id, first.generation)).is_ok() {
             return Err(changed());
         }
@@ -432,7 +435,7 @@ impl Admin {
                 .directory
                 .erased
                 .get(id)
-                .is_some_and(|it| it.upto >= upto)
+                .is_some_and(|erased| erased.upto >= upto)
         };
         let is_final = timeout(
             POLL,
@@ -456,7 +459,7 @@ impl Admin {
                 .erased
                 .get(id)
                 .into_iter()
-                .flat_map(|it| &it.set_aside);
+                .flat_map(|erased| &erased.set_aside);
             erasure
                 .set_aside
                 .extend(copies.map(|copy| format!("{copy}/ on {server}")));
@@ -470,7 +473,7 @@ impl Admin {
 
     async fn export_while_granted(
         &self,
-        call: &Call<Target>,
+        call: &Call<ObjectRef>,
         asker: &Asker,
         out: &Outlet,
     ) -> Result<(), Error> {
@@ -495,11 +498,16 @@ impl Admin {
         }
     }
 
-    async fn export(&self, call: &Call<Target>, asker: &Asker, out: &Outlet) -> Result<(), Error> {
-        let _turn = self.exports.acquire(*asker.peer.id()).await;
+    async fn export(
+        &self,
+        call: &Call<ObjectRef>,
+        asker: &Asker,
+        out: &Outlet,
+    ) -> Result<(), Error> {
+        let _permit = self.exports.acquire(*asker.peer.id()).await;
         self.keeper.stamp(None, call.history, false)?;
         let (object, description) = self.target(call.body)?;
-        // A collection's description contains its secret.
+        // Check access before sending the description, which contains the collection's secret.
         if let Some(description) = &description {
             self.collections
                 .check_access(description, &description.tickets, asker)
@@ -524,7 +532,8 @@ impl Admin {
         self.target(call.body).map(drop)
     }
 
-    /// Returns whether an object has its name and nothing else, as when an import ends before its first command.
+    /// Returns whether an object has its name and nothing else, as when an import ends before its
+    /// first command.
     async fn is_blank(&self, id: GroupId) -> Result<bool, Error> {
         match self.object(id) {
             None => Ok(true),
@@ -601,7 +610,7 @@ impl Admin {
             .audit(&asker.peer, format_args!("began to import the {object}"));
         let generation = self
             .object(head.id)
-            .map(|(it, _)| it.generation)
+            .map(|(object, _)| object.generation)
             .unwrap_or_default();
         self.import((head.id, generation), vec![head.first], asker)
             .await
@@ -610,7 +619,7 @@ impl Admin {
 
     async fn import(
         &self,
-        target: Target,
+        target: ObjectRef,
         commands: Vec<Bytes>,
         asker: &Asker,
     ) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! The file of an export. All methods block.
 //!
-//! The line `mosaik export 1` is followed by [`Piece`]s in postcard, each after its length as a little-endian `u32`.
-//! The last piece is `End`, and the BLAKE3 hash of all pieces follows it.
+//! The line `mosaik export 1` is followed by [`Piece`]s in postcard, each after its length as a
+//! little-endian `u32`. The last piece is `End`, and the BLAKE3 hash of all pieces follows it.
 
 use {
     super::{
@@ -48,7 +48,7 @@ impl Writer {
             .write(true)
             .create_new(true)
             .open(path)
-            .map_err(|it| failed(&it).about(&path.display()))?;
+            .map_err(|error| failed(&error).about(&path.display()))?;
         let mut writer = Self {
             path: path.to_owned(),
             out: BufWriter::new(file),
@@ -61,7 +61,7 @@ impl Writer {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.out
             .write_all(bytes)
-            .map_err(|it| failed(&it).about(&self.path.display()))
+            .map_err(|error| failed(&error).about(&self.path.display()))
     }
 
     pub(super) fn add(&mut self, piece: &Piece) -> Result<(), Error> {
@@ -81,7 +81,7 @@ impl Writer {
         self.out
             .flush()
             .and_then(|()| mosaik_storage::sync_file(self.out.get_ref()))
-            .map_err(|it| failed(&it).about(&self.path.display()))?;
+            .map_err(|error| failed(&error).about(&self.path.display()))?;
         self.is_finished = true;
         Ok(())
     }
@@ -90,7 +90,7 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         if !self.is_finished {
-            // An import refuses the remains as truncated.
+            // If the file stays, an import refuses it as truncated.
             let _ = fs::remove_file(&self.path);
         }
     }
@@ -103,10 +103,15 @@ pub(super) struct Reader<R> {
 
 impl Reader<BufReader<File>> {
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
-        if !fs::metadata(path).map_err(|it| failed(&it))?.is_file() {
+        if !fs::metadata(path)
+            .map_err(|error| failed(&error))?
+            .is_file()
+        {
             return Err(Error::Invalid("an export must be a regular file. For a backup, run `mosaik export --from-backup` first".to_owned()));
         }
-        Self::new(BufReader::new(File::open(path).map_err(|it| failed(&it))?))
+        Self::new(BufReader::new(
+            File::open(path).map_err(|error| failed(&error))?,
+        ))
     }
 }
 
@@ -136,13 +141,15 @@ impl<R: Read> Reader<R> {
             .by_ref()
             .take(len.into())
             .read_to_end(&mut bytes)
-            .map_err(|it| failed(&it))?;
+            .map_err(|error| failed(&error))?;
         Ok(bytes)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let mut bytes = [0; N];
-        self.from.read_exact(&mut bytes).map_err(|it| failed(&it))?;
+        self.from
+            .read_exact(&mut bytes)
+            .map_err(|error| failed(&error))?;
         Ok(bytes)
     }
 

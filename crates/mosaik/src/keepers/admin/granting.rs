@@ -1,4 +1,5 @@
-//! A server's side of grants: who may administer what, and listing and changing the grants themselves.
+//! A server's side of grants: who may administer what, and listing and changing the grants
+//! themselves.
 
 use {
     super::{Error, Grants, Limit, answers::unknown, wire::Request},
@@ -27,7 +28,8 @@ fn access(keeper: &Keeper) -> Result<&Arc<Access>, Error> {
     })
 }
 
-/// Checks a right on a listed object. Its id is public, so a service without any right must not learn its name from the refusal.
+/// Checks a right on a listed object. Its id is public, so a service without any right must not
+/// learn its name from the refusal.
 pub(super) async fn permit_on(
     keeper: &Keeper,
     peer: &PeerInfo,
@@ -42,7 +44,8 @@ pub(super) async fn permit_on(
     Ok(keeper.permit(peer, need, &target).await?)
 }
 
-/// Refuses a name instead of listing nothing, whether or not the name is in use.
+/// Checks that `peer` may list `name`. Without that right it gets a refusal instead of an empty
+/// list, whether or not the name is in use.
 async fn permit_name(keeper: &Keeper, peer: &PeerInfo, name: &str) -> Result<(), Error> {
     let Some(access) = keeper.access() else {
         return Ok(());
@@ -54,12 +57,12 @@ async fn permit_name(keeper: &Keeper, peer: &PeerInfo, name: &str) -> Result<(),
         let topic = name_of(&[TOPIC_PREFIX, name.as_bytes()].concat());
         [topic, Digest::from(name.as_bytes()).derive("queue")]
             .iter()
-            .any(|it| state.directory.names.contains_key(it))
+            .any(|key| state.directory.names.contains_key(key))
     };
     if is_workable
         && [&Target::topic(name), &target]
             .iter()
-            .any(|it| access.decide(peer, Need::See, it).is_ok())
+            .any(|target| access.decide(peer, Need::See, target).is_ok())
     {
         return Ok(());
     }
@@ -142,7 +145,7 @@ pub(super) fn list(keeper: &Keeper, peer: &PeerInfo) -> Result<Grants, Error> {
     let limits = state.grants.limits.iter().map(|(prefix, max)| {
         let (Amount { objects, bytes }, [max_objects, max_bytes]) = (
             access.usage(prefix),
-            [max.objects, max.bytes].map(|it| (it < u64::MAX).then_some(it)),
+            [max.objects, max.bytes].map(|limit| (limit < u64::MAX).then_some(limit)),
         );
         Limit {
             prefix: prefix.clone(),
@@ -190,7 +193,8 @@ fn check_servers(keeper: &Keeper, peer: &PeerInfo, change: &Change) -> Result<()
     Ok(())
 }
 
-/// `Command::Grants` ends the warning after a restore, which a deployment script that repeats its grants must not do.
+/// Returns the command for a change, if one is needed. `Command::Grants` clears the warning after a
+/// restore, so it is avoided when a deployment script merely repeats its grants.
 fn command_for(keeper: &Keeper, change: Change) -> Option<Command> {
     match change {
         _ if keeper.restored_grants().is_none() || change == Change::confirmation() => {
@@ -219,24 +223,25 @@ pub(super) async fn change(keeper: &Keeper, peer: &PeerInfo, change: Change) -> 
         Some(command) => keeper.execute(command).await,
         None => Ok(()),
     };
-    // Another change may have taken the last of the room.
+    // Check again, because a concurrent change may have reached a limit first.
     check()?;
-    let doubt = if done.is_ok() { "" } else { "may have " };
-    let audit = |deed: fmt::Arguments<'_>| keeper.audit(peer, format_args!("{doubt}{deed}"));
+    let qualifier = if done.is_ok() { "" } else { "may have " };
+    let audit =
+        |action: fmt::Arguments<'_>| keeper.audit(peer, format_args!("{qualifier}{action}"));
     match &change {
         _ if change == Change::confirmation() => audit(format_args!("confirmed the grants")),
         Change::Grant(grants) => grants
             .iter()
-            .for_each(|it| audit(format_args!("granted {it}"))),
+            .for_each(|grant| audit(format_args!("granted {grant}"))),
         Change::Revoke(grants) => grants
             .iter()
-            .for_each(|it| audit(format_args!("revoked {it}"))),
+            .for_each(|grant| audit(format_args!("revoked {grant}"))),
         Change::Limit(prefix, max) => {
-            let [objects, bytes] = [max.objects, max.bytes].map(|it| {
-                if it == u64::MAX {
+            let [objects, bytes] = [max.objects, max.bytes].map(|limit| {
+                if limit == u64::MAX {
                     "any number of".to_owned()
                 } else {
-                    it.to_string()
+                    limit.to_string()
                 }
             });
             audit(format_args!(
@@ -245,5 +250,5 @@ pub(super) async fn change(keeper: &Keeper, peer: &PeerInfo, change: Change) -> 
         }
         Change::RevokeCredentials(id) => audit(format_args!("revoked the credentials {id}")),
     }
-    done.map_err(|it| unknown(&it))
+    done.map_err(|refusal| unknown(&refusal))
 }

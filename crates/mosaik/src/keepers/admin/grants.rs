@@ -14,7 +14,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Revocations that never expire must leave room for those of files.
+/// The most revocations that never expire. The rest of the table is for those of credentials files.
 const MAX_LASTING: usize = MAX_REVOKED / 2;
 
 /// A cluster's grants, limits and revocations. A service sees only its own grants.
@@ -25,11 +25,13 @@ pub struct Grants {
     pub grants: Vec<Grant>,
     /// The limits, by prefix.
     pub limits: Vec<Limit>,
-    /// The ids of the revoked credentials. A token's entry begins with the first 12 digits of its id.
+    /// The ids of the revoked credentials. A token's entry begins with the first 12 digits of its
+    /// id.
     pub revoked: Vec<String>,
     /// Whether the server that has answered enforces the grants, instead of only reporting.
     pub are_enforced: bool,
-    /// Whether the cluster has been restored or recovered and so may have lost changes. See [`Cluster::confirm_grants`].
+    /// Whether the cluster has been restored or recovered and so may have lost changes. See
+    /// [`Cluster::confirm_grants`].
     pub may_be_rolled_back: bool,
 }
 
@@ -58,31 +60,36 @@ impl Cluster {
         self.request(Request::Change(change)).await.map(drop)
     }
 
-    /// Adds all of these grants, or none. Like the other changes, this takes an admin's [credentials](crate::credentials), and applies within 5 s.
+    /// Adds all of these grants, or none. Like the other changes, this takes an admin's
+    /// [credentials](crate::credentials), and applies within 5 s.
     pub async fn grant(&self, grants: &[Grant]) -> Result<(), Error> {
         self.change(Change::Grant(grants.to_vec())).await
     }
 
-    /// Removes exactly these grants, if they exist. A grant for a prefix may still cover their objects.
+    /// Removes exactly these grants, if they exist. A grant for a prefix may still cover their
+    /// objects.
     pub async fn revoke(&self, grants: &[Grant]) -> Result<(), Error> {
         self.change(Change::Revoke(grants.to_vec())).await
     }
 
-    /// Limits the number and total size of the objects with a prefix, such as `shop/*`. `None` removes that limit.
+    /// Limits the number and total size of the objects with a prefix, such as `shop/*`. `None`
+    /// removes that limit.
     ///
-    /// The size is measured once a second, so writers can exceed it by what they write in that time.
+    /// The size is measured once a second, so writers can exceed it by what they write in that
+    /// time.
     pub async fn limit(
         &self,
         prefix: &str,
         max_objects: Option<u64>,
         max_bytes: Option<u64>,
     ) -> Result<(), Error> {
-        let [objects, bytes] = [max_objects, max_bytes].map(|it| it.unwrap_or(u64::MAX));
+        let [objects, bytes] = [max_objects, max_bytes].map(|max| max.unwrap_or(u64::MAX));
         self.change(Change::Limit(prefix.to_owned(), Amount { objects, bytes }))
             .await
     }
 
-    /// Shuts the credentials with this [id](crate::credentials::Credentials::id) out of the network for good. Fails if this node or a running server uses them.
+    /// Shuts the credentials with this [id](crate::credentials::Credentials::id) out of the network
+    /// for good. Fails if this node or a running server uses them.
     pub async fn revoke_credentials(&self, id: &str) -> Result<(), Error> {
         let id = id.trim();
         let number = u64::from_str_radix(id, 16)
@@ -98,10 +105,13 @@ impl Cluster {
             .await
     }
 
-    /// Ends one [bearer token](crate::credentials::Credentials::token) for good. Its file and that file's other tokens stay valid.
+    /// Ends one [bearer token](crate::credentials::Credentials::token) for good. Its file and that
+    /// file's other tokens stay valid.
     ///
-    /// Takes the token, or its id of 64 hex digits. An id does not tell the expiry, so the cluster remembers it forever, and at most
-    /// 1,024 of them. Fails below [feature level](Self::feature_level) 2. Gateways and handlers of mosaik 0.7.0 ignore such a revocation.
+    /// Takes the token, or its id of 64 hex digits. An id does not tell the expiry, so the cluster
+    /// remembers it forever, and at most 1,024 of them. Fails below [feature
+    /// level](Self::feature_level) 2. Gateways and handlers of mosaik 0.7.0 ignore such a
+    /// revocation.
     #[mosaik_macros::precompiled]
     pub async fn revoke_token(&self, token_or_id: &str) -> Result<(), Error> {
         let serial = if let Some(id) = Digest::from_hex(strip_bom(token_or_id).trim()) {
@@ -131,7 +141,8 @@ impl Cluster {
         self.change(Change::RevokeCredentials(serial)).await
     }
 
-    /// States that no revocation is missing after a restore or recovery, which clears [`Grants::may_be_rolled_back`].
+    /// States that no revocation is missing after a restore or recovery, which clears
+    /// [`Grants::may_be_rolled_back`].
     ///
     /// Revoking something clears it too. At feature level 1, so does a new grant or limit.
     pub async fn confirm_grants(&self) -> Result<(), Error> {

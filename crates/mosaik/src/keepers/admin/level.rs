@@ -6,16 +6,18 @@ use {
 };
 
 impl Cluster {
-    /// Returns the cluster's feature level, and the level that each server supports. With credentials, this takes an admin's.
+    /// Returns the cluster's feature level, and the level that each server supports. With
+    /// credentials, this takes an admin's.
     #[mosaik_macros::precompiled]
     pub async fn feature_level(&self) -> Result<FeatureLevel, Error> {
         Ok(self.order(Order::Show).await?.level)
     }
 
-    /// Raises the feature level to the newest. **Afterwards, no server can go back to an earlier release.**
+    /// Raises the feature level to the newest. **Afterwards, no server can go back to an earlier
+    /// release.**
     ///
-    /// Fails with [`Error::Invalid`] unless every server, including the spares, is connected and supports that level.
-    /// At the newest level, this changes nothing.
+    /// Fails with [`Error::Invalid`] unless every server, including the spares, is connected and
+    /// supports that level. At the newest level, this changes nothing.
     #[mosaik_macros::precompiled]
     pub async fn upgrade(&self) -> Result<FeatureLevel, Error> {
         Ok(self.order(Order::Raise).await?.level)

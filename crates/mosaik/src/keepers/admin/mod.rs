@@ -1,4 +1,5 @@
-//! [`Cluster`]: lists, drops, exports and imports the servers' objects. `answers` is the servers' side.
+//! [`Cluster`]: lists, drops, exports and imports the servers' objects. `answers` is the servers'
+//! side.
 
 mod answers;
 mod file;
@@ -38,7 +39,7 @@ use {
         sync::Arc,
     },
     tokio::time::Instant,
-    wire::{Answer, Call, Piece, Reply, Request, Target},
+    wire::{Answer, Call, ObjectRef, Piece, Reply, Request},
 };
 
 pub(super) use {
@@ -70,14 +71,15 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 ///
 /// # Cancel safety
 ///
-/// A cancelled change may still take effect. A cancelled import leaves an [incomplete](ObjectState::Incomplete) object to drop.
+/// A cancelled change may still take effect. A cancelled import leaves an
+/// [incomplete](ObjectState::Incomplete) object to drop.
 #[derive(Clone)]
 pub struct Cluster {
     discovery: Discovery,
     functions: Functions,
     locator: Arc<Locator>,
     requests: Caller<Call<Request>, Reply, Error>,
-    exports: Caller<Call<Target>, Piece, Error>,
+    exports: Caller<Call<ObjectRef>, Piece, Error>,
     server: Arc<Mutex<Option<PeerId>>>,
     secret: Option<Digest>,
     timeout: Duration,
@@ -115,7 +117,8 @@ impl Cluster {
         }
     }
 
-    /// Sets how long each request looks for a server, and how long a drop or purge waits for the servers' files. Default: 30 s.
+    /// Sets how long each request looks for a server, and how long a drop or purge waits for the
+    /// servers' files. Default: 30 s.
     #[must_use]
     pub const fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -136,7 +139,7 @@ impl Cluster {
             .secret
             .map(|secret| wire::proof(&secret, &self.discovery.links().local_id()));
         Call {
-            history: self.locator.greeting(None),
+            history: self.locator.handshake_stamp(None),
             proof,
             body,
         }
@@ -165,7 +168,7 @@ impl Cluster {
                 else {
                     return Err(unexpected());
                 };
-                all.extend(objects.into_iter().map(|it| (it.id, it)));
+                all.extend(objects.into_iter().map(|object| (object.id, object)));
                 left_out = hidden.saturating_add(left_out);
                 if all.len() > MAX_GROUPS {
                     return Err(unexpected());
@@ -178,7 +181,7 @@ impl Cluster {
         }
         let cluster = ClusterId(
             self.locator
-                .greeting(None)
+                .handshake_stamp(None)
                 .ok_or_else(|| Error::Invalid("no name was given".to_owned()))?
                 .cluster,
         );
@@ -189,7 +192,8 @@ impl Cluster {
         })
     }
 
-    /// Returns what [`drop`](Self::drop) would remove. Fails unless the selection has one name, which has one kind.
+    /// Returns what [`drop`](Self::drop) would remove. Fails unless the selection has one name,
+    /// which has one kind.
     #[mosaik_macros::precompiled]
     pub async fn to_drop(&self, selection: Selection) -> Result<Vec<Object>, Error> {
         let Some([name]) = selection.names.as_deref() else {
@@ -201,7 +205,7 @@ impl Cluster {
         match Vec::from_iter(
             objects
                 .iter()
-                .map(|it| it.kind.as_str())
+                .map(|object| object.kind.as_str())
                 .collect::<BTreeSet<_>>(),
         ) {
             kinds if kinds.len() > 1 => Err(Error::Invalid(format!(
@@ -212,21 +216,25 @@ impl Cluster {
         }
     }
 
-    /// Removes a name with its data from every server, including a collection's predecessors and a topic's dead letters.
-    /// **Only an earlier backup or export brings it back.**
+    /// Removes a name with its data from every server, including a collection's predecessors and a
+    /// topic's dead letters. **Only an earlier backup or export brings it back.**
     ///
-    /// This takes the right to write the collection, or to manage the topic. Open handles get errors, until a new
-    /// handle has created the object again.
+    /// This takes the right to write the collection, or to manage the topic. Open handles get
+    /// errors, until a new handle has created the object again.
     pub async fn drop(&self, selection: impl Into<Selection>) -> Result<Erasure, Error> {
         self.drop_listed(&self.to_drop(selection.into()).await?)
             .await
     }
 
-    /// Drops the result of [`to_drop`](Self::to_drop), but no object that has taken its place since.
+    /// Drops the result of [`to_drop`](Self::to_drop), but no object that has taken its place
+    /// since.
     #[mosaik_macros::precompiled]
     pub async fn drop_listed(&self, objects: &[Object]) -> Result<Erasure, Error> {
         self.erase(Request::Drop(
-            objects.iter().map(|it| (it.id, it.generation)).collect(),
+            objects
+                .iter()
+                .map(|object| (object.id, object.generation))
+                .collect(),
         ))
         .await
     }

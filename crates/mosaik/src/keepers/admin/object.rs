@@ -30,7 +30,8 @@ pub struct Object {
     pub kind: String,
     /// The id of the object's group.
     pub id: GroupId,
-    /// The types that are part of a collection's id, as in `text to u64`, or the name of a topic's latest type.
+    /// The types that are part of a collection's id, as in `text to u64`, or the name of a topic's
+    /// latest type.
     pub type_name: String,
     /// The latest shape of a collection's values, if it is known.
     pub value_type: Option<String>,
@@ -38,7 +39,8 @@ pub struct Object {
     pub entries: Option<u64>,
     /// The size of those entries or items.
     pub bytes: Option<u64>,
-    /// The access rules, such as `secret`, or `writer ticket` with the start of the validator's signature.
+    /// The access rules, such as `secret`, or `writer ticket` with the start of the validator's
+    /// signature.
     pub rules: Vec<String>,
     /// When a client last used the object, to about a minute, in Unix milliseconds.
     pub last_used_ms: Option<u64>,
@@ -109,7 +111,8 @@ pub(in crate::keepers) fn rule_names<'a>(
 }
 
 impl Object {
-    /// Returns what the registry's description says, and the description itself if it is a collection's.
+    /// Returns what the registry's description says, and the description itself if it is a
+    /// collection's.
     pub(super) fn described(
         id: GroupId,
         description: &[u8],
@@ -121,14 +124,15 @@ impl Object {
                 None,
             )
         } else {
-            let it = Description::decode(description)?;
-            // The client has chosen the label, and may have given it another object's name.
-            let name = if StoreId::from(it.name.as_str()) == it.store {
-                it.name.clone()
+            let decoded = Description::decode(description)?;
+            // Use the label only if it hashes to the store's id, because a client could state
+            // another object's name.
+            let name = if StoreId::from(decoded.name.as_str()) == decoded.store {
+                decoded.name.clone()
             } else {
-                it.store.to_string()
+                decoded.store.to_string()
             };
-            (name, it.kind().to_owned(), Some(it))
+            (name, decoded.kind().to_owned(), Some(decoded))
         };
         let object = Self {
             name,
@@ -193,7 +197,7 @@ impl Object {
         )
     }
 
-    /// A topic's name includes its dead letters.
+    /// Returns whether `name` selects this object. A topic's name also selects its dead letters.
     pub(super) fn has_name(&self, name: &str) -> bool {
         if self.kind == "topic" {
             self.name
@@ -213,7 +217,8 @@ pub struct Listing {
     pub cluster: ClusterId,
     /// The objects, by name.
     pub objects: Vec<Object>,
-    /// The number of objects that are left out, because this node lacks a ticket for them and has not named them.
+    /// The number of objects that are left out, because this node lacks a ticket for them and has
+    /// not named them.
     pub hidden: u64,
 }
 
@@ -236,7 +241,8 @@ impl Selection {
         }
     }
 
-    /// Chooses the objects with these names, and the dead letters of such topics. Each name must exist.
+    /// Chooses the objects with these names, and the dead letters of such topics. Each name must
+    /// exist.
     pub fn named(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             names: Some(names.into_iter().map(Into::into).collect()),
@@ -265,20 +271,20 @@ impl Selection {
                 KINDS.join(", ")
             )));
         }
-        all.retain(|it| {
-            kind.is_none_or(|kind| kind == it.kind)
-                && it.id.to_string().starts_with(&self.id)
+        all.retain(|object| {
+            kind.is_none_or(|kind| kind == object.kind)
+                && object.id.to_string().starts_with(&self.id)
                 && self
                     .names
                     .as_ref()
-                    .is_none_or(|names| names.iter().any(|name| it.has_name(name)))
+                    .is_none_or(|names| names.iter().any(|name| object.has_name(name)))
         });
         all.sort_by(|a, b| (&a.name, &a.kind, a.id).cmp(&(&b.name, &b.kind, b.id)));
         let Some(missing) = self
             .names
             .iter()
             .flatten()
-            .find(|name| !all.iter().any(|it| it.has_name(name)))
+            .find(|name| !all.iter().any(|object| object.has_name(name)))
         else {
             return Ok(all);
         };
@@ -304,9 +310,11 @@ impl From<&str> for Selection {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Erasure {
-    /// The servers that have not rewritten their files yet, because they are down or slow. They do so by themselves.
+    /// The servers that have not rewritten their files yet, because they are down or slow. They do
+    /// so by themselves.
     pub pending: Vec<String>,
-    /// The copies of stores that servers have set aside in their data directories, which only an operator removes.
+    /// The copies of stores that servers have set aside in their data directories, which only an
+    /// operator removes.
     pub set_aside: Vec<String>,
     /// The servers' scheduled backups, with one description for each epoch.
     #[serde(default)]
@@ -341,7 +349,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns whether the servers' data has changed, or `None` if that is unknown. After `Some(false)`, it is safe to try again.
+    /// Returns whether the servers' data has changed, or `None` if that is unknown. After
+    /// `Some(false)`, it is safe to try again.
     pub const fn has_run(&self) -> Option<bool> {
         if matches!(self, Self::Unknown(_)) {
             None

@@ -128,7 +128,8 @@ impl Cluster {
 
     #[mosaik_macros::precompiled]
     pub(super) async fn request(&self, request: Request) -> Result<Answer, Error> {
-        // A server may have stored some commands of an import before it fails, so those get one attempt.
+        // A server may have stored some commands of an import before it fails, so those get one
+        // attempt.
         let is_import = matches!(request, Request::Begin(_) | Request::Import(..));
         let timeouts = Timeouts {
             total: if is_import {

@@ -10,18 +10,22 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// With credentials, these methods take an admin's. [`Self::feature_level`] lists the servers' ids, and under `server:N`, so does the plan.
+/// With credentials, these methods take an admin's. [`Self::feature_level`] lists the servers' ids,
+/// and under `server:N`, so does the plan.
 ///
-/// A change returns once it is recorded, and the votes move afterwards. It fails with [`Error::Invalid`] if the servers refuse it.
-/// After [`Error::Unknown`], look at the plan before you try again.
+/// A change returns once it is recorded, and the votes move afterwards. It fails with
+/// [`Error::Invalid`] if the servers refuse it. After [`Error::Unknown`], look at the plan before
+/// you try again.
 impl Cluster {
-    /// Returns the servers, what they are doing to repair the cluster, and why they wait. The plan reflects every recorded change, but its progress may be a second old.
+    /// Returns the servers, what they are doing to repair the cluster, and why they wait. The plan
+    /// reflects every recorded change, but its progress may be a second old.
     #[mosaik_macros::precompiled]
     pub async fn plan(&self) -> Result<Plan, Error> {
         Ok(self.order(Order::Show).await?.plan)
     }
 
-    /// Gives a running spare a vote in all groups, which raises the number of copies by one. Under `server:N`, its role must have the new number.
+    /// Gives a running spare a vote in all groups, which raises the number of copies by one. Under
+    /// `server:N`, its role must have the new number.
     pub async fn add_server(&self, new: Digest) -> Result<(), Error> {
         self.order(Order::Change {
             added: Some(new),
@@ -33,8 +37,10 @@ impl Cluster {
 
     /// Takes a server's votes away.
     ///
-    /// If the servers have the role `server:N`, it keeps them until a spare can replace it. Keep it running until
-    /// [`may_stop`](crate::keepers::PlannedServer::may_stop) is set. Under `keeper:N`, or if the others have been restarted with a lower N, the number of copies falls by one.
+    /// If the servers have the role `server:N`, it keeps them until a spare can replace it. Keep it
+    /// running until [`may_stop`](crate::keepers::PlannedServer::may_stop) is set. Under
+    /// `keeper:N`, or if the others have been restarted with a lower N, the number of copies falls
+    /// by one.
     pub async fn retire_server(&self, old: Digest) -> Result<(), Error> {
         self.order(Order::Change {
             added: None,
@@ -54,7 +60,8 @@ impl Cluster {
         .map(drop)
     }
 
-    /// Keeps the servers from replacing each other for `duration` from now, instead of any earlier pause. Zero ends the pause.
+    /// Keeps the servers from replacing each other for `duration` from now, instead of any earlier
+    /// pause. Zero ends the pause.
     pub async fn pause_repairs(&self, duration: Duration) -> Result<(), Error> {
         self.order(Order::Pause {
             duration_ms: millis(duration),

@@ -53,10 +53,12 @@ async fn batch(mut source: Source) -> Result<(Source, Vec<Bytes>, Option<Piece>)
 }
 
 impl Cluster {
-    /// Writes the chosen objects that are in use to a new file, and returns them. Fails if this node may not read one of them.
+    /// Writes the chosen objects that are in use to a new file, and returns them. Fails if this
+    /// node may not read one of them.
     ///
-    /// Each object is exported as of one moment, with its types, rules, remaining times to live, and a topic's offsets, times,
-    /// keys and consumer groups. The file is not encrypted, and contains the collections' secrets.
+    /// Each object is exported as of one moment, with its types, rules, remaining times to live,
+    /// and a topic's offsets, times, keys and consumer groups. The file is not encrypted, and
+    /// contains the collections' secrets.
     pub async fn export(
         &self,
         selection: impl Into<Selection>,
@@ -75,9 +77,9 @@ impl Cluster {
                 listing.hidden
             )));
         }
-        listing.objects.retain(|it| {
+        listing.objects.retain(|object| {
             !matches!(
-                it.state,
+                object.state,
                 ObjectState::Unused | ObjectState::Migrated | ObjectState::Incomplete
             )
         });
@@ -98,7 +100,7 @@ impl Cluster {
             error => error,
         };
         let (server, mut candidates) = (self.server().await?, self.exports.candidates());
-        // The call reports a server that has gone.
+        // Ignore a timeout, because the call below fails if the server has gone.
         drop(
             timeout(
                 HANDSHAKE_TIMEOUT,
@@ -125,10 +127,12 @@ impl Cluster {
         }
     }
 
-    /// Creates the chosen objects of an export, in this or another cluster, and returns their names and kinds.
+    /// Creates the chosen objects of an export, in this or another cluster, and returns their names
+    /// and kinds.
     ///
-    /// Nothing changes if the file is damaged, a name is in use, or this node may not write an object. Clients see each
-    /// object only once it is complete. If the import fails later, the objects that are complete stay, and the error is [`Error::Unknown`].
+    /// Nothing changes if the file is damaged, a name is in use, or this node may not write an
+    /// object. Clients see each object only once it is complete. If the import fails later, the
+    /// objects that are complete stay, and the error is [`Error::Unknown`].
     pub async fn import(
         &self,
         selection: impl Into<Selection>,
@@ -141,13 +145,14 @@ impl Cluster {
     #[mosaik_macros::precompiled]
     async fn import_from(&self, selection: Selection, file: PathBuf) -> Result<Vec<Object>, Error> {
         let (heads, mut source) = blocking(move || {
-            let opened = Reader::open(&file).and_then(|it| Ok((it.heads()?, Reader::open(&file)?)));
+            let opened =
+                Reader::open(&file).and_then(|reader| Ok((reader.heads()?, Reader::open(&file)?)));
             opened.map_err(|why| why.about(&file.display()))
         })
         .await?;
         let all = heads
             .values()
-            .map(|it| Ok(Object::described(it.id, &it.description)?.0));
+            .map(|head| Ok(Object::described(head.id, &head.description)?.0));
         let objects = selection.apply(all.collect::<Result<_, Error>>()?, "the export")?;
         if let Some(pair) = objects
             .windows(2)
@@ -176,7 +181,7 @@ impl Cluster {
         while done < objects.len() {
             let chosen = objects
                 .iter()
-                .find(|it| matches!(&next, Some(Piece::Object(id, _)) if *id == it.id));
+                .find(|object| matches!(&next, Some(Piece::Object(id, _)) if *id == object.id));
             let step = match chosen {
                 Some(object) => self
                     .for_import(&heads[&object.id])?
@@ -199,7 +204,8 @@ impl Cluster {
         Ok(objects)
     }
 
-    /// Returns a handle with the object's own secret. Fails if any node could pose as a server, and so get protected data.
+    /// Returns a handle with the object's own secret. Fails if any node could pose as a server, and
+    /// so get protected data.
     fn for_import(&self, head: &Head) -> Result<Self, Error> {
         let description = Object::described(head.id, &head.description)?.1;
         let is_protected = match &description {
@@ -214,7 +220,7 @@ impl Cluster {
             ));
         }
         Ok(Self {
-            secret: description.and_then(|it| it.secret),
+            secret: description.and_then(|description| description.secret),
             ..self.clone()
         })
     }
@@ -241,7 +247,8 @@ impl Cluster {
                 (source, commands, next) = batch(source).await?;
             }
         };
-        // The last request may have opened the object, whose clients' writes must not be dropped.
+        // Do not drop the object after a failure: the last request may have opened it, and clients
+        // may have written to it since.
         filled.await.map_err(|why| {
             Error::Unknown(format!(
                 "{why}. If `mosaik ls` shows it as incomplete, drop it and import it again"
@@ -250,7 +257,8 @@ impl Cluster {
     }
 }
 
-/// Like [`Cluster::export`], from a server's backup or the data directory of a stopped server. Blocks.
+/// Like [`Cluster::export`], from a server's backup or the data directory of a stopped server.
+/// Blocks.
 pub fn export_backup(
     backup: &Path,
     selection: &Selection,
@@ -266,7 +274,7 @@ pub fn export_backup(
     let all = registry
         .descriptions
         .iter()
-        .map(|(id, it)| Ok(Object::described(*id, it)?.0));
+        .map(|(id, description)| Ok(Object::described(*id, description)?.0));
     let chosen = selection.apply(all.collect::<Result<_, Error>>()?, "the backup")?;
     let (mut writer, mut exported) = (Writer::create(file)?, Vec::new());
     for object in chosen {
@@ -275,7 +283,7 @@ pub fn export_backup(
             .directory
             .objects
             .get(&id)
-            .is_none_or(|it| it.standing == Standing::Unwritten)
+            .is_none_or(|listed| listed.standing == Standing::Unwritten)
             || !registry.origins.contains_key(&id)
         {
             continue;
@@ -290,7 +298,7 @@ pub fn export_backup(
             head.take()
                 .into_iter()
                 .chain([Piece::Command(command.into())])
-                .try_for_each(|it| writer.add(&it))
+                .try_for_each(|piece| writer.add(&piece))
                 .map_err(io::Error::other)
         };
         let written = match Object::described(id, bytes)?.1 {

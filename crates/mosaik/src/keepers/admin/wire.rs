@@ -23,13 +23,14 @@ pub(super) struct Call<T> {
     pub(super) body: T,
 }
 
-/// Links authenticate the client's id, so no other node can use its proof.
+/// Proves that `client` knows `secret`. Links authenticate the client's id, so no other node can
+/// use the proof.
 pub(super) fn proof(secret: &Digest, client: &PeerId) -> Digest {
     secret.derive("administration").derive(client.as_bytes())
 }
 
 /// One generation of an object.
-pub(super) type Target = (GroupId, Generation);
+pub(super) type ObjectRef = (GroupId, Generation);
 
 /// An object's description, and the first of the commands that recreate it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -45,7 +46,7 @@ pub(super) enum Request {
     /// Lists the objects with this name or all, from after this id.
     List(Option<String>, Option<GroupId>),
     /// Drops objects of one name and kind.
-    Drop(Vec<Target>),
+    Drop(Vec<ObjectRef>),
     Purge,
     /// Waits briefly until the running servers have erased their files up to this index.
     Erased(u64),
@@ -53,7 +54,7 @@ pub(super) enum Request {
     Check(Head),
     Begin(Head),
     Import(
-        Target,
+        ObjectRef,
         #[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Bytes>,
     ),
     Grants,

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Hosting,
+        CollectionServer,
         replica::{Replica, state_of},
     },
     crate::{
@@ -27,7 +27,7 @@ fn denied(refusal: Refusal) -> Error {
     }
 }
 
-impl Hosting {
+impl CollectionServer {
     async fn current(&self, group: &GroupId) -> Result<Arc<dyn Replica>, Error> {
         let (_, replica) = self.get(group).ok_or_else(|| {
             Error::Unavailable("the collection is not open on the server".to_owned())
@@ -56,7 +56,7 @@ impl Hosting {
         self.check_rules(rules, &asker.peer).await.map_err(denied)
     }
 
-    fn namesakes(&self, description: &Description) -> Vec<GroupId> {
+    fn same_name(&self, description: &Description) -> Vec<GroupId> {
         self.keeper
             .state
             .borrow()
@@ -67,14 +67,14 @@ impl Hosting {
     }
 
     fn summaries(&self, description: &Description) -> Vec<Summary> {
-        self.namesakes(description)
+        self.same_name(description)
             .iter()
             .filter_map(|id| Some(self.get(id)?.1.summary()))
             .collect()
     }
 
     pub(super) async fn named(&self, store: Digest, client: &PeerInfo) -> Vec<Named> {
-        let (mut open, mut named) = (self.open(&crate::groups::patrol::Scope::All), Vec::new());
+        let (mut open, mut named) = (self.open(&crate::groups::sweep::Scope::All), Vec::new());
         open.retain(|(id, description, _)| {
             description.store == store
                 && self.keeper.is_listed(id)
@@ -125,7 +125,7 @@ impl Hosting {
         let (own, all) = (replica.summary(), self.summaries(description));
         object.value_type = replica
             .value_type()
-            .or_else(|| Some(description.types[1].clone()).filter(|it| !it.is_empty()));
+            .or_else(|| Some(description.types[1].clone()).filter(|shape| !shape.is_empty()));
         (object.entries, object.bytes) = (
             Some(replica.len()),
             Some(self.measure(object.id, &replica).await),
@@ -133,8 +133,8 @@ impl Hosting {
         object.state = match state_of(&own) {
             ObjectState::InUse
                 if own.has_content
-                    && all.iter().any(|it| {
-                        it.id != own.id && it.has_content && own.conflict(it).is_some()
+                    && all.iter().any(|other| {
+                        other.id != own.id && other.has_content && own.conflict(other).is_some()
                     }) =>
             {
                 ObjectState::Split
@@ -152,8 +152,9 @@ impl Hosting {
         description: &Description,
         asker: &Asker,
     ) -> Result<u64, Error> {
-        // The holder of the name owns its predecessors, whose rules no node may meet any more.
-        let mut owners = self.namesakes(description);
+        // Check the rules of the collection that has the name, because no node may meet those of
+        // its predecessors any more.
+        let mut owners = self.same_name(description);
         owners.retain(|id| self.is_bound(id));
         if owners.is_empty() || owners.contains(group) {
             owners = vec![*group];
@@ -164,8 +165,8 @@ impl Hosting {
         }
         // A collection without a majority can be dropped too.
         let current = self.current(group).await.ok();
-        if current.is_some_and(|it| {
-            description.is_lock() && it.len() > 0 && !it.summary().succession.is_closed()
+        if current.is_some_and(|replica| {
+            description.is_lock() && replica.len() > 0 && !replica.summary().succession.is_closed()
         }) {
             return Err(Error::InUse(
                 "the lock is held; stop its holder, wait for the lease to end, or use `mosaik lock break`".to_owned(),
@@ -196,7 +197,8 @@ impl Hosting {
             .map_err(|why| Error::Invalid(why.to_string()))
     }
 
-    /// Returns whether a collection has done nothing but take its name, for which a queue or lock raises its tokens.
+    /// Returns whether a collection has only taken its name. For a queue or lock, that includes one
+    /// command that raises its tokens.
     pub(in crate::keepers) async fn is_blank(&self, group: &GroupId) -> Result<bool, Error> {
         let replica = self.current(group).await?;
         let summary = replica.summary();
@@ -209,7 +211,8 @@ impl Hosting {
         })
     }
 
-    /// Succeeds if the server can keep the collection, and `peer` may write to it. The description contains any secret.
+    /// Succeeds if the server can keep the collection, and `peer` may write to it. The description
+    /// contains any secret.
     pub(in crate::keepers) async fn check_import(
         &self,
         group: &GroupId,

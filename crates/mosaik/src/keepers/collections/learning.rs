@@ -1,13 +1,15 @@
-//! Learns from a collection's later clients what its first one did not know: the name, and the exact types.
+//! Learns from a collection's later clients what its first one did not know: the name, and the
+//! exact types.
 
 use {
-    super::Hosting,
+    super::CollectionServer,
     crate::{collections::description::Description, peer::PeerInfo, util::GroupId},
     mosaik_primitives::shape::Shape,
     mosaik_state::cluster::grants::{Need, Target},
 };
 
-/// A release up to 0.7 describes similar variants alike, so that one key can be taken for another.
+/// Returns whether the key's shape tells all variants apart. Releases up to 0.7 describe similar
+/// variants alike, so that one key can be taken for another.
 fn has_exact_key([key, _]: &[String; 2]) -> bool {
     key.parse::<Shape>()
         .is_ok_and(|key| !key.has_hidden_variants())
@@ -21,7 +23,7 @@ fn has_name(description: &Description) -> bool {
     !Target::collection(&description.store, &description.name).is_nameless()
 }
 
-impl Hosting {
+impl CollectionServer {
     /// Returns the shapes of a collection's keys and values that lookups show.
     pub(super) fn types(&self, group: &GroupId) -> [String; 2] {
         let recorded = self
@@ -34,8 +36,9 @@ impl Hosting {
             .unwrap_or(recorded)
     }
 
-    /// The registry takes each correction once. Other changes of type stay in memory, because two versions of a program would
-    /// replace each other's for ever.
+    /// Updates a collection's name and types from a client's description. Corrections go to the
+    /// registry, once each. Other changes of type stay in memory, because two versions of a program
+    /// would overwrite each other's types for ever.
     pub(super) async fn learn(&self, group: &GroupId, asked: &Description, client: &PeerInfo) {
         let bytes = self
             .keeper
@@ -84,7 +87,7 @@ impl Hosting {
                 .redescribe(*group, &bytes, corrected, retypes)
                 .await
         };
-        // A server with a full disk must still let the client read.
+        // Only log a failure, so that a server with a full disk still lets the client read.
         if let Err(refusal) = done.await {
             tracing::debug!(%refusal, "cannot correct a description; the next client tries again");
         }

@@ -1,4 +1,4 @@
-//! [`Hosting`]: a running server's collections, and its decisions on new ones.
+//! [`CollectionServer`]: a running server's collections, and its decisions on new ones.
 
 mod admin;
 mod learning;
@@ -15,8 +15,8 @@ use {
         groups::{
             Groups, WAKING,
             naming::TOPIC_PREFIX,
-            patrol::{Patrol, Scope},
-            terms::Intent,
+            peer_policy::Intent,
+            sweep::{Scope, Sweep},
         },
         network::{
             Network,
@@ -48,22 +48,23 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A recorded collection, or why it is not open.
 type Held = Result<(Arc<Description>, Arc<dyn Replica>), Refusal>;
 
-pub(super) struct Hosting {
+pub(super) struct CollectionServer {
     settings: Server,
     keeper: Arc<Keeper>,
     discovery: Discovery,
     groups: Groups,
     /// Lock this after the registry's state.
     held: Mutex<BTreeMap<GroupId, Held>>,
-    /// The types of the writer that has last opened each collection here, where the registry has others.
+    /// The types of the writer that has last opened each collection here, where the registry has
+    /// others.
     latest_types: Mutex<BTreeMap<GroupId, [String; 2]>>,
     sizes: Mutex<Sizes>,
     /// Whether all objects together exceeded the server's limit at the last review.
     is_full: AtomicBool,
-    unopened: Mutex<Patrol>,
+    unopened: Mutex<Sweep>,
 }
 
-impl Hosting {
+impl CollectionServer {
     pub(super) fn start(
         settings: Server,
         keeper: &Arc<Keeper>,
@@ -73,7 +74,7 @@ impl Hosting {
         if host.as_ref().is_some_and(|host| host.strong_count() > 0) {
             return Err(RoleError("the node already runs a server".into()));
         }
-        let hosting = Arc::new(Self {
+        let server = Arc::new(Self {
             settings,
             keeper: Arc::clone(keeper),
             discovery: network.discovery().clone(),
@@ -84,19 +85,22 @@ impl Hosting {
             is_full: AtomicBool::new(false),
             unopened: Mutex::default(),
         });
-        *host = Some(Arc::<Self>::downgrade(&hosting));
-        Ok(hosting)
+        *host = Some(Arc::<Self>::downgrade(&server));
+        Ok(server)
     }
 
-    pub(super) async fn run(&self, network: &Network, topics: &topics::Host) -> Infallible {
+    pub(super) async fn run(&self, network: &Network, topics: &topics::TopicServer) -> Infallible {
         let (mut state, mut copies) = (self.keeper.state.clone(), self.keeper.changed.subscribe());
         let opening = async {
-            let mut patrol = Patrol::default();
+            let mut sweep = Sweep::default();
             loop {
-                let scope = patrol.next(&self.groups);
+                let scope = sweep.next(&self.groups);
                 self.open_recorded(network, &scope).await;
-                for (id, _) in scope.of(&self.held.lock()).filter(|(_, it)| it.is_err()) {
-                    patrol.again(*id);
+                for (id, _) in scope
+                    .of(&self.held.lock())
+                    .filter(|(_, held)| held.is_err())
+                {
+                    sweep.again(*id);
                 }
                 tokio::select! {
                     Ok(()) = state.changed() => {}
@@ -122,9 +126,11 @@ impl Hosting {
 
     fn open(&self, scope: &Scope) -> Vec<Open> {
         let held = self.held.lock();
-        let open = scope
-            .of(&held)
-            .filter_map(|(id, held)| held.clone().ok().map(|(it, replica)| (*id, it, replica)));
+        let open = scope.of(&held).filter_map(|(id, held)| {
+            held.clone()
+                .ok()
+                .map(|(description, replica)| (*id, description, replica))
+        });
         open.collect()
     }
 
@@ -156,7 +162,7 @@ impl Hosting {
                 Ok((self.opener(&group, &description).await?, description))
             };
             let opener = opener.await;
-            let _custody = self.keeper.custody.lock().await;
+            let _lifecycle = self.keeper.lifecycle.lock().await;
             if self.keeper.is_listed(&group)
                 && self.keeper.state.borrow().descriptions.get(&group) == Some(&bytes)
             {
@@ -240,7 +246,8 @@ impl Hosting {
         }
     }
 
-    /// Succeeds if `peer` meets the validators with these signatures, or is a keeper, which has the files anyway.
+    /// Succeeds if `peer` meets the validators with these signatures, or is a keeper, which has the
+    /// files anyway.
     async fn check_rules(&self, signatures: &[Digest], peer: &PeerInfo) -> Result<(), Refusal> {
         if signatures.is_empty() || self.keeper.is_keeper(peer).await {
             return Ok(());
@@ -258,7 +265,7 @@ impl Hosting {
     }
 }
 
-impl CollectionHost for Hosting {
+impl CollectionHost for CollectionServer {
     fn admit<'a>(
         &'a self,
         group: GroupId,
@@ -304,9 +311,9 @@ impl CollectionHost for Hosting {
                     .map(|_| Refusal::temporary("the server is starting")),
             };
             let due = refusal.filter(|_| !self.keeper.is_new(&state, id));
-            Some(Vec::from_iter(due.map(|it| Refusal {
-                detail: format!("group {} is not open: {}", id.short(), it.detail),
-                ..it
+            Some(Vec::from_iter(due.map(|refusal| Refusal {
+                detail: format!("group {} is not open: {}", id.short(), refusal.detail),
+                ..refusal
             })))
         });
         found.pop()

@@ -1,14 +1,15 @@
-//! Carries out the rules for names: refuses the other ids of a name that is in use, and hands over one that is not.
+//! Enforces the rules for names: refuses other collections under a name that is in use, and
+//! reassigns a name that is not.
 
 use {
-    super::Hosting,
+    super::CollectionServer,
     crate::{
         collections::{
             description::Description,
             state::{snapshot, succession::Transition},
         },
         compat::texts::STRANDED,
-        groups::{Overview, terms::Intent},
+        groups::{Overview, peer_policy::Intent},
         network::keepers::{Refusal, refusals},
         peer::PeerInfo,
         util::{GroupId, PeerId},
@@ -25,7 +26,8 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Programs that compete for a name undo each other's steps until one has written.
+/// Bounds the attempts to take a name. Programs that compete for one undo each other's steps until
+/// one has written.
 const MAX_STEPS: usize = 16;
 const MAX_DECISIONS: usize = 256;
 
@@ -37,14 +39,16 @@ pub(super) struct View {
 
 impl View {
     fn get(&self, group: &GroupId) -> Option<&Namesake> {
-        self.all.iter().find(|it| it.summary.id == *group)
+        self.all
+            .iter()
+            .find(|collection| collection.summary.id == *group)
     }
 
     fn holders(&self, except: GroupId) -> impl Iterator<Item = &Summary> {
         self.all
             .iter()
-            .filter(move |it| it.is_bound && it.summary.id != except)
-            .map(|it| &it.summary)
+            .filter(move |collection| collection.is_bound && collection.summary.id != except)
+            .map(|collection| &collection.summary)
     }
 }
 
@@ -52,7 +56,7 @@ fn changing() -> Refusal {
     Refusal::temporary("the collections with this name are changing")
 }
 
-impl Hosting {
+impl CollectionServer {
     /// Reads the collections that have the name, and `own`, with all acknowledged writes.
     pub(super) async fn view(
         &self,
@@ -64,15 +68,15 @@ impl Hosting {
             let directory = &self.keeper.state.borrow().directory;
             let objects = directory
                 .named(&name)
-                .filter(|(id, it)| id == own || it.standing > Standing::Unwritten);
+                .filter(|(id, object)| id == own || object.standing > Standing::Unwritten);
             let objects: Vec<_> = objects
-                .map(|(id, it)| (id, it.standing == Standing::Bound))
+                .map(|(id, object)| (id, object.standing == Standing::Bound))
                 .collect();
             (
                 directory
                     .names
                     .get(&name)
-                    .map(|it| it.revision)
+                    .map(|entry| entry.revision)
                     .unwrap_or_default(),
                 objects,
             )
@@ -140,7 +144,7 @@ impl Hosting {
         let limit = self.settings.max_collections;
         let has_slot = self
             .object(group)
-            .is_some_and(|it| it.standing > Standing::Unwritten);
+            .is_some_and(|object| object.standing > Standing::Unwritten);
         if has_slot
             || self
                 .keeper
@@ -172,6 +176,7 @@ impl Hosting {
             .await
     }
 
+    /// Returns the refusal for a name that `holder` has.
     fn taken(&self, asked: &Description, holder: &GroupId) -> Refusal {
         let Some(theirs) = self.recorded(holder) else {
             return changing();
@@ -205,10 +210,10 @@ impl Hosting {
         asked: &Description,
         predecessors: &[GroupId],
     ) -> Result<(), Refusal> {
-        let own = view.get(group).map(|it| &it.summary);
+        let own = view.get(group).map(|collection| &collection.summary);
         let succession = own
-            .map(|it| &it.succession)
-            .filter(|it| it.is_migrating() || it.has_arrived());
+            .map(|summary| &summary.succession)
+            .filter(|succession| succession.is_migrating() || succession.has_arrived());
         match view
             .holders(*group)
             .find(|holder| holder.is_stranded_by(group, succession, predecessors))
@@ -220,7 +225,8 @@ impl Hosting {
         }
     }
 
-    /// Succeeds if `client` may write to the collection `holder`. It shows a secret by using the same in `asked`.
+    /// Succeeds if `client` may write to the collection `holder`. If that has a secret, `asked`
+    /// must have the same one.
     async fn check_right(
         &self,
         holder: &GroupId,
@@ -240,16 +246,16 @@ impl Hosting {
                 "Open it with its own secret and rules, or remove it with `mosaik drop`.",
             )
         };
-        if theirs.secret.is_some() && asked.is_some_and(|it| it.secret != theirs.secret) {
+        if theirs.secret.is_some() && asked.is_some_and(|asked| asked.secret != theirs.secret) {
             return Err(refusal("the client lacks its secret"));
         }
         self.check_rules(&theirs.writer_rules(), client)
             .await
-            .map_err(|it| {
-                if it.is_final() {
-                    refusal(&it.detail)
+            .map_err(|cause| {
+                if cause.is_final() {
+                    refusal(&cause.detail)
                 } else {
-                    it
+                    cause
                 }
             })
     }
@@ -276,7 +282,8 @@ impl Hosting {
         for holder in view.holders(*group).filter(|_| exists) {
             verdict = verdict.and(self.check_right(&holder.id, Some(asked), client).await);
         }
-        // A record of the refused copy would keep the servers from ever founding its id.
+        // Evict the refused copy's record, or the servers could never bootstrap a group with its
+        // id.
         if verdict.as_ref().is_err_and(Refusal::is_final)
             && self.keeper.exists(group)
             && self.is_upgraded()
@@ -300,14 +307,14 @@ impl Hosting {
             return Ok(());
         }
         let view = self.view(group, asked).await?;
-        if view
-            .get(group)
-            .is_some_and(|it| !it.summary.has_content && it.summary.succession.handover().is_some())
-        {
-            // A seal is lifted only for the holder of the name, so a migration gets a new generation to fill.
+        if view.get(group).is_some_and(|own| {
+            !own.summary.has_content && own.summary.succession.handover().is_some()
+        }) {
+            // Drop and recreate the sealed collection for a migration to fill, because only the
+            // holder of the name can have its seal lifted.
             if view
                 .holders(*group)
-                .any(|it| asked.predecessors.contains(&it.id))
+                .any(|holder| asked.predecessors.contains(&holder.id))
             {
                 self.check_right(group, None, client).await?;
                 self.keeper
@@ -340,7 +347,8 @@ impl Hosting {
                 .is_none_or(|(_, replica)| !replica.shared().leadership.borrow().online)
     }
 
-    /// Makes `group` the collection that accepts the name's writes. Without a client, the server acts by itself.
+    /// Makes `group` the collection that accepts the name's writes. Without a client, the server
+    /// acts by itself.
     pub(super) async fn take(
         &self,
         group: GroupId,
@@ -362,7 +370,7 @@ impl Hosting {
                 self.check_slot(&group)?;
                 for holder in view
                     .holders(group)
-                    .filter(|it| !it.succession.is_arriving())
+                    .filter(|holder| !holder.succession.is_arriving())
                 {
                     self.check_right(&holder.id, Some(asked), client).await?;
                 }
@@ -395,6 +403,8 @@ impl Hosting {
         Err(changing())
     }
 
+    /// Decides whether `client` may use the collection for `intent`, and takes its name or a slot
+    /// if that is needed.
     pub(super) async fn allow(
         &self,
         group: GroupId,
@@ -405,7 +415,7 @@ impl Hosting {
             .get(&group)
             .zip(self.object(&group))
             .ok_or_else(changing)?;
-        // Until its first review, each new collection would accept data beyond the limits.
+        // Apply the size limits now, or a new collection would ignore them until its first review.
         if object.standing == Standing::Unwritten && intent == Intent::Write {
             self.mark_full(&replica).await?;
         }
@@ -425,7 +435,8 @@ impl Hosting {
         match intent {
             Intent::Copy if !object.needs_tombstone => keep(true).await,
             _ if object.standing == Standing::Bound && own.has_content && !is_sealed => Ok(()),
-            // A replica of 0.6.0 does not come online under a seal, and so would never write.
+            // Take the name now, because a replica of 0.6.0 does not come online while it is
+            // sealed.
             Intent::Copy if is_sealed => self.take(group, &asked, Some(client)).await,
             Intent::Migrate if object.standing == Standing::Unwritten => {
                 for holder in self.view(&group, &asked).await?.holders(group) {
@@ -441,7 +452,8 @@ impl Hosting {
         }
     }
 
-    /// Decides on the commands that a client's replica has sent, which its group holds back meanwhile.
+    /// Decides on the commands that a client's replica has sent, which its group holds back
+    /// meanwhile.
     async fn answer_replica(
         &self,
         group: &Overview,
@@ -488,7 +500,7 @@ impl Hosting {
                     .kept
                     .as_ref()
                     .filter(|_| busy.len() < MAX_DECISIONS && !busy.contains(&id));
-                let Some((peer, intent)) = kept.and_then(|it| it.requests.lock().pop_first())
+                let Some((peer, intent)) = kept.and_then(|kept| kept.requests.lock().pop_first())
                 else {
                     continue;
                 };

@@ -36,7 +36,8 @@ pub(super) type Opener = Box<dyn FnOnce(&Network) -> Arc<dyn Replica> + Send>;
 pub(super) trait Replica: Send + Sync {
     fn shared(&self) -> Arc<Shared>;
 
-    /// A lock that has ever been held counts as having content.
+    /// Returns the state that the rules for names need. A lock that has ever been held counts as
+    /// having content.
     fn summary(&self) -> Summary;
 
     fn len(&self) -> u64;
@@ -60,7 +61,7 @@ pub(super) trait Replica: Send + Sync {
     /// Commits commands that are encoded already, and returns whether all had an effect.
     fn execute(&self, commands: Vec<Bytes>) -> Done<bool>;
 
-    /// Blocks.
+    /// Writes the commands that recreate the collection to `sink`. Blocks.
     fn export(&self, sink: Sink<'_>) -> io::Result<()>;
 
     /// Raises or withdraws the error of this kind.

@@ -1,7 +1,7 @@
 //! Compares a server's collections with each other, with the registry, and with the limit on data.
 
 use {
-    super::{Hosting, replica::Replica},
+    super::{CollectionServer, replica::Replica},
     crate::{
         collections::{
             Error,
@@ -10,7 +10,7 @@ use {
         },
         groups::{
             NoOp,
-            patrol::{Patrol, Scope},
+            sweep::{Scope, Sweep},
         },
         keepers::topics,
         network::keepers::Refusal,
@@ -39,7 +39,7 @@ pub(super) type Sizes = BTreeMap<GroupId, (u64, u64)>;
 /// The bytes of each object in memory, and those of its items on disk.
 type Usage = BTreeMap<GroupId, (u64, u64)>;
 
-impl Hosting {
+impl CollectionServer {
     pub(super) async fn measure(&self, id: GroupId, replica: &Arc<dyn Replica>) -> u64 {
         let (version, known) = (
             replica.summary().version,
@@ -54,13 +54,13 @@ impl Hosting {
         bytes
     }
 
-    pub(super) async fn review(&self, topics: &topics::Host) -> Infallible {
-        let (max_bytes, mut patrol) = (self.settings.max_bytes, Patrol::default());
+    pub(super) async fn review(&self, topics: &topics::TopicServer) -> Infallible {
+        let (max_bytes, mut sweep) = (self.settings.max_bytes, Sweep::default());
         let (mut sizes, mut names) = (Usage::new(), BTreeMap::<_, BTreeSet<_>>::new());
         let (mut counted_at, mut limits) = (None, (None, None));
         loop {
             sleep(INTERVAL).await;
-            let mut scope = patrol.next(&self.groups);
+            let mut scope = sweep.next(&self.groups);
             if scope == Scope::All {
                 (sizes, names, counted_at) = Default::default();
             }
@@ -109,21 +109,21 @@ impl Hosting {
             }
             let reviews = open.iter().map(async |one| {
                 let ids = names.get(&one.1.store).into_iter().flatten().copied();
-                let mut namesakes = self.open(&Scope::Only(ids.chain([one.0]).collect()));
-                namesakes.retain(|it| it.1.name() == one.1.name());
-                let reviewed = self.review_one(one, &namesakes).await;
+                let mut same_name = self.open(&Scope::Only(ids.chain([one.0]).collect()));
+                same_name.retain(|other| other.1.name() == one.1.name());
+                let reviewed = self.review_one(one, &same_name).await;
                 if let Err(error) = &reviewed {
                     // The group reports why it cannot commit.
                     tracing::debug!(%error, "cannot review a collection");
                 }
                 let is_settled = reviewed.is_ok()
-                    && namesakes.len() == 1
+                    && same_name.len() == 1
                     && self.is_bound(&one.0)
                     && one.2.summary().succession.seal.is_none();
                 (!is_settled).then_some(one.0)
             });
             for id in join_all(reviews).await.into_iter().flatten() {
-                patrol.again(id);
+                sweep.again(id);
             }
         }
     }
@@ -134,7 +134,7 @@ impl Hosting {
             || replica
                 .shared()
                 .grants()
-                .is_some_and(|it| it.access.exceeded(it.target(), 1).is_some());
+                .is_some_and(|grants| grants.access.exceeded(grants.target(), 1).is_some());
         if replica.summary().succession.is_full == is_full {
             return Ok(());
         }
@@ -156,7 +156,7 @@ impl Hosting {
 
     pub(super) fn is_bound(&self, group: &GroupId) -> bool {
         self.object(group)
-            .is_some_and(|it| it.standing == Standing::Bound)
+            .is_some_and(|object| object.standing == Standing::Bound)
     }
 
     /// Returns whether a search by name should pass over `own`.
@@ -169,7 +169,8 @@ impl Hosting {
         )
     }
 
-    /// Tells the registry what has happened without a decision, and ends an interrupted handover.
+    /// Updates the registry after changes that no server has approved, and finishes an interrupted
+    /// handover of the name.
     async fn settle(
         &self,
         own: &Summary,
@@ -195,16 +196,17 @@ impl Hosting {
         }
         let holders: Vec<_> = all
             .iter()
-            .filter(|it| it.id != group && self.is_bound(&it.id))
+            .filter(|other| other.id != group && self.is_bound(&other.id))
             .collect();
-        // Replicas that never ask the servers would read an empty collection beside the one in use.
+        // Seal an empty collection whose name another one has. Replicas that never ask the servers
+        // would otherwise read the empty one.
         let is_hiding = object.standing == Standing::Kept
             && object.needs_tombstone
             && !own.has_content
             && !succession.is_closed()
-            && holders.iter().any(|it| {
-                !it.succession.is_closed()
-                    && it.is_stranded_by(&group, None, &description.predecessors)
+            && holders.iter().any(|holder| {
+                !holder.succession.is_closed()
+                    && holder.is_stranded_by(&group, None, &description.predecessors)
             });
         if is_hiding && let Some((_, replica)) = self.get(&group) {
             let seal = names::seal(self.view(&group, description).await?.revision);
@@ -221,18 +223,18 @@ impl Hosting {
                     .succession
                     .arrival
                     .as_ref()
-                    .is_some_and(|it| it.from == group)
+                    .is_some_and(|arrival| arrival.from == group)
         };
         let is_due = if object.standing == Standing::Bound {
             succession.migration().is_some_and(|seal| {
                 all.iter()
-                    .any(|it| it.id == seal.successor && it.succession.has_arrived())
+                    .any(|other| other.id == seal.successor && other.succession.has_arrived())
             }) || is_sealed && (holders.is_empty() || own.has_content)
                 || own.has_content
                     && !succession.is_closed()
                     && holders
                         .iter()
-                        .any(|it| !it.has_content && !it.succession.is_arriving())
+                        .any(|holder| !holder.has_content && !holder.succession.is_arriving())
         } else {
             is_sealed && holders.iter().any(is_source)
                 || holders.is_empty() && own.has_content && !succession.is_closed()
@@ -254,11 +256,11 @@ impl Hosting {
     async fn review_one(
         &self,
         (id, description, replica): &Open,
-        namesakes: &[Open],
+        same_name: &[Open],
     ) -> Result<(), Refusal> {
         let (own, all): (_, Vec<_>) = (
             replica.summary(),
-            namesakes.iter().map(|it| it.2.summary()).collect(),
+            same_name.iter().map(|other| other.2.summary()).collect(),
         );
         replica.set_superseded(self.is_superseded(&own, &all));
         let members = replica.shared().bonds.bonds::<NoOp>().len();
@@ -272,17 +274,18 @@ impl Hosting {
             }
         }
         let mut split = None;
-        for (other, theirs, namesake) in namesakes {
-            if other == id || own.conflict(&namesake.summary()).is_none() {
+        for (other, theirs, sibling) in same_name {
+            if other == id || own.conflict(&sibling.summary()).is_none() {
                 continue;
             }
-            // Either replica may merely lag. Read the successor first, because the seal precedes its opening.
+            // Catch up first, because either replica may merely lag. Start with the successor,
+            // which opens only after its predecessor is sealed.
             let offline = |error: Error<()>| Refusal::temporary(error.to_string());
-            namesake.refresh().await.map_err(offline)?;
-            let namesake = namesake.summary();
+            sibling.refresh().await.map_err(offline)?;
+            let sibling = sibling.summary();
             replica.refresh().await.map_err(offline)?;
             let own = replica.summary();
-            match own.conflict(&namesake) {
+            match own.conflict(&sibling) {
                 Some(Conflict::Stray) if self.trusts_ancestry(other, id) => {
                     let seal = Seal {
                         id: Digest::random(),
@@ -298,7 +301,7 @@ impl Hosting {
                 }
                 Some(_)
                     if own.has_content
-                        && namesake.has_content
+                        && sibling.has_content
                         && (!description.is_lock()
                             || self.is_bound(id) && self.is_bound(other)) =>
                 {
@@ -319,7 +322,8 @@ impl Hosting {
         Ok(())
     }
 
-    /// A copy that a client has brought since the upgrade may descend from a private collection that merely has the same id.
+    /// Returns whether `successor` really descends from `predecessor`. A copy that a client has
+    /// brought since the upgrade may descend from a private collection with the same id.
     fn trusts_ancestry(&self, successor: &GroupId, predecessor: &GroupId) -> bool {
         self.object(successor)
             .zip(self.object(predecessor))

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Host,
+        TopicServer,
         replica::{Replica, group_id},
     },
     crate::{
@@ -44,7 +44,7 @@ impl From<Refusal> for Error {
     }
 }
 
-impl Host {
+impl TopicServer {
     async fn current(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
         let replica = self.find(name).await?.ok_or(topics::Error::NotFound)?;
         replica.refresh().await?;
@@ -73,13 +73,13 @@ impl Host {
         state
             .types
             .last()
-            .map_or("anything", |it| &it.name)
+            .map_or("anything", |latest| &latest.name)
             .clone_into(&mut object.type_name);
         object.entries = Some(
             state
                 .segments
                 .iter()
-                .map(|it| it.end.offset - it.start.offset)
+                .map(|segment| segment.end.offset - segment.start.offset)
                 .sum(),
         );
         object.bytes = Some(state.bytes());
@@ -96,10 +96,11 @@ impl Host {
         name: &str,
         peer: &PeerInfo,
     ) -> Result<(), Error> {
-        // Without a rule for keepers, no topic has access rules. It can then be dropped although it has no majority.
+        // Skip the check if there is no rule for keepers, because then no topic has access rules.
+        // That lets a topic without a majority be dropped.
         let is_open = self
             .get(root(name))
-            .is_some_and(|it| !it.store.state.read().settings.is_protected());
+            .is_some_and(|replica| !replica.store.state.read().settings.is_protected());
         if is_open && !self.node.keeper.is_gated() {
             return Ok(());
         }
@@ -121,9 +122,9 @@ impl Host {
         let replica = self.current(name).await?;
         let ([first, last], segments) = {
             let state = Some(replica.store.state.read())
-                .filter(|it| it.exists)
+                .filter(|state| state.exists)
                 .ok_or(Refusal::from(topics::Error::NotFound))?;
-            let files = state.files().map(|it| (it, state.export_file(it)));
+            let files = state.files().map(|file| (file, state.export_file(file)));
             (state.export(), files.collect::<Vec<_>>())
         };
         for step in first {

@@ -1,7 +1,7 @@
 //! Passes a call to a topic through [`admit`].
 
 use {
-    super::{Host, grants, replica::Replica},
+    super::{TopicServer, grants, replica::Replica},
     crate::{
         compat::{envelope::Envelope, topics as released},
         peer::PeerInfo,
@@ -24,7 +24,7 @@ use {
 
 /// One request, as admission sees it.
 struct Incoming<'a> {
-    host: &'a Host,
+    host: &'a TopicServer,
     client: &'a PeerInfo,
     topic: String,
     types: u64,
@@ -110,7 +110,7 @@ impl request::Request for Incoming<'_> {
             Some(Request::Fetch { .. }) => {
                 return admit_client(&node.discovery, &node.keeper.rule, self.client).await;
             }
-            // A repeated request may be the one that has changed the rules.
+            // Skip the check for a repeat, whose first attempt may itself have changed the rules.
             Some(Request::Execute(turn, _))
                 if replica.store.state.read().sessions.recall(turn) == Some(Outcome::Done) =>
             {
@@ -144,7 +144,7 @@ impl request::Request for Incoming<'_> {
     }
 }
 
-impl Host {
+impl TopicServer {
     /// Answers a call. It `is_alone` unless it is part of a bundle.
     pub(super) async fn reply(
         &self,

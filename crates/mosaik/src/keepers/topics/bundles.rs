@@ -1,10 +1,10 @@
 //! Answers a bundle: several requests of one client node, to any topics, in one call (ADR 51).
 //!
-//! Each request is checked and answered as if it had come alone. All of them may be repeated, so the reply need not
-//! wait for a slow topic.
+//! Each request is checked and answered as if it had come alone. All of them may be repeated, so
+//! the reply need not wait for a slow topic.
 
 use {
-    super::Host,
+    super::TopicServer,
     crate::{
         compat::{envelope::Envelope, topics::Fault},
         peer::PeerInfo,
@@ -48,7 +48,7 @@ async fn gather(
         .collect()
 }
 
-impl Host {
+impl TopicServer {
     pub(super) async fn reply_to_all(
         &self,
         calls: Vec<Bytes>,
@@ -60,7 +60,7 @@ impl Host {
         }
         let requests = calls.into_iter().map(|call| async move {
             let call = Envelope::<Call>::decode(&call).ok();
-            let call = call.filter(|it| it.message().request.fits_a_bundle());
+            let call = call.filter(|envelope| envelope.message().request.fits_a_bundle());
             let reply = self
                 .reply(call.ok_or_else(malformed)?, client, false)
                 .await?;
@@ -75,7 +75,8 @@ impl Host {
 #[tokio::test(start_paused = true)]
 async fn a_reply_waits_for_no_slow_topic_and_has_a_bounded_size() {
     const HALF: usize = MAX_REPLY_BYTES / 2;
-    // Each request's time in milliseconds and size, which of them are answered, and how long that takes.
+    // Each request's time in milliseconds and size, which of them are answered, and how long that
+    // takes.
     for (requests, answered, millis) in [
         ([(1, 1), (3, 1), (2, 1)], [true; 3], 3),
         ([(2_000, 1), (1, 1), (50, 1)], [false, true, true], 101),

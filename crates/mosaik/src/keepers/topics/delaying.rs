@@ -1,10 +1,10 @@
-//! The leader's duties towards delayed items and filters (ADR 53).
+//! The leader's background tasks for delayed items and filters (ADR 53).
 
 use {
     super::{
+        idle::{INTERVAL, Wakeup},
         machine::wall_clock,
         replica::Replica,
-        resting::{INTERVAL, Rest},
     },
     crate::topics::{Error, state::Operation, wire::Refusal},
     core::time::Duration,
@@ -46,11 +46,12 @@ impl Replica {
         }
     }
 
-    /// Moves the items that outlast their segments, and moves idle groups past the items that are not theirs.
+    /// Moves delayed items out of expired segments, and advances idle groups past the items that
+    /// they do not select.
     pub(super) async fn free_the_log(&self) {
-        let (mut rest, mut has_failed) = (Rest::new(&self.store), false);
+        let (mut wakeup, mut has_failed) = (Wakeup::new(&self.store), false);
         loop {
-            rest.pause(INTERVAL, has_failed).await;
+            wakeup.pause(INTERVAL, has_failed).await;
             has_failed = false;
             let mut is_busy = true;
             while is_busy && self.group.is_leader() && self.store.state.read().is_extended {
@@ -72,15 +73,19 @@ impl Replica {
         }
     }
 
+    /// Moves one batch of delayed items to a new shelf. Returns whether there were any.
     async fn shelve(&self) -> Result<bool, Refusal> {
         let items = self.store.state.read().to_shelve();
         if items.is_empty() {
             return Ok(false);
         }
-        let handles: Vec<_> = items.iter().map(|it| it.handle).collect();
-        let records = self.kept(handles.clone()).await?;
+        let handles: Vec<_> = items.iter().map(|item| item.handle).collect();
+        let records = self.delayed_records(handles.clone()).await?;
         let found = handles.into_iter().zip(&records);
-        let handles = found.filter(|it| !it.1.is_empty()).map(|it| it.0).collect();
+        let handles = found
+            .filter(|pair| !pair.1.is_empty())
+            .map(|pair| pair.0)
+            .collect();
         self.commit(Operation::Shelve(handles, records.concat().into()))
             .await?;
         Ok(true)
@@ -89,7 +94,10 @@ impl Replica {
     async fn advance_idle(&self) -> Result<bool, Refusal> {
         let names: Vec<_> = {
             let state = self.store.state.read();
-            let idle = state.groups.iter().filter(|(_, it)| state.needs_scan(it));
+            let idle = state
+                .groups
+                .iter()
+                .filter(|(_, group)| state.needs_scan(group));
             idle.map(|(name, _)| name.clone()).collect()
         };
         let (mut has_worked, mut failure) = (false, None);

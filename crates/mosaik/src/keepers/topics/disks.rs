@@ -1,9 +1,10 @@
 //! [`Disks`]: what servers tell each other about their disks and files (ADR 46).
 //!
-//! This is not in the topics' logs, because a full disk concerns all topics, and may prevent commits.
+//! This is not in the topics' logs, because a full disk concerns all topics, and may prevent
+//! commits.
 
 use {
-    super::{Host, replica::Replica},
+    super::{TopicServer, replica::Replica},
     crate::{
         compat::topics::Fault,
         functions::{CallError, Caller, Functions},
@@ -90,8 +91,8 @@ impl Disks {
         loop {
             let known = self.others.lock().get(&peer).cloned();
             let account = self.ask(&peer, Question::Trouble(known.clone())).await;
-            // A keeper that does not answer still has its disk.
-            let trouble = account.map_or(known.clone(), |it| it.trouble);
+            // If the keeper does not answer, assume that its disk is unchanged.
+            let trouble = account.map_or(known.clone(), |account| account.trouble);
             match trouble {
                 same if same == known => sleep(RETRY_DELAY / 4).await,
                 Some(why) => drop(self.others.lock().insert(peer, why)),
@@ -101,7 +102,7 @@ impl Disks {
     }
 }
 
-impl Host {
+impl TopicServer {
     /// Follows the disks of the connected keepers.
     pub(super) async fn follow_disks(&self) -> Infallible {
         let mut followers = BTreeMap::new();
@@ -125,7 +126,8 @@ impl Host {
         }
     }
 
-    /// Takes `self`, so that a waiting call does not keep a stopped server's topics open.
+    /// Answers another keeper's question. Consumes `self`, so that a waiting call does not keep a
+    /// stopped server's topics open.
     pub(super) async fn account(
         self: Arc<Self>,
         question: Question,
@@ -168,26 +170,27 @@ impl Replica {
             .status
             .lock()
             .voters()
-            .map(|it| it.peer)
+            .map(|voter| voter.peer)
             .collect()
     }
 
     /// Returns the other voters that are connected and have room for items.
     pub(super) fn others_with_room(&self) -> Vec<PeerId> {
         let (mut voters, bonds) = (self.voters(), self.group.bonds());
-        voters.retain(|it| {
-            bonds.contains_peer(it) && !self.node.disks.others.lock().contains_key(it)
+        voters.retain(|voter| {
+            bonds.contains_peer(voter) && !self.node.disks.others.lock().contains_key(voter)
         });
         voters
     }
 
-    /// Fails unless this server and a majority have room. Every commit needs a majority, including one that frees space.
+    /// Fails unless this server and a majority have room. Every commit needs a majority, including
+    /// one that frees space.
     pub(super) fn check_room(&self) -> Result<(), Error> {
         if let Some(why) = self
             .node
             .keeper
             .access()
-            .and_then(|it| it.exceeded(&Target::topic(&self.name), 1))
+            .and_then(|access| access.exceeded(&Target::topic(&self.name), 1))
         {
             return Err(Error::DiskFull(format!(
                 "{why}; lower the retention of its topics, or raise it with `mosaik limit`"

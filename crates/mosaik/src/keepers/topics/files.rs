@@ -1,6 +1,7 @@
 //! [`Files`]: a topic's segments on one keeper's disk. Most methods block.
 //!
-//! The group's log makes an item durable at first. These files are written later, and synced before that log is compacted.
+//! The group's log makes an item durable at first. These files are written later, and synced before
+//! that log is compacted.
 
 use {
     crate::topics::state::{Appended, SHELF_POSITIONS, Segment},
@@ -20,7 +21,8 @@ use {
     },
 };
 
-/// The space that topics leave free. Without it, no command could commit, including one that deletes items.
+/// The space that topics leave free. Without it, no command could commit, including one that
+/// deletes items.
 const HEADROOM_BYTES: u64 = 128 << 20;
 
 /// Why a topic's files take no more items.
@@ -34,7 +36,8 @@ pub(super) enum Trouble {
     Slow(core::time::Duration),
 }
 
-/// A segment is verified in parts of this size, because fresh memory for a whole one costs more than the check.
+/// A segment is verified in parts of this size, because fresh memory for a whole one costs more
+/// than the check.
 const CHECKED_BYTES: usize = 96 << 10;
 
 /// The topic's directory, that of all topics, and the data directory.
@@ -72,7 +75,7 @@ pub(super) struct Files {
     writer: Mutex<Writer>,
     /// Why the disk should get no further items.
     pub(super) trouble: Mutex<Option<Trouble>>,
-    /// Why only a restart helps, which writes the items again from the log.
+    /// A failure that needs a restart, after which the items are written again from the log.
     pub(super) failure: OnceLock<String>,
 }
 
@@ -89,7 +92,8 @@ impl Files {
             directory,
             unwritten: Mutex::default(),
             shelves: Mutex::default(),
-            // An earlier process may have created the directories and died.
+            // Sync all directories once, because an earlier process may have died just after
+            // creating them.
             writer: Mutex::new(Writer {
                 unsynced_directories: DEPTH,
                 ..Writer::default()
@@ -177,12 +181,12 @@ impl Files {
 
     fn sync_file(&self, file: &File, path: &Path) -> io::Result<()> {
         let len = file.metadata()?.len();
-        // A later sync could succeed although the data is lost.
+        // Remember a failure, because a later sync could succeed although the data is lost.
         sync_file(file).inspect_err(|error| {
             self.failure
                 .get_or_init(|| format!("a sync has failed ({error})"));
         })?;
-        // The tests of power loss drop everything else.
+        // The tests of power loss read this event, and discard all bytes that it has not reported.
         tracing::trace!("synced {len} bytes of {}", path.display());
         Ok(())
     }
@@ -197,7 +201,8 @@ impl Files {
             for part in run {
                 file.write_all(&part.records)?;
             }
-            // A restored backup may have later records and a seal, which are not of this history.
+            // Truncate the file, because a restored backup may have later records and a seal from
+            // another history.
             let len = file.stream_position()?;
             if file.metadata()?.len() > len {
                 file.set_len(len)?;
@@ -236,7 +241,8 @@ impl Files {
             .then_some(Trouble::LowSpace)
     }
 
-    /// Updates `trouble` from the free space, unless it has another cause. Does not wait for a running write.
+    /// Updates `trouble` from the free space, unless it has another cause. Does not wait for a
+    /// running write.
     pub(super) fn measure(&self) {
         let (low, mut trouble) = (self.low_space(), self.trouble.lock());
         if matches!(*trouble, None | Some(Trouble::LowSpace)) {
@@ -285,8 +291,8 @@ impl Files {
         }
         let (parts, end, mut bytes) = (self.unwritten.lock(), from + len as u64, Vec::new());
         for part in parts
-            .range(parts.partition_point(|it| it.end() <= from)..)
-            .take_while(|it| it.position < end)
+            .range(parts.partition_point(|part| part.end() <= from)..)
+            .take_while(|part| part.position < end)
         {
             let range = from.saturating_sub(part.position) as usize
                 ..(end.min(part.end()) - part.position) as usize;
@@ -344,7 +350,7 @@ impl Files {
 
     pub(super) fn is_sealed(&self, segment: &Segment) -> bool {
         self.read_file(segment.id(), segment.end.position, SEAL_BYTES)
-            .is_ok_and(|it| it == segments::seal(segment.checksum))
+            .is_ok_and(|seal| seal == segments::seal(segment.checksum))
     }
 
     /// Seals a complete segment that has been verified. The seal itself need not be durable.

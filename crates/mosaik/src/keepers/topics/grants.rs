@@ -49,8 +49,9 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
         Request::Fetch { .. } => (Need::Administer, None),
     };
     let mut target = Target::topic(topic);
-    // The state refuses a longer name, which a refusal should not repeat.
-    target.group = group.map(|it| it[..it.floor_char_boundary(512)].to_owned());
+    // Truncate the name, so that a refusal does not echo a huge one. The state rejects such names
+    // anyway.
+    target.group = group.map(|group| group[..group.floor_char_boundary(512)].to_owned());
     (need, target)
 }
 
@@ -76,7 +77,7 @@ pub(super) fn repaired(repair: &Repair, count: u32) -> String {
     };
     let items = repair.offset.map_or_else(
         || format!("{count} dead letters"),
-        |it| format!("item {it}"),
+        |offset| format!("item {offset}"),
     );
     format!(
         "{verb} {items} for the consumer group {:?} of",
@@ -86,13 +87,15 @@ pub(super) fn repaired(repair: &Repair, count: u32) -> String {
 
 pub(super) fn configured(settings: &Settings) -> String {
     let all = [
-        settings.max_bytes.map(|it| format!("max_bytes {it}")),
-        settings.max_age_ms.map(|it| format!("max_age_ms {it}")),
-        settings.when_full.map(|it| format!("when_full {it:?}")),
+        settings.max_bytes.map(|max| format!("max_bytes {max}")),
+        settings.max_age_ms.map(|max| format!("max_age_ms {max}")),
+        settings
+            .when_full
+            .map(|policy| format!("when_full {policy:?}")),
         settings
             .rules
             .as_ref()
-            .map(|it| format!("{} ticket rules", it.all().count())),
+            .map(|rules| format!("{} ticket rules", rules.all().count())),
     ];
     format!(
         "configured [{}] for",
@@ -123,18 +126,18 @@ pub(super) fn summary(rules: &Rules, has_grants: bool) -> String {
         .filter_map(|(who, has_ticket)| {
             let actions: Vec<_> = needs
                 .iter()
-                .filter(|it| it.1 == has_ticket)
-                .map(|it| {
+                .filter(|need| need.1 == has_ticket)
+                .map(|need| {
                     if has_grants {
-                        it.0.trim_end_matches(" in any group")
+                        need.0.trim_end_matches(" in any group")
                     } else {
-                        it.0
+                        need.0
                     }
                 })
                 .collect();
             (!actions.is_empty()).then(|| format!("{who}: {}", actions.join(", ")))
         });
-    // Otherwise, the text would be that of a topic whose readers may all work.
+    // Mention the workers' own rule, or the text would suggest that every reader may work.
     let apart = (!readers.is_empty() && !workers.is_empty())
         .then(|| "workers need a further ticket".to_owned());
     parts.chain(apart).collect::<Vec<_>>().join("; ")

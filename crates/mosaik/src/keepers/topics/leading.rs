@@ -1,10 +1,10 @@
-//! The duties of a topic's leader: advancing the clock, and handing over if it cannot store items.
+//! The tasks of a topic's leader: advancing the clock, and handing over if it cannot store items.
 
 use {
     super::{
+        idle::{INTERVAL, Wakeup},
         machine::wall_clock,
         replica::Replica,
-        resting::{INTERVAL, Rest},
     },
     crate::{
         topics::{state::Operation, wire::POLL},
@@ -19,9 +19,12 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
 /// How far a topic's time may be ahead of its leader's clock before that is a problem.
 const MAX_AHEAD_MS: u64 = 60_000;
 
-/// Describes the difference coarsely, because each new text is logged.
+/// Describes how far the topic's `time` is ahead of the `clock`, if that is a problem. The text is
+/// coarse, because each new one is logged.
 fn ahead(time: u64, clock: u64) -> Option<String> {
-    let difference = time.checked_sub(clock).filter(|it| *it > MAX_AHEAD_MS)?;
+    let difference = time
+        .checked_sub(clock)
+        .filter(|ahead_ms| *ahead_ms > MAX_AHEAD_MS)?;
     let span = match difference.div_ceil(60_000) {
         minutes @ ..120 => format!("{minutes} minutes"),
         minutes @ ..2_880 => format!("{} hours", minutes / 60),
@@ -40,14 +43,16 @@ impl Replica {
         Some(if now < state.now { INTERVAL } else { left })
     }
 
+    /// Commits a tick whenever a lease, a delay or the retention time has run out.
     pub(super) async fn tick(&self) {
-        let (mut ticked_at, mut rest) = (Instant::now(), Rest::new(&self.store));
+        let (mut ticked_at, mut wakeup) = (Instant::now(), Wakeup::new(&self.store));
         loop {
             let limit = self.time_to_tick().filter(|_| self.group.is_leader());
-            rest.wait(INTERVAL, limit).await;
+            wakeup.wait(INTERVAL, limit).await;
             let is_due = {
                 let (state, now) = (self.store.state.read(), wall_clock());
-                // If an earlier leader's clock was ahead, only a command shows how far the group's time has come.
+                // If an earlier leader's clock was ahead, tick periodically, because only a command
+                // reveals the group's current time.
                 state.needs_tick(if now < state.now && ticked_at.elapsed() > POLL {
                     u64::MAX - 1
                 } else {
@@ -63,10 +68,12 @@ impl Replica {
         }
     }
 
+    /// Hands the leadership over if this server cannot store items, and reports a time that is
+    /// ahead of the clock.
     pub(super) async fn review_leading(&self) {
-        let (mut attempts, mut is_busy, mut rest) = (0, true, Rest::new(&self.store));
+        let (mut attempts, mut is_busy, mut wakeup) = (0, true, Wakeup::new(&self.store));
         loop {
-            rest.pause(REVIEW_INTERVAL, is_busy).await;
+            wakeup.pause(REVIEW_INTERVAL, is_busy).await;
             let leads = self.group.is_leader();
             let is_unfit = leads && self.store.files.trouble.lock().is_some();
             if is_unfit
@@ -77,8 +84,8 @@ impl Replica {
                 attempts += 1;
             }
             let time = Some(self.store.state.read())
-                .filter(|it| leads && it.exists)
-                .map(|it| it.now);
+                .filter(|state| leads && state.exists)
+                .map(|state| state.now);
             let remedy = "Correct the servers' clocks. Times never decrease, so the difference shrinks by only 3 hours a day. \
                       Meanwhile start readers by offset, or copy the items to a topic with another name and delete this one.";
             let detail = time.and_then(|time| ahead(time, wall_clock()));

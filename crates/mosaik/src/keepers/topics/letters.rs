@@ -2,10 +2,10 @@
 
 use {
     super::{
-        Host,
+        TopicServer,
+        idle::{INTERVAL, Wakeup},
         reading::PAGE_BYTES,
         replica::Replica,
-        resting::{INTERVAL, Rest},
         scanning::MAX_PAGES,
     },
     crate::{
@@ -60,7 +60,7 @@ impl Search {
 impl Open {
     fn of(letter: Letter, record: &Record<'_>, group: &str) -> Option<Self> {
         let Note { origin, annex } = Note::decode(record.note);
-        let origin = origin.filter(|it| it.group == group)?;
+        let origin = origin.filter(|origin| origin.group == group)?;
         let note = Note {
             origin: None,
             annex: Annex {
@@ -93,8 +93,9 @@ impl Open {
     }
 }
 
-impl Host {
-    /// Searches a group's dead letters up to the first page that has open ones. By default, that covers all of them.
+impl TopicServer {
+    /// Searches a group's dead letters up to the first page that has open ones. By default, that
+    /// covers all of them.
     pub(super) async fn search_letters(
         &self,
         replica: &Replica,
@@ -108,8 +109,8 @@ impl Host {
         dead.refresh().await?;
         let closed = replica.store.state.read().closed_letters(group);
         let last = dead.store.state.read().end.offset;
-        let start = from.map_or(Seek::Time(closed.before.time), |it| {
-            Seek::Offset(it.min(last))
+        let start = from.map_or(Seek::Time(closed.before.time), |offset| {
+            Seek::Offset(offset.min(last))
         });
         let mut search = Search {
             open: Vec::new(),
@@ -134,7 +135,7 @@ impl Host {
                 }
                 page => page?.1,
             };
-            for record in Record::all(&page).take_while(|it| it.offset < search.end) {
+            for record in Record::all(&page).take_while(|record| record.offset < search.end) {
                 let letter = Letter {
                     time: record.time,
                     offset: record.offset,
@@ -150,8 +151,8 @@ impl Host {
 }
 
 impl Replica {
-    pub(super) async fn move_dead_letters(&self, host: &Weak<Host>) {
-        let (mut failing_since, mut rest) = (None, Rest::new(&self.store));
+    pub(super) async fn move_dead_letters(&self, host: &Weak<TopicServer>) {
+        let (mut failing_since, mut wakeup) = (None, Wakeup::new(&self.store));
         loop {
             let mut failure = None;
             while failure.is_none()
@@ -160,7 +161,7 @@ impl Replica {
                 && let Some((group, letters, closed)) = self.dead_letters()
                 && let Some(host) = host.upgrade()
             {
-                failure = Box::pin(self.bury(&host, group, letters, &closed))
+                failure = Box::pin(self.move_letters(&host, group, letters, &closed))
                     .await
                     .err();
             }
@@ -181,7 +182,7 @@ impl Replica {
                 detail,
                 "Remove the cause. Until then, they count as unacknowledged.",
             );
-            rest.pause(INTERVAL, failing_since.is_some()).await;
+            wakeup.pause(INTERVAL, failing_since.is_some()).await;
         }
     }
 
@@ -199,13 +200,14 @@ impl Replica {
                         bytes <= 2 * MAX_ITEM_BYTES
                     });
             Some(letters.collect::<Vec<_>>())
-                .filter(|it| !it.is_empty())
+                .filter(|letters| !letters.is_empty())
                 .map(|letters| (name.clone(), letters, state.closed_letters(name)))
         })
     }
 
-    /// Returns the id for a letter in this topic of dead letters. Tokens start again after an import, so `id` may belong
-    /// to an earlier letter of the item. Unless that is still open, the new one must not count as its repeat.
+    /// Returns the id under which to publish a dead letter to this topic. Tokens restart after an
+    /// import, so `id` may belong to an earlier letter of the same item. If that letter is closed,
+    /// this derives another id, so that the new one does not count as a repeat.
     async fn letter_id(&self, mut id: u128, closed: &Closed) -> Result<u128, Error> {
         loop {
             let Some(offset) = self.store.state.read().offset_of(Some(id)) else {
@@ -235,9 +237,10 @@ impl Replica {
         }
     }
 
-    async fn bury(
+    /// Publishes a group's dead letters to their topic, and then removes them from its window.
+    async fn move_letters(
         &self,
-        host: &Host,
+        host: &TopicServer,
         group: String,
         letters: Vec<Burial>,
         closed: &Closed,
@@ -260,7 +263,7 @@ impl Replica {
                 target.commit(Operation::Declare(one, after)).await?;
             }
         }
-        let (mut drafts, mut buried) = (Vec::new(), Vec::new());
+        let (mut drafts, mut moved) = (Vec::new(), Vec::new());
         let is_extended = self.is_upgraded();
         for Burial {
             grant,
@@ -278,7 +281,7 @@ impl Replica {
                 }),
                 annex: Annex::EMPTY,
             };
-            // A new leader may move the same letter again.
+            // Derive the id from the letter, because a new leader may move the same letter again.
             let id = hash(&[&token.to_le_bytes()[..], &note.encode()].concat());
             let id = Some(target.letter_id(id, closed).await?);
             let item = self.granted(&group, &[grant]).await?;
@@ -289,7 +292,7 @@ impl Replica {
                         worker: worker.as_deref(),
                         ..Note::decode(record.note).annex
                     };
-                    // Only a forged note has more, and its letter must not hold up the others.
+                    // Truncate oversized headers, so that one forged item cannot block the rest.
                     let headers = note.annex.headers.0;
                     note.annex.headers = Raw(&headers[..headers.len().min(MAX_HEADER_BYTES)]);
                 }
@@ -306,7 +309,7 @@ impl Replica {
                     draft.encode(&mut drafts);
                 }
             }
-            buried.push((grant.at.offset, token));
+            moved.push((grant.at.offset, token));
         }
         let publish = if is_extended {
             Operation::Append(drafts.into(), None)
@@ -314,6 +317,6 @@ impl Replica {
             Operation::Publish(drafts.into())
         };
         target.commit(publish).await?;
-        self.commit(Operation::Buried(group, buried)).await
+        self.commit(Operation::Buried(group, moved)).await
     }
 }

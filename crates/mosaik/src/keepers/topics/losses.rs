@@ -14,7 +14,8 @@ use {
 };
 
 impl Replica {
-    /// Returns the segments that this keeper lacks, after reading the files of the `suspects` again.
+    /// Returns the segments that this keeper lacks, after reading the files of the `suspects`
+    /// again.
     pub(super) async fn missing(&self, suspects: &[Segment]) -> Result<Vec<Segment>, Refusal> {
         self.refresh().await?;
         for suspect in suspects.iter().take(MAX_BATCH) {
@@ -25,21 +26,21 @@ impl Replica {
         }
         Ok(self
             .store
-            .doubted(true)
+            .unverified_segments(true)
             .into_iter()
             .take(MAX_BATCH)
             .collect())
     }
 
-    /// Returns the segments that any keeper lacks, each with whether all do. The answers also prove that every
-    /// keeper knows the command, which 0.6.0 would ignore.
+    /// Returns the segments that any keeper lacks, each with whether all do. The answers also prove
+    /// that every keeper knows the command, which 0.6.0 would ignore.
     async fn survey(&self, suspects: Vec<Segment>) -> Result<Vec<(Segment, bool)>, Refusal> {
         let mut lists = vec![self.missing(&suspects).await?];
         let bonds = self.group.bonds();
         let mut peers = [self.voters(), bonds.all_peers()].concat();
         peers.sort_unstable();
         peers.dedup();
-        for peer in peers.iter().filter(|it| **it != self.group.local_id()) {
+        for peer in peers.iter().filter(|peer| **peer != self.group.local_id()) {
             let question = Question::Missing(self.name.clone(), suspects.clone());
             let account = if bonds.contains_peer(peer) {
                 self.node
@@ -70,7 +71,7 @@ impl Replica {
         Ok(counts
             .into_values()
             .take(MAX_BATCH)
-            .map(|(it, count)| (it, count == lists.len()))
+            .map(|(segment, count)| (segment, count == lists.len()))
             .collect())
     }
 
@@ -79,11 +80,11 @@ impl Replica {
             .survey(Vec::new())
             .await?
             .into_iter()
-            .map(|it| it.0)
+            .map(|pair| pair.0)
             .collect();
         let checked = self.survey(suspects).await?.into_iter();
         let lost: Vec<_> = checked
-            .filter_map(|(it, is_lost)| is_lost.then_some(it))
+            .filter_map(|(segment, is_lost)| is_lost.then_some(segment))
             .collect();
         if lost.is_empty() {
             let earlier = self.store.state.read().sessions.recall(&turn);

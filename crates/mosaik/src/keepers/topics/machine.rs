@@ -23,18 +23,19 @@ const FORMAT_WITH_HOLES: u8 = 2;
 const EXTENDED_FORMAT: u8 = 3;
 /// The same encoding, for a state that counts missed items differently from 0.7.0.
 const EXACT_FORMAT: u8 = 4;
-/// The amounts of unwritten records at which the background task writes, at which applying waits for the
-/// disk, and at which the group stops on this node.
+/// The amounts of unwritten records at which the background task writes, at which applying waits
+/// for the disk, and at which the group stops on this node.
 const FLUSH_BYTES: u64 = 1 << 20;
 const BLOCK_BYTES: u64 = 32 << 20;
 const HALT_BYTES: u64 = 512 << 20;
 
-/// Why a segment's file must not be served.
+/// Marks a segment whose file must not be served until it has been verified.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Doubt {
-    /// The segment's end when the doubt arose. Verifying fewer bytes does not settle it.
+pub(super) struct Unverified {
+    /// The segment's end when it was marked. Verifying fewer bytes does not clear the mark.
     upto: u64,
-    /// Whether the file has failed a check. Otherwise a snapshot lists the segment, and nobody has looked yet.
+    /// Whether the file has failed a check. Otherwise it is known from a snapshot, and not checked
+    /// yet.
     pub(super) is_missing: bool,
 }
 
@@ -44,10 +45,12 @@ pub(super) struct Store {
     pub(super) files: Files,
     pub(super) marks: Marks,
     /// Lock this after `state`.
-    pub(super) doubts: Mutex<BTreeMap<u64, Doubt>>,
-    /// Whether the state has caught up since it was last replaced. Until then, it may be arbitrarily old.
+    pub(super) unverified: Mutex<BTreeMap<u64, Unverified>>,
+    /// Whether the state has caught up since it was last replaced. Until then, it may be
+    /// arbitrarily old.
     pub(super) is_current: AtomicBool,
-    /// Signals each command, and anything else that a waiting request or a background duty must look at.
+    /// Signals each command, and anything else that a waiting request or a background task must
+    /// look at.
     pub(super) changed: watch::Sender<()>,
     /// How often the server has asked for the files to be reviewed.
     pub(super) reviews: AtomicU64,
@@ -62,7 +65,7 @@ impl Store {
             state: RwLock::default(),
             files: Files::new(directory),
             marks: Marks::default(),
-            doubts: Mutex::default(),
+            unverified: Mutex::default(),
             is_current: AtomicBool::new(false),
             changed: watch::Sender::new(()),
             reviews: AtomicU64::new(0),
@@ -77,7 +80,7 @@ impl Store {
             .send_if_modified(|due| core::mem::replace(due, next) != next);
     }
 
-    pub(super) fn locate_kept(&self, handle: u64) -> Option<(Kept, Segment)> {
+    pub(super) fn locate_delayed(&self, handle: u64) -> Option<(Kept, Segment)> {
         let state = self.state.read();
         let item = state.kept(handle)?;
         Some((item, state.file_of(&item)?))
@@ -92,33 +95,33 @@ impl Store {
     }
 
     /// Returns whether the next item could go into a segment that may be damaged.
-    pub(super) fn doubts_open_segment(&self) -> bool {
+    pub(super) fn is_open_segment_unverified(&self) -> bool {
         let state = self.state.read();
         state.is_open
             && state
                 .segments
                 .back()
-                .is_some_and(|last| self.doubts.lock().contains_key(&last.id()))
+                .is_some_and(|last| self.unverified.lock().contains_key(&last.id()))
     }
 
     /// Records whether a segment's file has passed a check.
-    pub(super) fn judge(&self, segment: &Segment, is_intact: bool) {
-        let (state, mut doubts) = (self.state.read(), self.doubts.lock());
-        let upto = doubts
+    pub(super) fn record_check(&self, segment: &Segment, is_intact: bool) {
+        let (state, mut unverified) = (self.state.read(), self.unverified.lock());
+        let upto = unverified
             .get(&segment.id())
-            .map_or(0, |doubt| doubt.upto)
+            .map_or(0, |mark| mark.upto)
             .max(segment.end.position);
         if is_intact && upto == segment.end.position || state.segment(segment.id()).is_none() {
-            if doubts.remove(&segment.id()).is_some() {
+            if unverified.remove(&segment.id()).is_some() {
                 self.wake();
             }
         } else if !is_intact {
-            if !doubts.contains_key(&segment.id()) {
+            if !unverified.contains_key(&segment.id()) {
                 tracing::warn!(file = %self.files.path(segment.id()).display(), "a topic's file is damaged or missing; check the disk");
             }
-            doubts.insert(
+            unverified.insert(
                 segment.id(),
-                Doubt {
+                Unverified {
                     upto,
                     is_missing: true,
                 },
@@ -132,10 +135,10 @@ impl Store {
         self.files.flush();
         let lost_from = self.state.read().end.position - self.files.unwritten_bytes();
         self.files.discard(u64::MAX);
-        let (mut state, mut doubts) = (self.state.write(), self.doubts.lock());
+        let (mut state, mut unverified) = (self.state.write(), self.unverified.lock());
         for segment in new.files() {
             if state.segment(segment.id()) != Some(segment) || segment.end.position > lost_from {
-                doubts.entry(segment.id()).or_default().upto = segment.end.position;
+                unverified.entry(segment.id()).or_default().upto = segment.end.position;
             }
         }
         *state = new;
@@ -207,7 +210,8 @@ impl StateMachine for Machine {
             should_flush,
             ..
         } = &*self.store;
-        // Queued records must be consecutive, but an export may have holes.
+        // Flush before an import, because queued records must be consecutive, and an export may
+        // have holes.
         if matches!(command, Entry::Import(_)) {
             files.flush();
         }
@@ -223,7 +227,8 @@ impl StateMachine for Machine {
             ..FLUSH_BYTES => {}
             FLUSH_BYTES..BLOCK_BYTES => should_flush.notify_one(),
             BLOCK_BYTES..HALT_BYTES => files.flush(),
-            // A state machine has no other way to stop its group. The log still has these items.
+            // Panic, because a state machine has no other way to stop its group. The log still has
+            // these items.
             _ => {
                 let why = files
                     .failure
@@ -251,7 +256,8 @@ impl StateMachine for Machine {
     }
 
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
-        // The snapshot replaces the log entries that have been the items' only durable copy.
+        // Sync the files first, because the snapshot replaces the log entries that were the items'
+        // only durable copy.
         self.store.files.sync()?;
         let current = self
             .frozen

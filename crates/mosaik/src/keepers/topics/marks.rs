@@ -1,7 +1,7 @@
 //! [`Marks`]: verifies part of a segment against the checksum of the whole.
 //!
-//! A record's own checksum does not show that the record belongs to this topic or history. The chained checksum
-//! does, so a read extends to two places where its value is known.
+//! A record's own checksum does not show that the record belongs to this topic or history. The
+//! chained checksum does, so a read extends to two places where its value is known.
 
 use {
     crate::topics::state::{Place, Segment},
@@ -15,7 +15,7 @@ use {
 const SPACING_BYTES: u64 = 8 << 10;
 /// Enough for readers in 32 different segments.
 const MAX_MARKS: usize = 16_384;
-const MAX_KEPT_BYTES: usize = 4 * SPACING_BYTES as usize;
+const MAX_CACHED_BYTES: usize = 4 * SPACING_BYTES as usize;
 
 /// A place in a segment, and the checksum of the segment's records before it.
 #[derive(Clone, Copy, PartialEq)]
@@ -28,8 +28,9 @@ pub(super) struct Mark {
 #[derive(Default)]
 pub(super) struct Marks {
     marks: Mutex<BTreeMap<u64, Mark>>,
-    /// A verified part. Workers that claim one item at a time would read each part many times.
-    kept: Mutex<Option<(Range<Mark>, Bytes)>>,
+    /// The latest verified part. Without this cache, workers that claim one item at a time would
+    /// read each part many times.
+    cached: Mutex<Option<(Range<Mark>, Bytes)>>,
 }
 
 impl Marks {
@@ -38,8 +39,8 @@ impl Marks {
         let marks = self.marks.lock();
         let inside = |offsets| {
             let marks = marks.range(offsets).map(|(_, mark)| *mark);
-            marks.filter(|it: &Mark| {
-                (segment.id() + 1..segment.end.position).contains(&it.at.position)
+            marks.filter(|mark: &Mark| {
+                (segment.id() + 1..segment.end.position).contains(&mark.at.position)
             })
         };
         let start = inside(segment.start.offset + 1..offset + 1).next_back();
@@ -48,7 +49,7 @@ impl Marks {
             checksum: 0,
         });
         let end = inside(offset + 1..segment.end.offset)
-            .find(|it| it.at.position >= start.at.position + len as u64);
+            .find(|mark| mark.at.position >= start.at.position + len as u64);
         start..end.unwrap_or(Mark {
             at: segment.end,
             checksum: segment.checksum,
@@ -80,17 +81,23 @@ impl Marks {
     }
 
     /// Keeps a verified part in place of the last one, if it is small.
-    pub(super) fn keep_part(&self, part: Range<Mark>, bytes: &Bytes) {
-        *self.kept.lock() = (bytes.len() <= MAX_KEPT_BYTES).then(|| (part, bytes.clone()));
+    pub(super) fn cache_part(&self, part: Range<Mark>, bytes: &Bytes) {
+        *self.cached.lock() = (bytes.len() <= MAX_CACHED_BYTES).then(|| (part, bytes.clone()));
     }
 
-    pub(super) fn kept_part(&self, part: &Range<Mark>) -> Option<Bytes> {
-        let kept = self.kept.lock();
-        Some(kept.as_ref().filter(|(it, _)| it == part)?.1.clone())
+    pub(super) fn cached_part(&self, part: &Range<Mark>) -> Option<Bytes> {
+        let cached = self.cached.lock();
+        Some(
+            cached
+                .as_ref()
+                .filter(|(range, _)| range == part)?
+                .1
+                .clone(),
+        )
     }
 
     pub(super) fn forget_part(&self) {
-        *self.kept.lock() = None;
+        *self.cached.lock() = None;
     }
 
     pub(super) fn clear(&self) {

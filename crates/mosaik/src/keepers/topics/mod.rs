@@ -1,7 +1,8 @@
 //! A server's topics (ADR 41).
 //!
-//! The keepers' registry lists the topics, and each has a group. Its `machine` applies commands to the state and queues
-//! records for the `files`. Clients do not join that group: they send `requests`.
+//! The keepers' registry lists the topics, and each has a group. Its `machine` applies commands to
+//! the state and queues records for the `files`. Clients do not join that group: they send
+//! `requests`.
 
 mod admin;
 mod admission;
@@ -10,25 +11,25 @@ mod delaying;
 mod disks;
 mod files;
 mod grants;
+mod idle;
 mod leading;
 mod letters;
 mod losses;
 mod machine;
+mod maintenance;
 mod marks;
 mod pending;
 mod polling;
+mod quotas;
 mod reading;
 mod repairs;
 mod replica;
 mod report;
 mod requests;
-mod resting;
 mod rules;
 mod scanning;
-mod shares;
 pub(crate) mod stored;
-mod turns;
-mod upkeep;
+mod throttle;
 
 use {
     super::Server,
@@ -39,7 +40,7 @@ use {
         groups::{
             Groups, WAKING,
             naming::{BUNDLES, DISKS, TOPIC_PREFIX, TOPICS},
-            patrol::{Patrol, Scope},
+            sweep::{Scope, Sweep},
         },
         network::{
             Network,
@@ -68,9 +69,9 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// Each waiting reader or worker is one call.
+/// The most concurrent calls. Each waiting reader or worker is one.
 const MAX_CALLS: usize = 8_192;
-/// A client whose bundle is refused sends the requests one by one.
+/// The most concurrent bundles. A client whose bundle is refused sends the requests one by one.
 const MAX_BUNDLES: usize = 256;
 const MAX_DISK_READS: usize = 8;
 
@@ -87,13 +88,13 @@ struct Node {
     /// Whether the server has reached its limit on data in memory.
     is_full: AtomicBool,
     scrubbing: tokio::sync::Mutex<()>,
-    fetching: turns::Turns,
+    fetching: throttle::FetchThrottle,
 }
 
 /// A topic with its background task.
 type Running = (Arc<Replica>, AbortOnDropHandle<()>);
 
-pub(super) struct Host {
+pub(super) struct TopicServer {
     this: Weak<Self>,
     node: Arc<Node>,
     /// The server's validators, by signature.
@@ -107,7 +108,7 @@ fn topic_names<'a>(
 ) -> Vec<String> {
     let names = descriptions
         .into_iter()
-        .filter_map(|(_, it)| it.strip_prefix(TOPIC_PREFIX));
+        .filter_map(|(_, description)| description.strip_prefix(TOPIC_PREFIX));
     names
         .map(|name| String::from_utf8_lossy(name).into_owned())
         .collect()
@@ -121,7 +122,7 @@ pub(super) fn host(
     network: &Network,
     keeper: &Arc<Keeper>,
     settings: &Server,
-) -> Result<Arc<Host>, RoleError> {
+) -> Result<Arc<TopicServer>, RoleError> {
     let closed = || RoleError("the network is closed".into());
     let policies = settings.validators.0.iter().map(|validator| {
         let policy = Policy::new(
@@ -162,9 +163,9 @@ pub(super) fn host(
         reads: Semaphore::new(MAX_DISK_READS),
         is_full: false.into(),
         scrubbing: tokio::sync::Mutex::new(()),
-        fetching: turns::Turns::default(),
+        fetching: throttle::FetchThrottle::default(),
     });
-    Ok(Arc::new_cyclic(|this| Host {
+    Ok(Arc::new_cyclic(|this| TopicServer {
         this: this.clone(),
         node,
         policies,
@@ -174,7 +175,10 @@ pub(super) fn host(
 }
 
 /// Keeps and serves the topics until the future is dropped.
-pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallible, RoleError> {
+pub(super) async fn run(
+    host: &Arc<TopicServer>,
+    network: &Network,
+) -> Result<Infallible, RoleError> {
     let keeper = &host.node.keeper;
     let (weak, handler) = (
         Arc::downgrade(host),
@@ -229,9 +233,9 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
         .ok_or_else(|| RoleError("the node already runs a server".into()))?;
     let opening = async {
         let (mut registry, mut copies) = (keeper.state.clone(), keeper.changed.subscribe());
-        let mut patrol = Patrol::default();
+        let mut sweep = Sweep::default();
         loop {
-            host.open_in_turn(&patrol.next(&host.node.groups)).await;
+            host.open_in_turn(&sweep.next(&host.node.groups)).await;
             tokio::select! {
                 Ok(()) = copies.changed() => {}
                 changed = registry.changed() => if changed.is_err() {
@@ -248,7 +252,7 @@ pub(super) async fn run(host: &Arc<Host>, network: &Network) -> Result<Infallibl
     }
 }
 
-impl Host {
+impl TopicServer {
     /// Like `open_recorded`, but a few topics at a time. A request opens its topic at once.
     async fn open_in_turn(&self, scope: &Scope) {
         let Node { keeper, groups, .. } = &*self.node;
@@ -264,14 +268,14 @@ impl Host {
     }
 
     async fn open_recorded(&self, scope: &Scope) {
-        let _custody = self.node.keeper.custody.lock().await;
-        self.open_in_custody(scope);
+        let _lifecycle = self.node.keeper.lifecycle.lock().await;
+        self.open_while_locked(scope);
     }
 
-    fn open_in_custody(&self, scope: &Scope) {
+    fn open_while_locked(&self, scope: &Scope) {
         let is_dropped = |(replica, _): &Running| replica.group.shared().is_dropped();
         if *scope == Scope::All {
-            self.topics.lock().retain(|_, it| !is_dropped(it));
+            self.topics.lock().retain(|_, running| !is_dropped(running));
         }
         let keeper = &self.node.keeper;
         let listed = keeper.openable(scope, |_, bytes| !bytes.starts_with(TOPIC_PREFIX));
@@ -285,7 +289,7 @@ impl Host {
                 let task = self.node.discovery.tasks().spawn_owned(async move {
                     tokio::join!(
                         own.follow_leadership(),
-                        own.keep_files(),
+                        own.maintain_files(),
                         own.tick(),
                         own.tick_when_due(),
                         own.free_the_log(),
@@ -353,7 +357,8 @@ impl Host {
         Ok(replica)
     }
 
-    /// Creates a topic that holds no slot yet, because a worker's mistyped name must not use up those of publishers.
+    /// Creates a topic that holds no slot yet, because a worker's mistyped name must not use up
+    /// those of publishers.
     async fn create_tentatively(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
         let description = [TOPIC_PREFIX, name.as_bytes()].concat();
         self.node

@@ -1,7 +1,7 @@
 //! Lists a consumer group's unfinished items, one page for each request.
 
 use {
-    super::{Host, replica::Replica},
+    super::{TopicServer, replica::Replica},
     crate::topics::{
         Error,
         state::{Consumers, Grant, Kept, Listed, MAX_CLAIMED, Rank, Reach, State},
@@ -12,7 +12,7 @@ use {
     mosaik_storage::segments::Record,
 };
 
-/// The records are read for their keys.
+/// The most bytes of records that one page reads to get their keys.
 const MAX_READ_BYTES: u64 = 4 << 20;
 
 type Page = (Vec<Unfinished>, Option<Cursor>);
@@ -27,7 +27,7 @@ fn first_page<T>(items: impl Iterator<Item = T>, size: impl Fn(&T) -> u32) -> Ve
     fitting.collect()
 }
 
-impl Host {
+impl TopicServer {
     pub(super) async fn pending(
         &self,
         replica: &Replica,
@@ -36,16 +36,16 @@ impl Host {
     ) -> Result<Answer, Refusal> {
         replica.refresh().await?;
         replica.with_group(group, |_, _| ())?;
-        // A listing with few items takes one request.
+        // Continue through the parts of the listing, so that a short one takes only one request.
         let mut all = Vec::new();
         loop {
             let (items, next) = match cursor {
                 Cursor::Tried(after) => replica.list_window(group, true, after).await?,
                 Cursor::Letters(from) => {
                     let search = self.search_letters(replica, group, from, None).await?;
-                    let next = search.rest().map(|it| Cursor::Letters(Some(it)));
+                    let next = search.rest().map(|offset| Cursor::Letters(Some(offset)));
                     let open = search.open.into_iter();
-                    let items = open.map(|it| (it.offset, it.key, it.standing));
+                    let items = open.map(|letter| (letter.offset, letter.key, letter.standing));
                     (items.collect(), next.or(Some(Cursor::Untried(None))))
                 }
                 Cursor::Untried(after) => replica.list_window(group, false, after).await?,
@@ -95,16 +95,16 @@ impl Replica {
             (page.collect::<Vec<_>>(), is_last, group.reach())
         })?;
         let next = match (is_last, tried) {
-            (false, true) => Cursor::Tried(page.last().map(|it| it.0)),
-            (false, false) => Cursor::Untried(page.last().map(|it| it.0)),
+            (false, true) => Cursor::Tried(page.last().map(|entry| entry.0)),
+            (false, false) => Cursor::Untried(page.last().map(|entry| entry.0)),
             (true, true) => Cursor::Letters(None),
             (true, false) => Cursor::Backlog(reach),
         };
-        let grants: Vec<Grant> = page.iter().map(|it| it.1).collect();
+        let grants: Vec<Grant> = page.iter().map(|entry| entry.1).collect();
         let records = self.granted(name, &grants).await?;
         let mut records = Record::all(&records).peekable();
         let items = page.into_iter().filter_map(|(rank, _, standing)| {
-            let record = records.next_if(|it| it.offset == rank.offset)?;
+            let record = records.next_if(|record| record.offset == rank.offset)?;
             Some((record.offset, record.key.to_vec(), standing))
         });
         Ok((items.collect(), Some(next)))
@@ -134,14 +134,17 @@ impl Replica {
                     Listed::Due { offset, .. } => handles.push(offset),
                 }
             }
-            let mut found = self.kept(handles).await?;
+            let mut found = self.delayed_records(handles).await?;
             found.push(self.granted(name, &grants).await?);
-            let records = found.iter().flat_map(|it| Record::all(it));
-            items.extend(records.map(|it| (it.offset, it.key.to_vec(), Standing::default())));
+            let records = found.iter().flat_map(|bytes| Record::all(bytes));
+            items.extend(
+                records.map(|record| (record.offset, record.key.to_vec(), Standing::default())),
+            );
         }
-        // After a reset, a retried dead letter is in the window although the group has yet to reach its item.
+        // Leave out the items that are in the window. After a reset, a retried dead letter can be
+        // there before the group reaches its offset.
         self.with_group(name, |_, group| {
-            items.retain(|it| group.standing(it.0).is_none());
+            items.retain(|item| group.standing(item.0).is_none());
         })?;
         let is_last = scan.to.covers(&self.store.state.read().reach()) || from.covers(&scan.to);
         let next = if is_last {
@@ -154,14 +157,18 @@ impl Replica {
 
     async fn list_delayed(&self, name: &str, from: u64) -> Result<Page, Error> {
         let (page, filter): (Vec<Kept>, _) = self.with_group(name, |state, group| {
-            let page = first_page(state.delayed_from(from).copied(), |it| it.size);
+            let page = first_page(state.delayed_from(from).copied(), |item| item.size);
             (page, group.filter().cloned())
         })?;
-        let records = self.kept(page.iter().map(|it| it.handle).collect()).await?;
+        let records = self
+            .delayed_records(page.iter().map(|item| item.handle).collect())
+            .await?;
         let items = page.iter().zip(&records).filter_map(|(item, bytes)| {
             let record = Record::decode(bytes)?;
             let standing = Standing::scheduled(item.due()?);
-            let is_selected = filter.as_ref().is_none_or(|it| it.selects(record.key));
+            let is_selected = filter
+                .as_ref()
+                .is_none_or(|filter| filter.selects(record.key));
             is_selected.then(|| (record.offset, record.key.to_vec(), standing))
         });
         let next = page.last().map(|last| Cursor::Delayed(last.handle + 1));

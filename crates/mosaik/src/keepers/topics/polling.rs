@@ -22,7 +22,8 @@ impl Replica {
         let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
         while self.store.state.read().end.offset <= at.offset {
             if timeout_at(deadline, changed.changed()).await.is_err() {
-                // A keeper that is cut off must not say that there are no new items.
+                // Confirm the majority, so that a keeper that is cut off does not report an idle
+                // topic.
                 self.refresh().await?;
                 break;
             }
@@ -36,7 +37,8 @@ impl Replica {
 
     fn step(&self, turn: &Turn, claim: &Claim) -> Step {
         let state = self.store.state.read();
-        // The state machine answers a repeated claim, and one for a group that this keeper does not know.
+        // The state machine answers a repeated claim, and one for a group that this keeper does not
+        // know.
         match state
             .groups
             .get(&claim.group)
@@ -59,7 +61,7 @@ impl Replica {
         // The items before a damaged segment can still be delivered.
         let has_news = || {
             !scan.from.covers(&scan.to)
-                || self.with_group(group, |_, it| it.has_news(0)) == Ok(true)
+                || self.with_group(group, |_, consumers| consumers.has_news(0)) == Ok(true)
         };
         match outcome {
             Err(error @ Error::Damaged { .. }) if !has_news() => Err(error),
@@ -75,7 +77,9 @@ impl Replica {
         ours: &Filter,
     ) -> Result<Option<Outcome>, Refusal> {
         let other = || {
-            let theirs = self.with_group(group, |_, it| it.filter().cloned()).ok()?;
+            let theirs = self
+                .with_group(group, |_, consumers| consumers.filter().cloned())
+                .ok()?;
             (theirs.as_ref() != Some(ours)).then_some(Outcome::OtherFilter(theirs))
         };
         if other().is_some() {
@@ -84,7 +88,8 @@ impl Replica {
         Ok(other())
     }
 
-    /// Unless the claim `may_wait`, `Nothing` only means that no item is ready at this keeper.
+    /// Leases items to a worker. Unless the claim `may_wait`, `Nothing` only means that no item is
+    /// ready at this keeper.
     pub(super) async fn claim(
         &self,
         turn: Turn,

@@ -1,4 +1,5 @@
-//! Reads verified records. A segment that this keeper lacks, or finds damaged, comes from another keeper.
+//! Reads verified records. A segment that this keeper lacks, or finds damaged, comes from another
+//! keeper.
 
 use {
     super::replica::Replica,
@@ -20,7 +21,8 @@ use {
 pub(super) const PAGE_BYTES: usize = 512 << 10;
 const PART_BYTES: usize = 64 << 10;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// A copy in the background pauses this many times as long as it works, so that commits keep their latency.
+/// A copy in the background pauses this many times as long as it works, so that commits keep their
+/// latency.
 const PAUSE_FACTOR: u32 = 2;
 /// Limits the pause after a part, because a longer wait was for the network.
 const MAX_PAUSE: Duration = Duration::from_millis(5);
@@ -65,7 +67,11 @@ impl Replica {
 
     async fn fetch_part(&self, peer: PeerId, segment: u64, from: u64, len: usize) -> Option<Bytes> {
         let types = self.store.state.read().types_version;
-        let stamp = self.node.keeper.identity().map(|it| it.stamp(None));
+        let stamp = self
+            .node
+            .keeper
+            .identity()
+            .map(|identity| identity.stamp(None));
         let call = Call {
             topic: self.name.clone(),
             types,
@@ -126,7 +132,7 @@ impl Replica {
         let _permit = self.node.reads.acquire().await;
         self.blocking(move |store| {
             let bytes = store.files.read_whole(&segment);
-            store.judge(&segment, bytes.is_some());
+            store.record_check(&segment, bytes.is_some());
             bytes
         })
         .await
@@ -137,7 +143,7 @@ impl Replica {
         if let Some(bytes) = self.verify(segment).await {
             return Ok(bytes.into());
         }
-        let _turn = self.repairing.lock().await;
+        let _permit = self.repairing.lock().await;
         if let Some(bytes) = self.verify(segment).await {
             return Ok(bytes.into());
         }
@@ -149,7 +155,7 @@ impl Replica {
         Ok(self
             .blocking(move |store| {
                 match store.files.replace(segment.id(), &bytes) {
-                    Ok(()) => store.judge(&segment, true),
+                    Ok(()) => store.record_check(&segment, true),
                     // The segment stays missing, which is reported.
                     Err(error) => tracing::debug!(%error, "a fetched segment cannot be stored"),
                 }
@@ -158,16 +164,17 @@ impl Replica {
             .await)
     }
 
-    /// Returns about `len` bytes of records from `at` on, with their true place. There are none only at the topic's end.
+    /// Returns about `len` bytes of records from `at` on, with their true place. There are none
+    /// only at the topic's end.
     pub(super) async fn page(&self, at: Place, len: usize) -> Result<(Place, Bytes), Error> {
         let Some(segment) = self.store.state.read().locate(at.offset)? else {
             return Ok((at, Bytes::new()));
         };
-        let is_trusted = !self.store.doubts.lock().contains_key(&segment.id());
+        let is_trusted = !self.store.unverified.lock().contains_key(&segment.id());
         let part = self.store.marks.around(&segment, at.offset, len);
         let (from, upto) = (part.start.at.position, part.end.at.position);
         let is_claim = len < PAGE_BYTES;
-        if is_claim && let Some(bytes) = self.store.marks.kept_part(&part) {
+        if is_claim && let Some(bytes) = self.store.marks.cached_part(&part) {
             return Ok(excerpt(&bytes, from, at.offset, len));
         }
         if is_trusted
@@ -176,7 +183,7 @@ impl Replica {
         {
             let bytes = Bytes::from(bytes);
             if is_claim {
-                self.store.marks.keep_part(part, &bytes);
+                self.store.marks.cache_part(part, &bytes);
             }
             return Ok(excerpt(&bytes, from, at.offset, len));
         }
@@ -193,23 +200,24 @@ impl Replica {
         Ok(excerpt(&whole, segment.id(), at.offset, len))
     }
 
-    /// Returns the record of each kept item, or no bytes for one that has been finished since.
-    pub(super) async fn kept(&self, handles: Vec<u64>) -> Result<Vec<Bytes>, Error> {
+    /// Returns the record of each delayed or retried item, or no bytes for one that has been
+    /// finished since.
+    pub(super) async fn delayed_records(&self, handles: Vec<u64>) -> Result<Vec<Bytes>, Error> {
         if handles.is_empty() {
             return Ok(Vec::new());
         }
         let permit = self.node.reads.acquire().await;
         let read = self.blocking(move |store| {
             let read = |handle| {
-                let (item, file) = store.locate_kept(handle)?;
+                let (item, file) = store.locate_delayed(handle)?;
                 let bytes = store
                     .files
                     .read(file.id(), item.position, item.size as usize);
-                bytes.ok().filter(|it| is_record_of(&item, it))
+                bytes.ok().filter(|bytes| is_record_of(&item, bytes))
             };
             handles
                 .into_iter()
-                .map(|it| (it, read(it)))
+                .map(|handle| (handle, read(handle)))
                 .collect::<Vec<_>>()
         });
         let (read, mut records) = (read.await, Vec::new());
@@ -218,20 +226,21 @@ impl Replica {
         for (handle, bytes) in read {
             records.push(match bytes {
                 Some(bytes) => bytes.into(),
-                None => Box::pin(self.kept_in_whole(handle, &mut whole)).await?,
+                None => Box::pin(self.delayed_from_file(handle, &mut whole)).await?,
             });
         }
         Ok(records)
     }
 
-    /// Takes a kept item from its verified file, which `whole` may already have.
-    async fn kept_in_whole(
+    /// Reads a delayed or retried item by verifying its whole file. `whole` caches the latest such
+    /// file.
+    async fn delayed_from_file(
         &self,
         handle: u64,
         whole: &mut Option<(Segment, Bytes)>,
     ) -> Result<Bytes, Error> {
-        while let Some((item, file)) = self.store.locate_kept(handle) {
-            let bytes = match whole.take().filter(|it| it.0 == file) {
+        while let Some((item, file)) = self.store.locate_delayed(handle) {
+            let bytes = match whole.take().filter(|cached| cached.0 == file) {
                 Some((_, bytes)) => Ok(bytes),
                 None => self.whole(file, true).await,
             };
@@ -257,11 +266,11 @@ impl Replica {
             let group = state.groups.get(group);
             grants
                 .iter()
-                .map(|it| group?.handle(it.at.offset))
+                .map(|grant| group?.handle(grant.at.offset))
                 .collect()
         };
-        let mut kept = self
-            .kept(handles.iter().copied().flatten().collect())
+        let mut delayed = self
+            .delayed_records(handles.iter().copied().flatten().collect())
             .await?
             .into_iter();
         let (mut records, mut grants) = (Vec::new(), grants);
@@ -269,9 +278,10 @@ impl Replica {
             let ours;
             (ours, grants) = grants.split_at(run.len());
             if run[0].is_some() {
-                kept.by_ref()
+                delayed
+                    .by_ref()
                     .take(run.len())
-                    .for_each(|it| records.extend_from_slice(&it));
+                    .for_each(|record| records.extend_from_slice(&record));
             } else {
                 self.read_log(ours, &mut records).await?;
             }
@@ -283,7 +293,7 @@ impl Replica {
         for mut run in grants.chunk_by(|a, b| a.at.offset + 1 == b.at.offset) {
             while let Some(first) = run.first() {
                 let page = match self
-                    .page(first.at, run.iter().map(|it| it.size as usize).sum())
+                    .page(first.at, run.iter().map(|grant| grant.size as usize).sum())
                     .await
                 {
                     Err(Error::Gap { .. }) => Bytes::new(),
@@ -314,10 +324,11 @@ impl Replica {
                         position: 0,
                     });
                 }
-                Seek::Time(time) => match state
-                    .segments
-                    .get(state.segments.partition_point(|it| it.last_time < time))
-                {
+                Seek::Time(time) => match state.segments.get(
+                    state
+                        .segments
+                        .partition_point(|segment| segment.last_time < time),
+                ) {
                     Some(segment) => (*segment, time),
                     None => return Ok(state.end),
                 },

@@ -1,7 +1,8 @@
-//! Retries, skips and discards a consumer group's items. Each request commits at most one such change.
+//! Retries, skips and discards a consumer group's items. Each request commits at most one such
+//! change.
 
 use {
-    super::{Host, replica::Replica},
+    super::{TopicServer, replica::Replica},
     crate::topics::{
         Error,
         state::{Letter, Operation, Outcome, Resolution, Turn},
@@ -53,10 +54,14 @@ impl Replica {
     }
 
     /// Gives the dead letters that the group has now a moment to reach their topic.
-    async fn await_burials(&self, name: &str) -> Result<(), Refusal> {
-        let latest = self.with_group(name, |_, it| it.dead().map(|it| it.token).max())?;
+    async fn await_moved_letters(&self, name: &str) -> Result<(), Refusal> {
+        let latest = self.with_group(name, |_, group| {
+            group.dead().map(|letter| letter.token).max()
+        })?;
         let is_over = |(): &()| {
-            let left = self.with_group(name, |_, it| it.dead().any(|it| Some(it.token) <= latest));
+            let left = self.with_group(name, |_, group| {
+                group.dead().any(|letter| Some(letter.token) <= latest)
+            });
             !left.unwrap_or(false)
         };
         let mut changed = self.store.changed.subscribe();
@@ -69,7 +74,7 @@ impl Replica {
     }
 }
 
-impl Host {
+impl TopicServer {
     pub(super) async fn repair(
         &self,
         replica: &Replica,
@@ -82,7 +87,9 @@ impl Host {
         if let Some(outcome) = earlier {
             return Ok(answer(outcome, repair.offset.is_none().then_some(repair)));
         }
-        let stage = replica.with_group(&group, |_, it| Some(it.standing(repair.offset?)?.stage))?;
+        let stage = replica.with_group(&group, |_, consumers| {
+            Some(consumers.standing(repair.offset?)?.stage)
+        })?;
         let operation = match (action, repair.offset, stage) {
             (Action::Skip, None, _) => return Err(Error::invalid("malformed request").into()),
             (Action::Skip, Some(offset), _) => {
@@ -102,13 +109,13 @@ impl Host {
         repair: Repair,
     ) -> Result<Answer, Refusal> {
         if repair.end.is_none() {
-            replica.await_burials(&repair.group).await?;
+            replica.await_moved_letters(&repair.group).await?;
         }
         let from = repair.from.filter(|_| repair.offset.is_some());
         let search = self
             .search_letters(replica, &repair.group, from, repair.end)
             .await?;
-        // Letters that die during the repair lie beyond this end, so it does not go on for ever.
+        // Fix the end now, so that new dead letters cannot prolong the repair for ever.
         let rest = Repair {
             from: search.rest(),
             end: Some(search.end),
@@ -117,18 +124,18 @@ impl Host {
         let (chosen, others): (Vec<_>, Vec<_>) = search
             .open
             .iter()
-            .partition(|it| repair.offset.is_none_or(|offset| offset == it.offset));
+            .partition(|open| repair.offset.is_none_or(|offset| offset == open.offset));
         if chosen.is_empty() && (repair.offset.is_some() || rest.from.is_none()) {
             return Ok(Answer::Repaired(0, rest.from.is_some().then_some(rest)));
         }
-        let records = chosen.iter().flat_map(|it| it.record.iter().copied());
+        let records = chosen.iter().flat_map(|open| open.record.iter().copied());
         let resolution = Resolution {
             group: repair.group,
-            letters: chosen.iter().map(|it| it.letter).collect(),
+            letters: chosen.iter().map(|open| open.letter).collect(),
             records: matches!(repair.action, Action::Retry).then(|| records.collect()),
             before: match from {
                 Some(_) => Letter::default(),
-                None => others.first().map_or(search.next, |it| it.letter),
+                None => others.first().map_or(search.next, |open| open.letter),
             },
         };
         let outcome = replica.execute(Some(turn), Operation::Resolve(resolution));

@@ -31,7 +31,7 @@ fn key(name: &str) -> GroupKey {
     GroupKey::new(Digest::hash(b"mosaik topic").derive(name.as_bytes()))
 }
 
-/// Merging forks would give two items the same offset.
+/// Returns the group's settings. Forks never merge, because two items would get the same offset.
 fn consensus() -> ConsensusConfig {
     ConsensusConfig {
         merge_policy: MergePolicy::Refuse,
@@ -50,10 +50,11 @@ pub(super) struct Replica {
     pub(super) node: Arc<Node>,
     pub(super) group: Group<Machine>,
     pub(super) store: Arc<Store>,
-    pub(super) sessions: parking_lot::Mutex<super::shares::Sessions>,
+    pub(super) sessions: parking_lot::Mutex<super::quotas::SessionQuota>,
     /// Held while a segment is fetched, so that many readers fetch it once.
     pub(super) repairing: Mutex<()>,
-    /// Held while a worker that had to wait claims, so that one item does not cost a command for each idle worker.
+    /// Held while a worker that had to wait claims, so that one item does not cost a command for
+    /// each idle worker.
     pub(super) waking: Mutex<()>,
 }
 
@@ -69,7 +70,7 @@ fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicRep
             && state.file_from(0).is_some()
             && !state.holders.contains(voter)
     });
-    let own = (!store.is_current() || !store.doubts.lock().is_empty()).then_some(local);
+    let own = (!store.is_current() || !store.unverified.lock().is_empty()).then_some(local);
     TopicReport {
         incomplete: others.map(|(id, _)| id).chain(own).collect(),
         ..super::report::of_topic(&state, name, wall_clock())
@@ -78,7 +79,7 @@ fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicRep
 
 impl Drop for Replica {
     fn drop(&mut self) {
-        // Dropping a topic may be what has freed the disk.
+        // Withdraw the topic's disk problem, which dropping the topic may have solved.
         self.node.disks.note(&self.name, None);
     }
 }
@@ -214,8 +215,9 @@ impl Replica {
             self.check_room()?;
             self.check_size(&operation)?;
         }
-        // If no intact copy of a segment is left, new items in it would be lost with the old ones.
-        if operation.adds_items() && self.store.doubts_open_segment() {
+        // Start a new segment if the open one may be damaged. Without an intact copy of it, new
+        // items would be lost with the old ones.
+        if operation.adds_items() && self.store.is_open_segment_unverified() {
             self.prepare(Operation::Roll).await?;
         }
         let may_miscount = self.store.state.read().may_miscount(&operation);
@@ -225,7 +227,8 @@ impl Replica {
         self.submit(Command(turn, operation).into()).await
     }
 
-    /// Executes a command that must precede a request. If that fails, the request has had no effect.
+    /// Executes a command that must precede a request. If that fails, the request has had no
+    /// effect.
     async fn prepare(&self, operation: Operation) -> Result<(), Refusal> {
         let executed = self.group.execute(Command(None, operation).into()).await;
         executed
@@ -243,7 +246,7 @@ impl Replica {
 
     /// Executes a keeper's own command, which is safe to repeat.
     pub(super) async fn commit(&self, operation: Operation) -> Result<(), Refusal> {
-        // Boxed, so that the duties of an idle topic do not carry the size of this future.
+        // Boxed, so that the tasks of an idle topic do not carry the size of this future.
         match Box::pin(self.execute(None, operation)).await? {
             Outcome::Refused(error) | Outcome::Published(_, Some(error)) => Err(error.into()),
             Outcome::Undeclared => Err(Refusal::offline("the topic's types have changed")),
@@ -251,7 +254,8 @@ impl Replica {
         }
     }
 
-    /// Runs `work` where it may block. Closing the network waits for it, so that no write follows the directory's unlocking.
+    /// Runs `work` where it may block. Closing the network waits for it, so that no write follows
+    /// the directory's unlocking.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> T + Send + 'static,

@@ -1,7 +1,7 @@
 //! Answers the requests to a topic that `admission` has let through.
 
 use {
-    super::{Host, grants, machine::wall_clock, reading::PAGE_BYTES, replica::Replica},
+    super::{TopicServer, grants, machine::wall_clock, reading::PAGE_BYTES, replica::Replica},
     crate::{
         compat::topics::encode_end,
         peer::PeerInfo,
@@ -17,7 +17,8 @@ use {
     mosaik_state::cluster::grants::Need,
 };
 
-/// Returns whether a client may send this operation at all. The servers commit the others by themselves.
+/// Returns whether a client may send this operation at all. The servers commit the others by
+/// themselves.
 fn is_well_formed(operation: &Operation) -> bool {
     match operation {
         Operation::Publish(drafts) | Operation::Append(drafts, _) => {
@@ -36,7 +37,7 @@ fn is_well_formed(operation: &Operation) -> bool {
     }
 }
 
-impl Host {
+impl TopicServer {
     async fn lease(
         replica: &Replica,
         (turn, claim, worker): (Turn, Claim, Applicant),
@@ -53,7 +54,8 @@ impl Host {
         replica.claim(turn, claim, label, is_alone).await
     }
 
-    /// A claim waits for items only if the call `is_alone`, and so holds up no other.
+    /// Executes an admitted request. A claim waits for items only if the call `is_alone`, so that
+    /// it holds up no bundle.
     pub(super) async fn answer(
         &self,
         replica: &Replica,
@@ -67,7 +69,7 @@ impl Host {
             }
             Request::Status | Request::List => Answer::Reports(vec![
                 Some(replica.report())
-                    .filter(|it| it.exists)
+                    .filter(|report| report.exists)
                     .ok_or(Error::NotFound)?,
             ]),
             Request::Seek(seek) => {
@@ -119,8 +121,8 @@ impl Host {
             }
             Request::Fetch { segment, from, len } => {
                 let known = replica.store.state.read().segment(segment);
-                let fits = known.is_some_and(|it| {
-                    from >= segment && from.saturating_add(len.into()) <= it.end.position
+                let fits = known.is_some_and(|file| {
+                    from >= segment && from.saturating_add(len.into()) <= file.end.position
                 });
                 if !fits
                     || len as usize > PAGE_BYTES
@@ -177,10 +179,10 @@ impl Host {
                     })
             )
         {
-            let doubt = if outcome.is_ok() { "" } else { "may have " };
+            let qualifier = if outcome.is_ok() { "" } else { "may have " };
             self.node.keeper.audit(
                 client,
-                format_args!("{doubt}{action} the topic {:?}", replica.name),
+                format_args!("{qualifier}{action} the topic {:?}", replica.name),
             );
         }
         let end = replica.store.state.read().sessions.end_before(&turn);
@@ -190,8 +192,9 @@ impl Host {
         ))
     }
 
-    /// New limits could remove items, which takes the right to manage the topic. Before the first item, a publisher
-    /// may state them too, so that it does not matter whether a worker has started first.
+    /// Returns whether `client` may set the topic's limits. That needs the right to manage, because
+    /// limits can remove items. Before the first item, a publisher may set them too, in case a
+    /// worker has created the topic.
     async fn may_limit(&self, replica: &Replica, client: &PeerInfo) -> bool {
         let name = &replica.name;
         let is_fresh = root(name) == name && replica.store.state.read().is_fresh();
@@ -200,6 +203,7 @@ impl Host {
             && self.authorize(name, need, client).await.is_ok()
     }
 
+    /// Answers a handshake: checks the declared rules, and creates the topic if asked to.
     async fn hello(
         &self,
         replica: &Replica,
@@ -224,7 +228,8 @@ impl Host {
                            `mosaik topic configure` (`Topic::configure`)";
                 return Err(Error::NotAllowed(why.to_owned()).into());
             }
-            // Whoever creates a topic sets its limits, except for those of dead letters.
+            // Ignore the declared limits unless the client may set them. A topic's creator always
+            // may, except for a topic of dead letters.
             if (exists || root(&replica.name) != replica.name)
                 && settings.or(&declared) != settings
                 && !self.may_limit(replica, client).await

@@ -1,7 +1,7 @@
 //! Checks a client's tickets against a topic's own access rules.
 
 use {
-    super::{Host, replica::Replica},
+    super::{TopicServer, replica::Replica},
     crate::{
         peer::PeerInfo,
         tickets::Policy,
@@ -16,7 +16,7 @@ use {
     std::collections::BTreeSet,
 };
 
-impl Host {
+impl TopicServer {
     fn policy(&self, signature: &Digest) -> Result<&Policy, Error> {
         if !self.node.keeper.is_gated() {
             return Err(wire::unguarded("the server"));
@@ -58,7 +58,7 @@ impl Host {
                 let Err(to_publish) = self.check_tickets(&rules.publishers, client).await else {
                     return Ok(());
                 };
-                // A greeting does not say which operation follows, so the refusal explains both.
+                // A handshake does not say which operation follows, so the refusal explains both.
                 self.check_tickets(&rules.readers_and_workers().0, client)
                     .await
                     .map_err(|to_read| match (to_publish.error(), to_read.error()) {
@@ -92,7 +92,8 @@ impl Host {
         if let Some(rules) = &rules
             && let Err(refusal) = Box::pin(self.check_rules(rules, need, client)).await
         {
-            // Keepers have the files anyway, and can so replace rules that nobody meets.
+            // Admit keepers regardless. They have the files anyway, and can then replace rules that
+            // no client meets.
             let keeper = &self.node.keeper;
             if !keeper.is_gated()
                 || admit_client(&self.node.discovery, &keeper.rule, client)
@@ -111,7 +112,7 @@ impl Host {
         let has_workers = settings
             .rules
             .as_ref()
-            .is_some_and(|it| !it.readers_and_workers().1.is_empty());
+            .is_some_and(|rules| !rules.readers_and_workers().1.is_empty());
         if has_workers && !self.node.keeper.state.borrow().is_upgraded() {
             return Err(Error::invalid(
                 "a rule for workers needs every server to run mosaik 0.7.0 or later",
@@ -121,7 +122,7 @@ impl Host {
             .rules
             .iter()
             .flat_map(Rules::all)
-            .try_for_each(|it| self.policy(it).map(drop))
+            .try_for_each(|signature| self.policy(signature).map(drop))
     }
 
     pub(super) async fn check_creation(

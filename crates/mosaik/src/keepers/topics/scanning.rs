@@ -15,7 +15,8 @@ use {
 pub(super) const MAX_PAGES: usize = 16;
 
 impl Replica {
-    /// Returns a group's next items after `from`, or after its window. If a failure ends the scan, the items before that come too.
+    /// Returns a group's next items after `from`, or after its window. If a failure ends the scan,
+    /// the items before that come too.
     pub(super) async fn scan(&self, name: &str, from: Option<Reach>) -> (Scan, Result<(), Error>) {
         let group = self.store.state.read().groups.get(name).map(|group| {
             let from = from.unwrap_or(group.reach());
@@ -53,11 +54,11 @@ impl Replica {
             Listed::Due { offset, .. } => Some(*offset),
             Listed::Log { .. } => None,
         });
-        let mut records = self.kept(handles.collect()).await?.into_iter();
+        let mut records = self.delayed_records(handles.collect()).await?.into_iter();
         items.retain(|item| {
             matches!(item, Listed::Log { .. })
                 || records.next().is_some_and(|bytes| {
-                    Record::decode(&bytes).is_some_and(|it| filter.selects(it.key))
+                    Record::decode(&bytes).is_some_and(|record| filter.selects(record.key))
                 })
         });
         Ok(())
@@ -83,7 +84,8 @@ impl Replica {
                 continue;
             }
             if is_at_end {
-                // A keeper that is cut off must not say that there are no new items.
+                // Confirm the majority, so that a keeper that is cut off does not report an idle
+                // topic.
                 self.refresh().await?;
             }
             let (at, page) = match self.page(next, PAGE_BYTES).await {
@@ -93,7 +95,7 @@ impl Replica {
                 Err(error) => return Err(error.into()),
             };
             next = at;
-            for record in Record::all(&page).take_while(|it| it.offset < end) {
+            for record in Record::all(&page).take_while(|record| record.offset < end) {
                 if filter.selects(record.key) {
                     let from = (next.position - at.position) as usize;
                     records.extend_from_slice(&page[from..from + record.size()]);

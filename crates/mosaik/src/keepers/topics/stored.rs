@@ -39,7 +39,10 @@ pub(crate) fn missing_items(
         let mut runs: Vec<(u64, Range<u64>)> = Vec::new();
         for segment in &saved {
             // Later items in a damaged segment cannot be verified either.
-            let Some(end) = state.segment(segment.id()).map(|it| it.end.offset) else {
+            let Some(end) = state
+                .segment(segment.id())
+                .map(|current| current.end.offset)
+            else {
                 continue;
             };
             match runs.last_mut() {

@@ -31,7 +31,8 @@ pub(super) struct Notes {
 
 #[derive(Default)]
 pub(crate) struct Copies {
-    /// The groups whose history was on disk at the start, and still is. The registry must know them, or keepers could found them again.
+    /// The groups whose history was on disk at the start, and still is. The registry must know
+    /// them, or keepers could found them again.
     pub(super) stored: Mutex<BTreeSet<GroupId>>,
     pub(super) notes: Mutex<Notes>,
     saving: tokio::sync::Mutex<()>,
@@ -64,11 +65,14 @@ impl Notes {
         )
     }
 
-    /// A keeper that has lost the file must not take its copies for dropped ones.
+    /// Rebuilds the notes from the stored registry, so that a keeper that has lost the file does
+    /// not take its copies for dropped ones.
     fn rebuild(store: &mut DiskStore) -> io::Result<Self> {
         let objects = stored_registry(store)?.directory.objects.into_iter();
         let notes = Self {
-            groups: objects.map(|(id, it)| (id, (0, it.generation))).collect(),
+            groups: objects
+                .map(|(id, object)| (id, (0, object.generation)))
+                .collect(),
             needs_scrub: false,
         };
         if let Err(error) = notes.write(store) {
@@ -78,7 +82,8 @@ impl Notes {
     }
 }
 
-/// Applies a keeper's stored revocations before it admits any peer. A server that has lost its credentials option must not open its data to all nodes.
+/// Applies a keeper's stored revocations before it admits any peer. Fails if there are grants but
+/// no credentials, because the data would then be open to all nodes.
 async fn load_grants(settings: &Settings, mut store: DiskStore) -> Result<(), Error> {
     // A registry that cannot be read fails later, with its cause.
     let grants =
@@ -141,7 +146,8 @@ impl Copies {
             .map_or(Generation::ADOPTED, |(_, generation)| generation)
     }
 
-    /// Without a data directory, a copy ends with its member.
+    /// Forgets the closed groups of a node without a data directory, where a copy ends with its
+    /// member.
     pub(super) fn forget_closed(&self, groups: &Groups) {
         if !self.is_durable {
             self.notes
@@ -157,7 +163,7 @@ impl Copies {
         groups: &Groups,
         change: impl FnOnce(&mut Notes),
     ) -> io::Result<()> {
-        let _turn = self.saving.lock().await;
+        let _permit = self.saving.lock().await;
         let mut notes = self.notes.lock().clone();
         change(&mut notes);
         if self.is_durable && notes != *self.notes.lock() {

@@ -1,8 +1,10 @@
 //! Plays a node's [`Role`] in all of its groups (ADR 32).
 //!
-//! The `client` finds servers and sends them requests. The `server` replicates the `registry`, and steers the node's groups by its state.
-//! `wire` has the messages between the two, and `copies` records which generation of each object this node stores.
-//! The rules are in `mosaik_state`. Topics, collections and administration are answered in higher layers; see `docs/internals/servers.md`.
+//! The `client` finds servers and sends them requests. The `server` replicates the `registry`, and
+//! steers the node's groups by its state. `wire` has the messages between the two, and `copies`
+//! records which generation of each object this node stores. The rules are in `mosaik_state`.
+//! Topics, collections and administration are answered in higher layers; see
+//! `docs/internals/servers.md`.
 
 pub(crate) mod client;
 mod copies;
@@ -17,7 +19,7 @@ use {
     super::inspect::Inspector,
     crate::{
         compat::Features,
-        groups::{Groups, Overview, patrol::Scope},
+        groups::{Groups, Overview, sweep::Scope},
         peer::Ticket,
     },
     core::time::Duration,

@@ -12,11 +12,13 @@ use {
 pub struct KeepersOverview {
     /// The keepers, and the running nodes that could be added.
     pub nodes: Vec<KeeperNode>,
-    /// The groups that are recorded or open on this keeper, and those of known nodes without a role.
+    /// The groups that are recorded or open on this keeper, and those of known nodes without a
+    /// role.
     pub groups: Vec<KeptGroup>,
     /// Why the registry is unavailable, in which case the lists may be outdated.
     pub problem: Option<String>,
-    /// Whether the problem is that running keepers refuse this one, so that a recovery would fork the registry.
+    /// Whether the problem is that running keepers refuse this one, so that a recovery would fork
+    /// the registry.
     pub is_refused: bool,
     /// The cluster's id, once the keeper has joined one.
     #[serde(default)]

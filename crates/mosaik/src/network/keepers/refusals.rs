@@ -41,7 +41,8 @@ pub(crate) fn unguarded(who: &str) -> Refusal {
     )
 }
 
-/// Explains a call from a node that the server does not admit to the network. A new ticket may be on its way, so this is not final.
+/// Explains a call from a node that the server does not admit to the network. A new ticket may be
+/// on its way, so this is not final.
 pub(super) fn not_admitted<F>(error: &CallError<F>) -> Option<Refusal> {
     matches!(error, CallError::Rejected(close) if NotAllowed == *close).then(|| {
         Refusal::unavailable(
@@ -77,7 +78,8 @@ impl<E> From<Refused> for request::Refusal<E> {
     }
 }
 
-/// Raises or withdraws a problem. A final refusal is raised at once, and any other when it has lasted.
+/// Raises or withdraws a problem. A final refusal is raised at once, and any other when it has
+/// lasted.
 pub(super) fn show(group: &Overview, kind: &'static str, is_error: bool, refusal: Option<Refusal>) {
     let Some(mut troubled) = group.shared.kept.as_ref().map(|kept| kept.troubled.lock()) else {
         return;

@@ -3,7 +3,7 @@
 use {
     crate::groups::{
         ApplyContext, ConsensusConfig, GroupConfig, LogReplaySync, MergePolicy, StateMachine,
-        patrol::Changes, replay,
+        replay, sweep::Changes,
     },
     mosaik_primitives::Digest,
     mosaik_storage::DiskStore,
@@ -14,7 +14,8 @@ use {
 pub(super) const NAME: &str = "mosaik.keepers";
 pub(super) use mosaik_state::cluster::registry::{Command, MAX_GROUPS, State};
 
-/// Two registries have different keepers, and only an operator can choose between them.
+/// Returns the registry's settings. Forks never merge, because they have different keepers, and
+/// only an operator can choose between them.
 pub(super) fn consensus() -> ConsensusConfig {
     ConsensusConfig {
         merge_policy: MergePolicy::Refuse,
@@ -60,17 +61,17 @@ fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
         | Command::Record { group, .. }
         | Command::Keep { group, .. }
         | Command::Bind { group, .. } => Some(*group),
-        // No duty acts on a later time of use.
+        // Note no change, because no background task reacts to a time of use.
         Command::Touch(_) => {
             state.apply(command, now);
             return;
         }
         _ => None,
     };
-    // A description may displace an unwritten object.
+    // Count the other objects, to notice if a new description has evicted one.
     let others = |state: &State| {
         let objects = &state.directory.objects;
-        objects.len() - usize::from(group.is_some_and(|it| objects.contains_key(&it)))
+        objects.len() - usize::from(group.is_some_and(|id| objects.contains_key(&id)))
     };
     let before = others(state);
     state.apply(command, now);
@@ -78,10 +79,10 @@ fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
         return changes.note_all();
     };
     let object = state.directory.objects.get(&group);
-    let namesakes = object
+    let same_name = object
         .into_iter()
-        .flat_map(|it| state.directory.named(&it.name));
-    changes.note(namesakes.map(|(id, _)| id).chain([group]));
+        .flat_map(|object| state.directory.named(&object.name));
+    changes.note(same_name.map(|(id, _)| id).chain([group]));
 }
 
 impl Registry {
@@ -178,12 +179,17 @@ mod tests {
             registry.start_over();
             registry.restore(&mut &saved[..]).unwrap();
             let now = registry.state.borrow();
-            assert!(before.origins.iter().all(|(id, it)| now.origins[id] == *it));
+            assert!(
+                before
+                    .origins
+                    .iter()
+                    .all(|(id, origin)| now.origins[id] == *origin)
+            );
             assert!(
                 before
                     .descriptions
                     .iter()
-                    .all(|(id, it)| now.descriptions[id] == *it)
+                    .all(|(id, description)| now.descriptions[id] == *description)
             );
             assert!(
                 before

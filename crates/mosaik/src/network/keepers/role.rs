@@ -14,29 +14,33 @@ use {
 
 pub(super) use mosaik_state::cluster::registry::MAX_KEEPERS;
 
-/// A node's part in all of its groups and collections. Parses from `client`, `server:3`, `keeper:3` and `adopting:3`.
+/// A node's part in all of its groups and collections. Parses from `client`, `server:3`, `keeper:3`
+/// and `adopting:3`.
 ///
 /// Under a role, `min_voters` and `max_voters` have no effect, although they remain part of ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Role {
-    /// Reads and writes, but founds no group and gains no vote. A vote from before the node took this
-    /// role lasts until all keepers vote.
+    /// Reads and writes, but founds no group and gains no vote. A vote from before the node took
+    /// this role lasts until all keepers vote.
     Client,
-    /// Votes in every group that the node opens. Needs a data directory. Only an operator replaces such a node.
+    /// Votes in every group that the node opens. Needs a data directory. Only an operator replaces
+    /// such a node.
     Keeper {
         /// The number of keepers, from 1 to 15. All of them must be present at the first start.
         of: u32,
     },
-    /// A keeper that takes over existing groups and founds none, for as long as data may exist on nodes
-    /// that have no role yet.
+    /// A keeper that takes over existing groups and founds none, for as long as data may exist on
+    /// nodes that have no role yet.
     Adopting {
         /// The number of keepers.
         of: u32,
     },
-    /// A keeper in a cluster that repairs itself. Servers beyond `copies` are spares, and take the votes of those that are missing, stopping or retired.
+    /// A keeper in a cluster that repairs itself. Servers beyond `copies` are spares, and take the
+    /// votes of those that are missing, stopping or retired.
     ///
-    /// Beyond one machine, the node needs a [rule for keepers](crate::network::NetworkBuilder::require_keeper_ticket), or
+    /// Beyond one machine, the node needs a [rule for
+    /// keepers](crate::network::NetworkBuilder::require_keeper_ticket), or
     /// [`allow_any_server`](crate::network::NetworkBuilder::allow_any_server).
     Server {
         /// The number of servers that vote, from 1 to 15. The first start needs exactly that many.
@@ -83,7 +87,8 @@ impl Role {
         }
     }
 
-    /// Returns the tickets that show this role to peers, and prove nothing. To 0.7.0, `server:N` looks like `keeper:N`.
+    /// Returns the tickets that show this role to peers, and prove nothing. To 0.7.0, `server:N`
+    /// looks like `keeper:N`.
     pub(super) fn adverts(self) -> Vec<Ticket> {
         let advert = |class, role: Self| Ticket::new(class, role.to_string().into());
         match self.copies() {
@@ -141,7 +146,8 @@ pub(crate) struct Settings {
     pub(crate) cluster: Option<super::ClusterId>,
     pub(crate) pinned: Option<BTreeSet<PeerId>>,
     pub(crate) access: Option<Arc<Access>>,
-    /// Whether this process has made up the network's name, so that there are no other keepers to wait for.
+    /// Whether this process has made up the network's name, so that there are no other keepers to
+    /// wait for.
     pub(crate) is_first: bool,
     pub(crate) offsite: Option<tokio::sync::watch::Receiver<super::offsite::Offsite>>,
     pub(crate) allows_any_server: bool,
@@ -150,7 +156,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// `is_gated` means that the network requires tickets.
+    /// Checks that the role and the other settings fit together. `is_gated` means that the network
+    /// requires tickets.
     pub(crate) fn validate(&self, has_data_dir: bool, is_gated: bool) -> Result<(), RoleError> {
         let has_rule = self.has_rule();
         let why = match self.role.map(Role::validate).transpose()? {
@@ -172,7 +179,8 @@ impl Settings {
         Err(RoleError(why.to_owned()))
     }
 
-    /// `is_exposed` means that nodes on other machines can reach this one.
+    /// Checks the settings of `server:N`. `is_exposed` means that nodes on other machines can reach
+    /// this one.
     pub(crate) fn validate_repairs(&self, is_exposed: bool) -> Result<(), RoleError> {
         let why = match (self.role.and_then(Role::copies), self.replace_after) {
             (None, Some(_)) => {
@@ -197,17 +205,18 @@ impl Settings {
         rules.extend(
             self.access
                 .as_ref()
-                .map(|it| it.validator(Required::Server)),
+                .map(|access| access.validator(Required::Server)),
         );
         rules.extend(self.pinned.clone().map(|ids| Arc::new(Pinned(ids)) as _));
         rules
     }
 
-    /// Returns whether only certain nodes count as keepers. Credentials that only report do not see to that.
+    /// Returns whether only certain nodes count as keepers. Credentials ensure that only if they
+    /// are enforced.
     pub(super) fn has_rule(&self) -> bool {
         !self.validators.0.is_empty()
             || self.pinned.is_some()
-            || self.access.as_ref().is_some_and(|it| it.enforces())
+            || self.access.as_ref().is_some_and(|access| access.enforces())
     }
 }
 

@@ -104,7 +104,8 @@ pub(crate) struct Named {
     pub(crate) voters: (u32, u32),
     pub(crate) is_unwritten: bool,
     pub(crate) is_closed: bool,
-    /// Whether only readers have opened the collection, so that its types must not guide this client.
+    /// Whether only readers have opened the collection, so that its types must not guide this
+    /// client.
     #[serde(default)]
     pub(crate) is_tentative: bool,
 }

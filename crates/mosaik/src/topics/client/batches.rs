@@ -49,7 +49,7 @@ pub(super) async fn gather<T, R>(
     let (mut bytes, mut batch) = (size(&first.0), vec![first]);
     while batch.len() < MAX_BATCH && bytes < MAX_ITEM_BYTES {
         if queue.is_empty() {
-            // The callers that the last batch has answered are about to call again.
+            // Yield, so that the callers of the last batch can join this one.
             tokio::task::yield_now().await;
         }
         let Ok(next) = queue.try_recv() else { break };

@@ -55,7 +55,8 @@ const TIMING: Timing = Timing {
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long requests fail before that is a problem.
 const PROBLEM_DELAY: Duration = Duration::from_secs(4);
-/// How long a problem is reported after it last occurred. An idle handle cannot tell whether it has ended.
+/// How long a problem is reported after it last occurred. An idle handle cannot tell whether it has
+/// ended.
 const PROBLEM_LIFETIME: Duration = Duration::from_secs(75);
 
 const ABSENT: &str =
@@ -64,7 +65,7 @@ const SILENT: &str = "no server answers";
 
 /// Everything that identifies a topic and reaches its keepers.
 #[derive(Clone)]
-pub(super) struct Target {
+pub(super) struct TopicRef {
     pub(super) name: String,
     pub(super) declared: Settings,
     pub(super) timeout: Duration,
@@ -77,7 +78,7 @@ pub(super) struct Target {
     locator: Arc<Locator>,
 }
 
-impl Target {
+impl TopicRef {
     pub(super) fn new(network: &Network, name: &str, declared: Settings) -> Self {
         Self {
             name: name.to_owned(),
@@ -102,7 +103,7 @@ impl Target {
         let connection = Arc::new(Connection {
             target: self.clone(),
             may_create: create,
-            has_greeted: false.into(),
+            has_connected: false.into(),
             may_bundle: false.into(),
             server: Mutex::default(),
             version: AtomicU64::new(0),
@@ -111,7 +112,7 @@ impl Target {
             failing: Mutex::default(),
             unreadable: Mutex::default(),
         });
-        // A guest's mistakes are no problem of this node.
+        // Leave a guest's problems out of this node's report.
         if !self.is_for_guest {
             self.discovery.links().probes().add(&connection);
         }
@@ -120,11 +121,13 @@ impl Target {
 }
 
 pub(super) struct Connection {
-    pub(super) target: Target,
-    /// Applies only at first contact, so that a running program does not bring a deleted topic back.
+    pub(super) target: TopicRef,
+    /// Whether the first handshake may create the topic. Later ones never do, so that a running
+    /// program does not bring a deleted topic back.
     may_create: bool,
-    has_greeted: AtomicBool,
-    /// Whether the latest request was executed by the leader, so that the next is unlikely to hold up a bundle.
+    has_connected: AtomicBool,
+    /// Whether the latest request was executed by the leader, so that the next is unlikely to hold
+    /// up a bundle.
     may_bundle: AtomicBool,
     /// The keeper in use, and when it was chosen.
     server: Mutex<Option<(PeerId, Instant)>>,
@@ -142,8 +145,8 @@ pub(super) fn unexpected() -> Error {
 }
 
 impl Connection {
-    pub(super) fn has_greeted(&self) -> bool {
-        self.has_greeted.load(Relaxed)
+    pub(super) fn has_connected(&self) -> bool {
+        self.has_connected.load(Relaxed)
     }
 
     pub(super) fn note_unreadable(&self, group: &str, offset: u64) {
@@ -162,20 +165,22 @@ impl Connection {
         self.history.lock().resets
     }
 
-    /// Returns the [mark](history_mark) of the topic's data, with the number of [`resets`](Self::resets).
+    /// Returns the [mark](history_mark) of the topic's data, with the number of
+    /// [`resets`](Self::resets).
     pub(super) fn history(&self) -> (u64, u64) {
         let history = *self.history.lock();
         (history_mark(history.stamp), history.resets)
     }
 
-    /// With `resets`, the request fails as `Stale` if it refers to data that has been replaced since.
+    /// Sends a request once. With `resets`, it fails as `Stale` if the topic has been restored or
+    /// replaced since.
     async fn ask(
         &self,
         server: PeerId,
         request: Request,
         resets: Option<u64>,
     ) -> Result<Reply, Refusal> {
-        let Target {
+        let TopicRef {
             name,
             multiplexer,
             locator,
@@ -193,7 +198,8 @@ impl Connection {
         let is_bundled = request.fits_a_bundle() && self.may_bundle.load(Relaxed);
         let call = Call {
             topic: name.clone(),
-            // Other data may have other types under the same version.
+            // A handshake always asks for the types, because a restored topic may have others under
+            // the same version.
             types: if is_handshake {
                 handshake_types(self.target.is_worker)
             } else {
@@ -262,7 +268,7 @@ impl Connection {
         let Located { answers, foreign } = located.await;
         match (foreign, answers.into_iter().next()) {
             (Some(refusal), _) if refusal.is_denial() => Err(refusal.into()),
-            (Some(refusal), _) if refusal.is_final() && !self.has_greeted() => {
+            (Some(refusal), _) if refusal.is_final() && !self.has_connected() => {
                 Err(Error::Unavailable(refusal.to_string()).into())
             }
             // A handle that has been served waits for its cluster's return.
@@ -274,7 +280,7 @@ impl Connection {
 
     /// Chooses a server, and has the topic created at first contact.
     async fn handshake(&self, avoided: Option<PeerId>, limit: Duration) -> Result<PeerId, Refusal> {
-        let Target {
+        let TopicRef {
             name,
             declared,
             locator,
@@ -285,8 +291,9 @@ impl Connection {
         if declared.is_protected() && !locator.has_rule() {
             return Err(wire::unguarded("this client").into());
         }
-        // A running program keeps working when an operator changes the topic's rules.
-        let is_first = !self.has_greeted();
+        // Declare the settings only at first contact, so that a running program keeps working when
+        // an operator changes the rules.
+        let is_first = !self.has_connected();
         let hello = Request::Hello {
             declared: if is_first {
                 declared.clone()
@@ -296,7 +303,7 @@ impl Connection {
             create: is_first && self.may_create,
         };
         let (server, reply) = self.ask_all(&hello, avoided, limit).await?;
-        self.has_greeted.store(true, Relaxed);
+        self.has_connected.store(true, Relaxed);
         if let Answer::Settings(actual) = reply.answer
             && is_first
             && self.may_create
@@ -320,7 +327,8 @@ impl Connection {
         self.request_unless_reset(None, request).await
     }
 
-    /// Sends a request that has offsets or tokens from after this number of [`resets`](Self::resets).
+    /// Sends a request, with retries. It fails as `Stale` if [`resets`](Self::resets) differs from
+    /// the given count, because its offsets and tokens are then invalid.
     #[mosaik_macros::precompiled]
     pub(super) async fn request_unless_reset(
         &self,
@@ -355,7 +363,7 @@ impl Connection {
             Ok(Answer::Done(Outcome::Refused(refusal), _)) => Err(refusal.into()),
             Ok(Answer::Done(Outcome::Moved(next), _)) => Err(Error::Conflict { next }),
             Ok(Answer::Done(Outcome::OtherFilter(theirs), _)) => Err(Error::OtherFilter(
-                theirs.map_or_else(|| "all items".to_owned(), |it| it.to_string()),
+                theirs.map_or_else(|| "all items".to_owned(), |filter| filter.to_string()),
             )),
             outcome => Ok(outcome?),
         }
@@ -383,7 +391,7 @@ struct TopicRoute<'a> {
     resets: Option<u64>,
     /// The server of the previous attempt.
     tried: Option<PeerId>,
-    /// A listing names no topic, and serves as its own handshake.
+    /// The answer to a listing, which names no topic and so serves as its own handshake.
     listed: Option<Answer>,
     log_after: Duration,
 }

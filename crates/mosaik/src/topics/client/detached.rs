@@ -63,7 +63,8 @@ impl TopicLease {
         connection: &Connection,
         verdicts: &Verdicts,
     ) -> Result<(), Error> {
-        // This node may not have heard of the data in which the lease was granted.
+        // Refresh the stamp, because the lease may be from a later epoch or generation than this
+        // node has seen.
         if connection.history().0 != self.history {
             connection.request(Request::Status).await?;
         }
@@ -78,7 +79,7 @@ impl TopicLease {
             },
             Action::Done => Verdict::Ack,
             Action::Retry(delay, why) => {
-                error = why.map(|it| clip(&it, MAX_REASON_BYTES).to_owned());
+                error = why.map(|why| clip(&why, MAX_REASON_BYTES).to_owned());
                 Verdict::Retry {
                     delay_ms: delay.map_or(self.backoff_ms, millis),
                 }

@@ -20,7 +20,7 @@ pub(super) struct Held<T> {
 
 impl<T: Send + 'static> Held<T> {
     pub(super) fn new(jobs: VecDeque<Job<T>>, verdicts: Verdicts, tasks: &Tasks) -> Self {
-        let lease = jobs.front().map(|it| (it.lease.asked, it.lease.length));
+        let lease = jobs.front().map(|job| (job.lease.asked, job.lease.length));
         let (count, jobs) = (jobs.len(), Arc::new(Mutex::new(jobs)));
         let (alive, dropped) = oneshot::channel();
         if let Some((asked, length)) = lease {
@@ -28,7 +28,7 @@ impl<T: Send + 'static> Held<T> {
             tasks.spawn_cleanup(async move {
                 let waited = async {
                     sleep(parking_time(length)).await;
-                    // Otherwise, the call that claimed the jobs was cancelled.
+                    // If no job has been taken, the call that claimed them was cancelled.
                     let is_working = jobs.lock().len() < count;
                     if is_working {
                         sleep((length / 2).saturating_sub(asked.elapsed())).await;
@@ -42,7 +42,8 @@ impl<T: Send + 'static> Held<T> {
                 let unstarted = core::mem::take(&mut *jobs.lock());
                 if !unstarted.is_empty() {
                     drop(unstarted);
-                    // A closing node waits for this. If the verdicts are lost, the leases end by themselves.
+                    // A closing node waits for this. If the verdicts are lost, the leases end by
+                    // themselves.
                     drop(batches::submit(&verdicts, Ok(None)).await);
                 }
             });
@@ -55,7 +56,7 @@ impl<T: Send + 'static> Held<T> {
 
     /// Returns the next job whose lease has not ended.
     pub(super) fn pop(&self) -> Option<Job<T>> {
-        // After a pause of the process, this may run before the task.
+        // After a pause of the process, expired jobs may still be queued; skip them.
         core::iter::from_fn(|| self.jobs.lock().pop_front())
             .find(|job| job.lease.asked.elapsed() < job.lease.length)
     }

@@ -47,11 +47,11 @@ impl Extras {
     fn of(note: &[u8]) -> Self {
         let Note { origin, annex } = Note::decode(note);
         Self {
-            dead_letter: origin.map(|it| DeadLetter {
-                group: it.group.to_owned(),
-                offset: it.offset,
-                deliveries: it.deliveries,
-                reason: it.reason.to_owned(),
+            dead_letter: origin.map(|origin| DeadLetter {
+                group: origin.group.to_owned(),
+                offset: origin.offset,
+                deliveries: origin.deliveries,
+                reason: origin.reason.to_owned(),
             }),
             due_ms: annex.due,
             headers: annex.headers.0.into(),
@@ -102,23 +102,26 @@ impl<T> Item<T> {
         self.extras.as_ref()?.dead_letter.as_ref()
     }
 
-    /// Returns when a [delayed](super::publish::Publish::after) item is due. Readers get it before that time, and even if
-    /// it has been cancelled.
+    /// Returns when a [delayed](super::publish::Publish::after) item is due. Readers get it before
+    /// that time, and even if it has been cancelled.
     ///
-    /// Call this as `Item::due(&item)`, also for a job. As a method, it would hide one of `T` with the same name.
+    /// Call this as `Item::due(&item)`, also for a job. As a method, it would hide one of `T` with
+    /// the same name.
     pub fn due(item: &Self) -> Option<SystemTime> {
         item.extras.as_ref()?.due_ms.map(system_time)
     }
 
-    /// Returns the names and values of an item's headers. Like [`due`](Self::due), this is not a method.
+    /// Returns the names and values of an item's headers. Like [`due`](Self::due), this is not a
+    /// method.
     pub fn headers(item: &Self) -> impl Iterator<Item = (&str, &str)> {
-        decode_headers(item.extras.as_ref().map_or(&[], |it| &it.headers))
+        decode_headers(item.extras.as_ref().map_or(&[], |extras| &extras.headers))
     }
 
-    /// Returns the value of a header. The case of `name` does not matter. Like [`due`](Self::due), this is not a method.
+    /// Returns the value of a header. The case of `name` does not matter. Like [`due`](Self::due),
+    /// this is not a method.
     pub fn header<'a>(item: &'a Self, name: &str) -> Option<&'a str> {
-        let found = Self::headers(item).find(|it| it.0.eq_ignore_ascii_case(name));
-        found.map(|it| it.1)
+        let found = Self::headers(item).find(|header| header.0.eq_ignore_ascii_case(name));
+        found.map(|header| header.1)
     }
 }
 

@@ -18,7 +18,8 @@ use {
     tokio::{sync::mpsc, time::Instant},
 };
 
-/// Without a settlement, a request only waits for the earlier ones. The number is that of its lease's `resets`.
+/// The queue of settlements, each with its lease's `resets`. `None` only waits for the earlier
+/// entries.
 pub(super) type Verdicts = mpsc::Sender<Queued<Option<(u64, Settlement)>, ()>>;
 
 #[mosaik_macros::precompiled]
@@ -28,11 +29,12 @@ pub(super) async fn report(
     mut queue: mpsc::Receiver<Queued<Option<(u64, Settlement)>, ()>>,
 ) {
     while let Some(batch) = batches::gather(&mut queue, |_| MAX_REASON_BYTES).await {
-        let (batch, waits): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.0.is_some());
+        let (batch, waits): (Vec<_>, Vec<_>) =
+            batch.into_iter().partition(|request| request.0.is_some());
         let resets = *session.resets.insert(session.connection.resets());
         let (batch, lost): (Vec<_>, Vec<_>) = batch
             .into_iter()
-            .partition(|it| it.0.as_ref().is_some_and(|(then, _)| *then == resets));
+            .partition(|request| request.0.as_ref().is_some_and(|(then, _)| *then == resets));
         for request in lost {
             request.answer(Err(Error::Stale));
         }
@@ -40,7 +42,7 @@ pub(super) async fn report(
             group.clone(),
             batch
                 .iter()
-                .filter_map(|it| Some(it.0.clone()?.1))
+                .filter_map(|request| Some(request.0.clone()?.1))
                 .collect(),
         );
         let outcome = if batch.is_empty() {
@@ -65,7 +67,7 @@ pub(super) struct Lease {
     pub(super) verdicts: Verdicts,
     pub(super) offset: u64,
     pub(super) token: u64,
-    /// The lease is lost when the topic is restored or replaced.
+    /// The connection's count of resets at the claim. The lease is lost when that changes.
     pub(super) resets: u64,
     pub(super) deliveries: u32,
     pub(super) length: Duration,
@@ -123,10 +125,11 @@ pub(super) fn rejection(mut why: String) -> Verdict {
     Verdict::Reject(why)
 }
 
-/// An item that is leased to this worker. Dereferences to the [`Item`]. Dropping a job is like [`retry`](Self::retry).
+/// An item that is leased to this worker. Dereferences to the [`Item`]. Dropping a job is like
+/// [`retry`](Self::retry).
 ///
-/// Each method sends its verdict at once, and its future resolves when the servers have committed the verdict. It
-/// fails with [`Error::Stale`] if the lease has ended.
+/// Each method sends its verdict at once, and its future resolves when the servers have committed
+/// the verdict. It fails with [`Error::Stale`] if the lease has ended.
 ///
 /// # Cancel safety
 /// Dropping a future does not withdraw the verdict.
@@ -164,8 +167,9 @@ impl<T> Job<T> {
         self.lease.asked
     }
 
-    /// Says why this attempt fails, if the job then ends with [`retry`](Self::retry), [`retry_after`](Self::retry_after) or
-    /// a drop. [`Topic::pending`](super::Topic::pending) and a dead letter show the first 512 bytes of the text.
+    /// Says why this attempt fails, if the job then ends with [`retry`](Self::retry),
+    /// [`retry_after`](Self::retry_after) or a drop. [`Topic::pending`](super::Topic::pending) and
+    /// a dead letter show the first 512 bytes of the text.
     pub fn with_error(mut self, error: impl Display) -> Self {
         self.lease.error = Some(clip(&error.to_string(), MAX_REASON_BYTES).to_owned());
         self
@@ -182,7 +186,8 @@ impl<T> Job<T> {
         self.done()
     }
 
-    /// Has the item delivered again after the worker's backoff. After its last attempt, it becomes a dead letter.
+    /// Has the item delivered again after the worker's backoff. After its last attempt, it becomes
+    /// a dead letter.
     pub fn retry(self) -> impl Future<Output = Result<(), Error>> + Send {
         self.lease.end(None)
     }

@@ -29,13 +29,14 @@ use {
         network::Network,
         util::{impl_debug, inspection::report::TopicReport},
     },
-    connection::{Target, unexpected},
+    connection::{TopicRef, unexpected},
     core::{marker::PhantomData, ops::Range, time::Duration},
     mosaik_primitives::Datum,
     std::sync::Arc,
 };
 
-/// Opens the handles of a topic with items of the type `T`, and manages it. [`topic!`](crate::topic) declares one.
+/// Opens the handles of a topic with items of the type `T`, and manages it.
+/// [`topic!`](crate::topic) declares one.
 ///
 /// ```
 #[doc = crate::util::example!(server)]
@@ -55,7 +56,7 @@ use {
 ///
 /// # Cancel safety
 /// A change that is cancelled may still take effect.
-pub struct Topic<T>(Target, PhantomData<fn(T) -> T>);
+pub struct Topic<T>(TopicRef, PhantomData<fn(T) -> T>);
 
 impl_debug! { [T] Topic<T> { name: .name(), .. } }
 
@@ -65,7 +66,7 @@ impl<T> Clone for Topic<T> {
     }
 }
 
-async fn reports(target: &Target, request: Request) -> Result<Vec<TopicReport>, Error> {
+async fn reports(target: &TopicRef, request: Request) -> Result<Vec<TopicReport>, Error> {
     match target.connect(false).request(request).await? {
         Answer::Reports(topics) => Ok(topics),
         Answer::Topics(topics) => Ok(released::to_reports(&topics)),
@@ -102,7 +103,8 @@ impl<T: Datum> Topic<T> {
 }
 
 impl Topic<Value> {
-    /// Gives the items this shape. Handles then declare, check and convert types as those of a Rust type do.
+    /// Gives the items this shape. Handles then declare, check and convert types as those of a Rust
+    /// type do.
     #[must_use]
     pub fn with_shape(mut self, shape: impl Into<Arc<Shape>>) -> Self {
         self.0.shape = Some(shape.into());
@@ -116,10 +118,10 @@ impl<T> Topic<T> {
         Self::with_config(network, name, Config::default())
     }
 
-    /// Like [`new`](Self::new), with the settings for creating the topic. If they state other access rules than
-    /// an existing topic has, operations fail with [`Error::NotAllowed`].
+    /// Like [`new`](Self::new), with the settings for creating the topic. If they state other
+    /// access rules than an existing topic has, operations fail with [`Error::NotAllowed`].
     pub fn with_config(network: &Network, name: &str, config: Config) -> Self {
-        Self(Target::new(network, name, config.0), PhantomData)
+        Self(TopicRef::new(network, name, config.0), PhantomData)
     }
 
     /// Sets how long operations keep trying while no server can serve them. Default: 30 s.
@@ -148,8 +150,9 @@ impl<T> Topic<T> {
         &self.0.name
     }
 
-    /// Returns the topic `NAME.dead`, which gets the dead letters of all consumer groups. It has this topic's
-    /// access rules and a retention of its own, and exists from the first dead letter on.
+    /// Returns the topic `NAME.dead`, which gets the dead letters of all consumer groups. It has
+    /// this topic's access rules and a retention of its own, and exists from the first dead letter
+    /// on.
     #[must_use]
     pub fn dead_letters(&self) -> Self {
         let mut dead = self.clone();
@@ -182,8 +185,8 @@ impl<T> Topic<T> {
         }
     }
 
-    /// Changes the settings that `config` states, and creates the topic if necessary. Lower limits remove
-    /// items at once. Access rules replace all earlier ones.
+    /// Changes the settings that `config` states, and creates the topic if necessary. Lower limits
+    /// remove items at once. Access rules replace all earlier ones.
     pub async fn configure(&self, config: Config) -> Result<(), Error> {
         config.0.validate()?;
         let (mut target, configure) = (self.0.clone(), Operation::Configure(config.0.clone()));
@@ -206,8 +209,8 @@ impl<T> Topic<T> {
             .map(drop)
     }
 
-    /// Moves a consumer group, or creates it, and returns its new offset. Running jobs become stale, and a
-    /// filter stays. An offset that has been removed gives [`Error::Gap`].
+    /// Moves a consumer group, or creates it, and returns its new offset. Running jobs become
+    /// stale, and a filter stays. An offset that has been removed gives [`Error::Gap`].
     pub async fn reset_group(&self, group: &str, to: Start) -> Result<u64, Error> {
         self.0
             .connect(false)
@@ -216,7 +219,8 @@ impl<T> Topic<T> {
             .await
     }
 
-    /// Deletes a consumer group, so that it holds no items back. Its workers get [`Error::NoGroup`].
+    /// Deletes a consumer group, so that it holds no items back. Its workers get
+    /// [`Error::NoGroup`].
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         self.0
             .connect(false)
@@ -226,8 +230,9 @@ impl<T> Topic<T> {
             .map(drop)
     }
 
-    /// Gives up the items that the servers report as missing, and returns their offsets. Readers and consumer groups
-    /// then get [`Error::Gap`] there, and the items' ids can be published again. This cannot be undone.
+    /// Gives up the items that the servers report as missing, and returns their offsets. Readers
+    /// and consumer groups then get [`Error::Gap`] there, and the items' ids can be published
+    /// again. This cannot be undone.
     ///
     /// Every server must be running, and confirm that it has no intact copy.
     pub async fn accept_loss(&self) -> Result<Vec<Range<u64>>, Error> {
@@ -242,8 +247,9 @@ impl<T> Topic<T> {
         Ok(runs.map(|run| run[0].0..end(&run[run.len() - 1])).collect())
     }
 
-    /// Deletes the items, types, limits and consumer groups. Open handles get [`Error::NotFound`]. A later topic
-    /// of this name keeps the access rules and the dead letters, and continues the offsets.
+    /// Deletes the items, types, limits and consumer groups. Open handles get [`Error::NotFound`].
+    /// A later topic of this name keeps the access rules and the dead letters, and continues the
+    /// offsets.
     pub async fn delete(&self) -> Result<(), Error> {
         self.0
             .connect(false)

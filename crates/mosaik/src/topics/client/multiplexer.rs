@@ -1,4 +1,5 @@
-//! [`Multiplexer`]: makes the calls of all of a node's topic handles, and bundles concurrent requests to one server (ADR 51).
+//! [`Multiplexer`]: makes the calls of all of a node's topic handles, and bundles concurrent
+//! requests to one server (ADR 51).
 //!
 //! A session has one request in flight, so a bundle promises no order.
 
@@ -34,13 +35,15 @@ const MAX_YIELDS: usize = 8;
 
 pub(super) type Delivered = Result<(Option<Stamp>, Reply), Refusal>;
 
-/// An encoded request, and where its answer goes. `None` tells the sender to make a call of its own.
+/// An encoded request, and where its answer goes. `None` tells the sender to make a call of its
+/// own.
 type Queued = (Bytes, oneshot::Sender<Option<Result<Bytes, Refusal>>>);
 
 /// The requests to one server.
 #[derive(Default)]
 struct Queue {
-    /// While this is not empty, a task gathers the next bundle. Each session has at most one request here.
+    /// While this is not empty, a task gathers the next bundle. Each session has at most one
+    /// request here.
     waiting: VecDeque<Queued>,
     in_flight: usize,
     /// How many sessions were active when a call last ended.
@@ -114,7 +117,8 @@ impl Multiplexer {
             .map_err(refusal)
     }
 
-    /// Sends a request that [fits a bundle](wire::Request::fits_a_bundle), together with any that are made meanwhile.
+    /// Sends a request that [fits a bundle](wire::Request::fits_a_bundle), together with any that
+    /// are made meanwhile.
     pub(super) async fn send(
         self: &Arc<Self>,
         server: PeerId,

@@ -92,7 +92,7 @@ impl Parcel {
     fn fit(&mut self, types: &Types) -> Result<(), Error> {
         match self {
             Self::Item(item) => item.fit(types),
-            Self::Batch(items, _) => items.iter_mut().try_for_each(|it| it.fit(types)),
+            Self::Batch(items, _) => items.iter_mut().try_for_each(|item| item.fit(types)),
             Self::Cancel(_) => Ok(()),
         }
     }
@@ -126,7 +126,8 @@ pub(super) async fn run(
             let (receipts, refusal) = send(&mut session, &schema, &mut parcels)
                 .await
                 .unwrap_or_else(|error| (Vec::new(), Some(error)));
-            // Storing the later items would leave a hole in the publisher's order. A conflict is an expected outcome.
+            // Fail the later items too, because storing them would leave a hole in the publisher's
+            // order. A conflict is expected, and fails only its batch.
             if !matches!(refusal, None | Some(Error::Conflict { .. })) {
                 parcels.append(&mut later);
                 parcels.extend(core::iter::from_fn(|| queue.try_recv().ok()));
@@ -142,7 +143,7 @@ pub(super) async fn run(
 
 /// Encodes the items, in the `nested` form of their type if there is one.
 fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, Error> {
-    let items = parcels.iter().flat_map(|it| it.0.items());
+    let items = parcels.iter().flat_map(|parcel| parcel.0.items());
     let whole = match parcels {
         [Queued(Parcel::Batch(_, whole), ..)] => Some(*whole),
         _ => None,
@@ -153,11 +154,11 @@ fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, 
     for item in items {
         let value = nested
             .and_then(Schema::shape)
-            .map(|it| it.nest(item.value.clone()));
+            .map(|shape| shape.nest(item.value.clone()));
         let value = value.transpose().map_err(Error::invalid)?;
         let draft = Draft {
             id: item.id,
-            schema: nested.map_or(item.schema, |it| it.fingerprint),
+            schema: nested.map_or(item.schema, |schema| schema.fingerprint),
             key: Raw(&item.key),
             note: Raw(&[]),
             value: Raw(value.as_ref().unwrap_or(&item.value)),
@@ -197,13 +198,14 @@ async fn cancel(session: &mut Session, ids: Vec<u128>) -> Result<Sent, Error> {
     Ok((receipts.collect(), None))
 }
 
-/// Sends parcels that share a command. Those whose dynamic values do not fit the topic are answered, and removed.
+/// Sends parcels that share a command. Those whose dynamic values do not fit the topic are
+/// answered, and removed.
 async fn send(
     session: &mut Session,
     ours: &Schema,
     parcels: &mut Vec<Waiting>,
 ) -> Result<Sent, Error> {
-    let ids = parcels.iter().map_while(|it| match it.0 {
+    let ids = parcels.iter().map_while(|parcel| match parcel.0 {
         Parcel::Cancel(id) => Some(id),
         _ => None,
     });
@@ -212,7 +214,7 @@ async fn send(
         return cancel(session, ids).await;
     }
     if ours.is_undeclared() {
-        if !session.connection.has_greeted() {
+        if !session.connection.has_connected() {
             session.connection.request(Request::Status).await?;
         }
         let types = session.connection.types();

@@ -45,14 +45,14 @@ fn with_header(headers: &[u8], name: &str, value: &str) -> Result<Vec<u8>, Error
     if name.is_empty()
         || !name
             .bytes()
-            .all(|it| it.is_ascii_graphic() && !b":=".contains(&it))
+            .all(|byte| byte.is_ascii_graphic() && !b":=".contains(&byte))
     {
         return Err(Error::Invalid(format!(
             "the name of a header must be ASCII without spaces, `:` or `=`, but is {name:?}"
         )));
     }
     let name = name.to_ascii_lowercase();
-    let others = decode_headers(headers).filter(|it| it.0 != name);
+    let others = decode_headers(headers).filter(|header| header.0 != name);
     match encode_headers(others.chain([(&*name, value)])) {
         all if all.len() > MAX_HEADER_BYTES => Err(too_large(all.len())),
         all => Ok(all),
@@ -67,9 +67,10 @@ impl Publish {
         self
     }
 
-    /// Sets an id. If one of the topic's last 100,000 ids equals it, or that of an item which is not due yet, nothing is
-    /// stored, and the result is the earlier item's offset. Use ids to publish again after a restart, or after [`Error::Unknown`].
-    /// The [receipt](Self::send_with_receipt) tells whether the item was a repeat.
+    /// Sets an id. If one of the topic's last 100,000 ids equals it, or that of an item which is
+    /// not due yet, nothing is stored, and the result is the earlier item's offset. Use ids to
+    /// publish again after a restart, or after [`Error::Unknown`]. The
+    /// [receipt](Self::send_with_receipt) tells whether the item was a repeat.
     pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
         if let Ok(item) = &mut self.item {
             item.id = Some(hash(id.as_ref()));
@@ -77,8 +78,8 @@ impl Publish {
         self
     }
 
-    /// Sets an ordering key of up to 255 bytes. A consumer group works on one item of a key at a time, in order.
-    /// An empty key is no key.
+    /// Sets an ordering key of up to 255 bytes. A consumer group works on one item of a key at a
+    /// time, in order. An empty key is no key.
     pub fn key(self, key: impl AsRef<[u8]>) -> Self {
         self.edit(|item| {
             Draft::check(key.as_ref(), &[])?;
@@ -87,8 +88,8 @@ impl Publish {
         })
     }
 
-    /// Sets a header, in place of any with this name. Names are ASCII, and are stored in lower case. All headers of an item can have
-    /// [`MAX_HEADER_BYTES`].
+    /// Sets a header, in place of any with this name. Names are ASCII, and are stored in lower
+    /// case. All headers of an item can have [`MAX_HEADER_BYTES`].
     pub fn header(self, name: &str, value: &str) -> Self {
         self.edit(|item| {
             item.headers = with_header(&item.headers, name, value)?;
@@ -103,20 +104,24 @@ impl Publish {
         })
     }
 
-    /// Makes the item due this long after the servers accept it, at most [`MAX_DELAY`](crate::topics::MAX_DELAY).
+    /// Makes the item due this long after the servers accept it, at most
+    /// [`MAX_DELAY`](crate::topics::MAX_DELAY).
     ///
-    /// Readers see the item at once. Consumer groups get it as if it were published when it is due. Until then, an item
-    /// with an [`id`](Self::id) can be [cancelled](super::publisher::Publisher::cancel).
+    /// Readers see the item at once. Consumer groups get it as if it were published when it is due.
+    /// Until then, an item with an [`id`](Self::id) can be
+    /// [cancelled](super::publisher::Publisher::cancel).
     pub fn after(self, delay: Duration) -> Self {
         self.due(due_after(delay))
     }
 
-    /// Like [`after`](Self::after), with a time by the servers' clocks. An item whose time has passed is due at once.
+    /// Like [`after`](Self::after), with a time by the servers' clocks. An item whose time has
+    /// passed is due at once.
     pub fn at(self, time: SystemTime) -> Self {
         self.due(due_at(time))
     }
 
-    /// Fails now if sending would fail at once, so that a program can stop before it sends later items.
+    /// Fails now if sending would fail at once, so that a program can stop before it sends later
+    /// items.
     pub fn checked(self) -> Result<Self, Error> {
         Ok(Self {
             item: Ok(self.item?),
@@ -180,8 +185,8 @@ impl Batch {
         }
     }
 
-    /// Stores the batch only if its first item would get this offset. It fails with [`Error::Conflict`] otherwise, unless
-    /// the topic already has the ids of all of its items.
+    /// Stores the batch only if its first item would get this offset. It fails with
+    /// [`Error::Conflict`] otherwise, unless the topic already has the ids of all of its items.
     pub const fn expect_end(mut self, offset: u64) -> Self {
         self.expected_end = Some(offset);
         self

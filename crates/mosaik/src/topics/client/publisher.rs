@@ -30,8 +30,9 @@ const MAX_QUEUED_BYTES: usize = 64 << 20;
 
 /// Appends items to a topic. Clones share one queue, and their concurrent items share commits.
 ///
-/// Items are stored in the order in which they were sent, and once each, although the publisher repeats them
-/// through other servers. If the servers refuse an item, the items that are queued behind it fail too.
+/// Items are stored in the order in which they were sent, and once each, although the publisher
+/// repeats them through other servers. If the servers refuse an item, the items that are queued
+/// behind it fail too.
 ///
 /// [`Topic`](super::Topic) has an example.
 ///
@@ -79,14 +80,15 @@ impl<T: Datum> Publisher<T> {
         }
     }
 
-    /// Waits for the servers, creates the topic if necessary, and checks the item type. Publishing does this too.
+    /// Waits for the servers, creates the topic if necessary, and checks the item type. Publishing
+    /// does this too.
     pub async fn online(&self) -> Result<(), Error> {
         self.connection.request(Request::Status).await?;
         self.connection.types().check_publisher(&self.schema)
     }
 
-    /// Checks an item's size and encoding without publishing it. After [`online`](Self::online), this also
-    /// checks a dynamic value against the topic's types.
+    /// Checks an item's size and encoding without publishing it. After [`online`](Self::online),
+    /// this also checks a dynamic value against the topic's types.
     pub fn check(&self, item: &T) -> Result<(), Error> {
         Ok(Draft::check(&[], &self.encode(item)?.1)?)
     }
@@ -121,7 +123,8 @@ impl<T: Datum> Publisher<T> {
         Ok((self.schema.fingerprint, bytes))
     }
 
-    /// Prepares an item. Awaiting the result gives the item's offset, once a majority of the servers has synced it.
+    /// Prepares an item. Awaiting the result gives the item's offset, once a majority of the
+    /// servers has synced it.
     pub fn publish(&self, item: impl Borrow<T>) -> Publish {
         let item = self.encode(item.borrow()).and_then(|(schema, value)| {
             Draft::check(&[], &value)?;
@@ -141,8 +144,8 @@ impl<T: Datum> Publisher<T> {
         }
     }
 
-    /// Prepares a batch of this publisher's items, which are stored together or not at all. They get consecutive offsets,
-    /// except for those whose ids the topic already has.
+    /// Prepares a batch of this publisher's items, which are stored together or not at all. They
+    /// get consecutive offsets, except for those whose ids the topic already has.
     ///
     /// ```
     #[doc = crate::util::example!(server)]
@@ -160,8 +163,9 @@ impl<T: Datum> Publisher<T> {
         Batch::new(&self.queue, &mut items.into_iter())
     }
 
-    /// Cancels the [delayed](Publish::after) item with this id, and frees the id. The result is `false` if there is none,
-    /// or the item is already due. The request is sent at once, in order with this publisher's items.
+    /// Cancels the [delayed](Publish::after) item with this id, and frees the id. The result is
+    /// `false` if there is none, or the item is already due. The request is sent at once, in order
+    /// with this publisher's items.
     pub fn cancel(&self, id: impl AsRef<[u8]>) -> BoxFuture<'static, Result<bool, Error>> {
         cancel(&self.queue, hash(id.as_ref()))
     }

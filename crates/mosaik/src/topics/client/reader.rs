@@ -42,8 +42,8 @@ pub struct Location {
     pub end: u64,
 }
 
-/// Reads a topic's items in order, and then waits for new ones. A reader holds no items back from retention,
-/// and the servers do not remember its position.
+/// Reads a topic's items in order, and then waits for new ones. A reader holds no items back from
+/// retention, and the servers do not remember its position.
 ///
 /// [`Topic`](super::Topic) has an example.
 ///
@@ -82,16 +82,16 @@ impl<T: Datum> Reader<T> {
         }
     }
 
-    /// Returns only the items that `criteria` select. The reader evaluates them, so all items are transferred.
-    /// `Criteria::last` is refused, because the [`Start`] selects the history.
+    /// Returns only the items that `criteria` select. The reader evaluates them, so all items are
+    /// transferred. `Criteria::last` is refused, because the [`Start`] selects the history.
     #[must_use]
     pub fn with_criteria(mut self, criteria: Criteria) -> Self {
         self.selector = Some(Selector::new(criteria));
         self
     }
 
-    /// Returns only the items with this key. The servers select them, so no others are transferred. A gap then counts the
-    /// removed items of all keys. Call this before reading begins.
+    /// Returns only the items with this key. The servers select them, so no others are transferred.
+    /// A gap then counts the removed items of all keys. Call this before reading begins.
     #[must_use]
     pub fn with_key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.filter = Some(Filter::Key(key.as_ref().to_vec()));
@@ -105,15 +105,16 @@ impl<T: Datum> Reader<T> {
         self
     }
 
-    /// Ends after the items that the topic has when reading begins, and fails if the topic does not exist.
+    /// Ends after the items that the topic has when reading begins, and fails if the topic does not
+    /// exist.
     #[must_use]
     pub const fn until_end(mut self) -> Self {
         self.until_end = true;
         self
     }
 
-    /// Waits until the topic exists, and finds the start. [`Start::Now`] refers to this moment, which otherwise
-    /// is the first call of `next`.
+    /// Waits until the topic exists, and finds the start. [`Start::Now`] refers to this moment,
+    /// which otherwise is the first call of `next`.
     pub async fn online(&mut self) -> Result<(), Error> {
         let discovery = &self.connection.target.discovery;
         if let Some(criteria) = self.selector.as_ref().map(Selector::criteria) {
@@ -164,7 +165,8 @@ impl<T: Datum> Reader<T> {
         })
     }
 
-    /// Returns a number that changes when the topic is restored or replaced, as of the latest reply.
+    /// Returns a number that changes when the topic is restored or replaced, as of the latest
+    /// reply.
     #[doc(hidden)]
     pub fn history(&self) -> u64 {
         self.connection.history().0
@@ -178,8 +180,9 @@ impl<T: Datum> Reader<T> {
 
     /// Returns the next item, or `None` at the end that [`until_end`](Self::until_end) has set.
     ///
-    /// Removed items give one [`Error::Gap`], and an item that cannot be decoded gives [`Error::Unreadable`].
-    /// The next call continues after them. After any other error, it continues where this call was.
+    /// Removed items give one [`Error::Gap`], and an item that cannot be decoded gives
+    /// [`Error::Unreadable`]. The next call continues after them. After any other error, it
+    /// continues where this call was.
     pub async fn next(&mut self) -> Result<Option<Item<T>>, Error> {
         loop {
             if let Some(types) = &self.types {
@@ -197,7 +200,7 @@ impl<T: Datum> Reader<T> {
                 if self
                     .selector
                     .as_mut()
-                    .is_none_or(|it| it.wants(item.value()))
+                    .is_none_or(|selector| selector.wants(item.value()))
                 {
                     return Ok(Some(item));
                 }
@@ -253,7 +256,7 @@ async fn fetch(
             Ok(Answer::Records { at, records }) if at.offset == next.offset => {
                 let mut last = None;
                 next = Record::all(&records)
-                    .take_while(|it| it.offset < end)
+                    .take_while(|record| record.offset < end)
                     .inspect(|record| last = Some((record.offset, record.time)))
                     .fold(at, |at, record| at.after(record.size()));
                 if let Some((offset, time)) = last {
@@ -306,7 +309,7 @@ async fn time_of(connection: &Connection, resets: u64, place: Place) -> Result<O
         .await
     {
         Ok(Answer::Records { records, .. }) => Record::decode(&records)
-            .map(|it| Some(it.time))
+            .map(|record| Some(record.time))
             .ok_or_else(unexpected),
         Err(Error::Gap { .. }) => Ok(None),
         failed => Err(failed.err().unwrap_or_else(unexpected)),

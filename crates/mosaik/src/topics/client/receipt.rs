@@ -6,10 +6,11 @@
 pub struct Receipt {
     /// The item's offset, or that of the earlier item which it repeats.
     pub offset: u64,
-    /// Whether the topic already had the item's id, and so has stored nothing. The publisher's own retries do not count.
+    /// Whether the topic already had the item's id, and so has stored nothing. The publisher's own
+    /// retries do not count.
     ///
-    /// It is `None` if the server cannot tell: it runs mosaik 0.7.0 or earlier, or has loaded a snapshot between two
-    /// attempts at this request.
+    /// It is `None` if the server cannot tell: it runs mosaik 0.7.0 or earlier, or has loaded a
+    /// snapshot between two attempts at this request.
     pub is_repeat: Option<bool>,
 }
 

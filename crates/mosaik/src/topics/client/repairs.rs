@@ -3,7 +3,7 @@
 use {
     super::{
         Topic,
-        connection::{Target, unexpected},
+        connection::{TopicRef, unexpected},
     },
     crate::topics::{
         Error, Progress,
@@ -28,7 +28,7 @@ pub struct Pending {
     pub progress: Progress,
 }
 
-fn pending(target: &Target, group: &str) -> BoxStream<'static, Result<Pending, Error>> {
+fn pending(target: &TopicRef, group: &str) -> BoxStream<'static, Result<Pending, Error>> {
     let (connection, group) = (target.connect(false), group.to_owned());
     let pages = stream::try_unfold(Some(Cursor::default()), move |cursor| {
         let (connection, group) = (connection.clone(), group.clone());
@@ -58,7 +58,7 @@ fn pending(target: &Target, group: &str) -> BoxStream<'static, Result<Pending, E
 /// Returns the number of items that were changed.
 #[mosaik_macros::precompiled]
 async fn repair(
-    target: &Target,
+    target: &TopicRef,
     group: &str,
     action: Action,
     offset: Option<u64>,
@@ -92,37 +92,38 @@ async fn repair(
 
 /// These methods need servers of 0.7.0. All but `pending` need the right to manage the topic.
 impl<T> Topic<T> {
-    /// Lists the items that a consumer group has not finished: first those that have been tried, then its dead letters,
-    /// the items that wait for a worker, and the delayed ones.
+    /// Lists the items that a consumer group has not finished: first those that have been tried,
+    /// then its dead letters, the items that wait for a worker, and the delayed ones.
     ///
-    /// The items arrive in pages, so one whose state changes meanwhile may be listed twice, or not at all. An error ends
-    /// the stream.
+    /// The items arrive in pages, so one whose state changes meanwhile may be listed twice, or not
+    /// at all. An error ends the stream.
     pub fn pending(&self, group: &str) -> BoxStream<'static, Result<Pending, Error>> {
         pending(&self.0, group)
     }
 
-    /// Gives a dead letter back to its group alone, or ends the delay after an item's failure. Returns `false` if the item
-    /// at `offset` is in neither state.
+    /// Gives a dead letter back to its group alone, or ends the delay after an item's failure.
+    /// Returns `false` if the item at `offset` is in neither state.
     ///
-    /// A dead letter starts again without attempts, behind the items of its key that the group has reached.
+    /// A dead letter starts again without attempts, behind the items of its key that the group has
+    /// reached.
     pub async fn retry(&self, group: &str, offset: u64) -> Result<bool, Error> {
         Ok(repair(&self.0, group, Action::Retry, Some(offset)).await? > 0)
     }
 
-    /// Ends an item for this group, as if it had been acknowledged. A worker that has it gets [`Error::Stale`]. Returns
-    /// `false` if the item is finished, a dead letter, or not due.
+    /// Ends an item for this group, as if it had been acknowledged. A worker that has it gets
+    /// [`Error::Stale`]. Returns `false` if the item is finished, a dead letter, or not due.
     pub async fn skip(&self, group: &str, offset: u64) -> Result<bool, Error> {
         Ok(repair(&self.0, group, Action::Skip, Some(offset)).await? > 0)
     }
 
-    /// Gives up a dead letter for good, and returns whether the item at `offset` was one. Readers of
-    /// [`dead_letters`](Self::dead_letters) still see it.
+    /// Gives up a dead letter for good, and returns whether the item at `offset` was one. Readers
+    /// of [`dead_letters`](Self::dead_letters) still see it.
     pub async fn discard(&self, group: &str, offset: u64) -> Result<bool, Error> {
         Ok(repair(&self.0, group, Action::Discard, Some(offset)).await? > 0)
     }
 
-    /// [Retries](Self::retry) all dead letters of a group, and returns their number. No letter is retried twice, even if
-    /// this call is repeated or runs in two programs.
+    /// [Retries](Self::retry) all dead letters of a group, and returns their number. No letter is
+    /// retried twice, even if this call is repeated or runs in two programs.
     pub async fn retry_dead_letters(&self, group: &str) -> Result<u64, Error> {
         repair(&self.0, group, Action::Retry, None).await
     }

@@ -1,10 +1,13 @@
-//! [`Trail`]: samples of the items that a reader has seen, which show where a recovered topic departs from them.
+//! [`Trail`]: samples of the items that a reader has seen, which show where a recovered topic
+//! departs from them.
 //!
-//! Times alone do not: the surviving server may have had earlier items that the others never committed.
+//! Seeking by time is not enough, because the surviving server may have had earlier items that the
+//! others never committed.
 
-/// More than thinning leaves of any range of offsets.
+/// The number of samples at which they are thinned out. Thinning always leaves fewer.
 const MAX_SAMPLES: usize = 1_024;
-/// Two samples are at most this fraction of their distance from the latest apart, unless they are consecutive pages.
+/// After thinning, the gap between two samples is at most their distance from the latest offset
+/// divided by this, or one page.
 const DENSITY: u64 = 8;
 
 pub(super) struct Trail {
@@ -23,7 +26,7 @@ impl Trail {
 
     pub(super) fn note(&mut self, offset: u64, time: u64) {
         self.samples
-            .truncate(self.samples.partition_point(|it| it.0 < offset));
+            .truncate(self.samples.partition_point(|sample| sample.0 < offset));
         self.samples.push((offset, time));
         if self.samples.len() > MAX_SAMPLES {
             let mut kept = vec![self.samples[0]];
@@ -37,7 +40,8 @@ impl Trail {
         }
     }
 
-    /// Returns an offset up to `limit` before which the topic is unchanged. `time_of` reads an item, unless retention has removed it.
+    /// Returns an offset up to `limit` before which the topic is unchanged. `time_of` reads an
+    /// item, unless retention has removed it.
     pub(super) async fn rewind<E, F: Future<Output = Result<Option<u64>, E>>>(
         &mut self,
         limit: u64,

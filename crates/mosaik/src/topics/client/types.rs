@@ -1,7 +1,7 @@
 //! Converts between a handle's item type and the types that a topic's publishers have declared.
 
 use {
-    super::{connection::Target, item::Item},
+    super::{connection::TopicRef, item::Item},
     crate::{
         collections::{
             dynamic::undeclared,
@@ -18,8 +18,8 @@ use {
     std::sync::Arc,
 };
 
-pub(super) fn schema_of<T: Datum>(target: &Target) -> Schema {
-    if let Some(schema) = Schema::of_values(target.shape.iter().flat_map(|it| it.forms())) {
+pub(super) fn schema_of<T: Datum>(target: &TopicRef) -> Schema {
+    if let Some(schema) = Schema::of_values(target.shape.iter().flat_map(|shape| shape.forms())) {
         schema
     } else if TypeId::of::<T>() == TypeId::of::<Value>() {
         undeclared()
@@ -47,7 +47,7 @@ impl Types {
     /// Returns the shapes that an item may have, the latest first.
     pub(super) fn shapes(&self) -> Vec<Arc<Shape>> {
         let all = self.schemas.latest_first();
-        all.filter_map(|it| it.shape().cloned()).collect()
+        all.filter_map(|schema| schema.shape().cloned()).collect()
     }
 
     /// Fails unless `ours` can read the items of all earlier publishers.
@@ -60,7 +60,8 @@ impl Types {
         })
     }
 
-    /// Fails if `ours` can read none of the types, so that a wrong program does not make every item a dead letter.
+    /// Fails if `ours` can read none of the types, so that a wrong program does not make every item
+    /// a dead letter.
     pub(super) fn check_reader(&self, ours: &Schema) -> Result<(), Error> {
         let is_readable = self
             .schemas
@@ -73,7 +74,8 @@ impl Types {
         }
     }
 
-    /// Encodes a dynamic value as the latest type that it fits, or with its field names if the topic has no type.
+    /// Encodes a dynamic value as the latest type that it fits, or with its field names if the
+    /// topic has no type.
     pub(super) fn encode(&self, value: &Value) -> Result<(u32, Bytes), Error> {
         let mut refusal = None;
         for schema in self.schemas.latest_first() {
@@ -100,7 +102,7 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) fn new<T: Datum>(target: &Target) -> Self {
+    pub(super) fn new<T: Datum>(target: &TopicRef) -> Self {
         Self {
             ours: schema_of::<T>(target),
             types: Arc::default(),
@@ -132,7 +134,7 @@ impl Decoder {
                 record.schema,
                 reading
                     .ok_or("the topic does not have the item's type")?
-                    .map(|it| ours.complete(it)),
+                    .map(|reading| ours.complete(reading)),
             ));
         }
         let (_, reading) = self

@@ -32,10 +32,11 @@ use {
 /// The jobs of one claim, or `None` if the group is drained.
 type Claimed<T> = Result<Option<Held<T>>, Error>;
 
-/// A member of a consumer group. The group gets every item at least once, and its workers share them.
+/// A member of a consumer group. The group gets every item at least once, and its workers share
+/// them.
 ///
-/// The first worker creates the group, which keeps its position until it is deleted. An item that a worker cannot
-/// decode becomes a dead letter.
+/// The first worker creates the group, which keeps its position until it is deleted. An item that a
+/// worker cannot decode becomes a dead letter.
 ///
 /// ```
 #[doc = crate::util::example!(server)]
@@ -56,8 +57,9 @@ type Claimed<T> = Result<Option<Held<T>>, Error>;
 /// ```
 ///
 /// # Cancel safety
-/// `next` and `online` are cancel safe. A job that a cancelled call was claiming goes to the next call. If none
-/// comes within a tenth of the lease, or 1 s if that is less, the job is handed back and no attempt is counted.
+/// `next` and `online` are cancel safe. A job that a cancelled call was claiming goes to the next
+/// call. If none comes within a tenth of the lease, or 1 s if that is less, the job is handed back
+/// and no attempt is counted.
 #[must_use = "a worker does nothing until `next` is called"]
 pub struct Worker<T> {
     connection: Arc<Connection>,
@@ -110,10 +112,11 @@ impl<T: Datum> Worker<T> {
         self
     }
 
-    /// Makes a new group select only the items with this key. It passes other items without a commit for each,
-    /// and keeps them from retention only while it has an earlier unfinished item.
+    /// Makes a new group select only the items with this key. It passes other items without a
+    /// commit for each, and keeps them from retention only while it has an earlier unfinished item.
     ///
-    /// A group keeps its filter. A worker without one gets its group's, and a worker with another gets [`Error::OtherFilter`].
+    /// A group keeps its filter. A worker without one gets its group's, and a worker with another
+    /// gets [`Error::OtherFilter`].
     pub fn with_key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.filter = Some(Filter::Key(key.as_ref().to_vec()));
         self
@@ -125,7 +128,8 @@ impl<T: Datum> Worker<T> {
         self
     }
 
-    /// Sets how long a job stays with this worker unless it is [renewed](Job::renew), at least 100 ms. Default: 30 s.
+    /// Sets how long a job stays with this worker unless it is [renewed](Job::renew), at least
+    /// 100 ms. Default: 30 s.
     pub fn with_lease(mut self, lease: Duration) -> Self {
         self.claim.lease_ms = millis(lease);
         self
@@ -149,14 +153,16 @@ impl<T: Datum> Worker<T> {
         self.with_max_attempts(max)
     }
 
-    /// Sets the delay after an item's first failure, which doubles up to `max`. Default: 1 s and 10 minutes.
+    /// Sets the delay after an item's first failure, which doubles up to `max`. Default: 1 s and 10
+    /// minutes.
     pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
         self.backoff = Backoff::new(first, max.max(first));
         self
     }
 
-    /// Sets how many items the worker claims at a time, up to 1,024. Their leases start together, and a job
-    /// that has waited for half of its lease is handed back. An item's last attempt is never prefetched. Default: 1.
+    /// Sets how many items the worker claims at a time, up to 1,024. Their leases start together,
+    /// and a job that has waited for half of its lease is handed back. An item's last attempt is
+    /// never prefetched. Default: 1.
     pub const fn with_prefetch(mut self, count: u32) -> Self {
         self.claim.count = count;
         self
@@ -168,7 +174,8 @@ impl<T: Datum> Worker<T> {
         self.with_prefetch(count)
     }
 
-    /// Makes `next` return `None` when the group has no unacknowledged item. Items that are not due yet do not count.
+    /// Makes `next` return `None` when the group has no unacknowledged item. Items that are not due
+    /// yet do not count.
     pub const fn until_empty(mut self) -> Self {
         self.claim.until_drained = true;
         self
@@ -180,8 +187,8 @@ impl<T: Datum> Worker<T> {
         self.until_empty()
     }
 
-    /// Creates the topic and the group if necessary, and checks the item type. From then on, retention spares
-    /// the group's items. `next` does this too.
+    /// Creates the topic and the group if necessary, and checks the item type. From then on,
+    /// retention spares the group's items. `next` does this too.
     pub async fn online(&mut self) -> Result<(), Error> {
         let Claim {
             group,
@@ -199,7 +206,8 @@ impl<T: Datum> Worker<T> {
         }
         if let Some(start) = self.start {
             let (session, decoder) = &mut *self.claimer.lock().await;
-            // A wrong program must not leave a group behind, which would hold items back.
+            // Check the type before joining, so that a wrong program leaves no group behind that
+            // holds items back.
             self.connection.request(Request::Status).await?;
             decoder.update(self.connection.types())?;
             let filter = &self.filter;
@@ -220,7 +228,8 @@ impl<T: Datum> Worker<T> {
         self.claim_job(true).await
     }
 
-    /// Like [`next`](Self::next), but returns `None` if one claim has found no job. A claim waits for up to 2 s.
+    /// Like [`next`](Self::next), but returns `None` if one claim has found no job. A claim waits
+    /// for up to 2 s.
     #[doc(hidden)]
     pub async fn try_next(&mut self) -> Result<Option<Job<T>>, Error> {
         self.claim_job(false).await
@@ -282,8 +291,9 @@ impl<T: Datum> Worker<T> {
         self.connection.types().shapes()
     }
 
-    /// Hands back the jobs that `next` has not returned, and waits for all verdicts so far. Dropping the worker
-    /// does this in the background. If the process ends first, those jobs wait for their leases to end.
+    /// Hands back the jobs that `next` has not returned, and waits for all verdicts so far.
+    /// Dropping the worker does this in the background. If the process ends first, those jobs wait
+    /// for their leases to end.
     pub async fn close(mut self) -> Result<(), Error> {
         self.jobs = None;
         if let Some(claiming) = self.claiming.take() {
@@ -298,7 +308,8 @@ impl<T: Datum> Worker<T> {
             self.claim.clone(),
             self.verdicts.clone(),
         );
-        // The servers grant repeated items one at a time, so only a first delivery can be prefetched.
+        // Never prefetch an item's last attempt. The servers ensure that for repeats, but here the
+        // first attempt is the last.
         if request.max_deliveries == 1 {
             request.count = 1;
         }
@@ -376,7 +387,8 @@ async fn claim<T: Datum>(
             None => {}
         }
     }
-    // The claim may have waited for an item, or its reply may be old. Only the servers know which.
+    // Renew the leases after a slow claim. Only the servers know whether the claim waited for an
+    // item, or its reply was delayed.
     if asked.elapsed() > length / 4 {
         jobs = renewed(jobs, &session.connection.target.name).await;
     }

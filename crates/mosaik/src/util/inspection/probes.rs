@@ -37,7 +37,7 @@ pub(crate) enum Cause {
     Other,
 }
 
-struct Refusal {
+struct RefusalRecord {
     cause: Cause,
     last: Instant,
     report: RefusalReport,
@@ -51,7 +51,7 @@ pub(crate) struct Probes(Arc<Inner>);
 struct Inner {
     probes: Mutex<Vec<Weak<dyn Probe>>>,
     /// The most recent first.
-    refusals: Mutex<VecDeque<Refusal>>,
+    refusals: Mutex<VecDeque<RefusalRecord>>,
     name: std::sync::OnceLock<String>,
 }
 
@@ -96,7 +96,7 @@ impl Probes {
         let peer = node(peer);
         let reason = &reason[..reason.floor_char_boundary(MAX_REASON_BYTES)];
         let mut refusals = self.0.refusals.lock();
-        let same = refusals.iter().position(|Refusal { report, .. }| {
+        let same = refusals.iter().position(|RefusalRecord { report, .. }| {
             report.peer == peer && report.subject.id == subject.id && report.reason == reason
         });
         let earlier = same.and_then(|at| refusals.remove(at));
@@ -116,7 +116,7 @@ impl Probes {
             let dull = refusals.iter().rposition(|one| one.cause == Cause::Other);
             refusals.remove(dull.unwrap_or(MAX_REFUSALS - 1));
         }
-        refusals.push_front(Refusal {
+        refusals.push_front(RefusalRecord {
             cause,
             last: Instant::now(),
             report,

@@ -134,7 +134,8 @@ impl Target {
         }
     }
 
-    /// Stands for a collection of any kind. Clients choose the label, so it counts only if it hashes to the store's id.
+    /// Stands for a collection of any kind. Clients choose the label, so it counts only if it
+    /// hashes to the store's id.
     pub fn collection(store: &Digest, label: &str) -> Self {
         let name = if Digest::hash(label.as_bytes()) == *store {
             label
@@ -196,8 +197,8 @@ impl Target {
     ) -> impl Iterator<Item = (&'a String, &'a T)> {
         let exact = [&self.name, &self.id]
             .into_iter()
-            .filter(|it| !it.ends_with('*'))
-            .filter_map(|it| patterns.get_key_value(it));
+            .filter(|key| !key.ends_with('*'))
+            .filter_map(|key| patterns.get_key_value(key));
         let mut pattern = String::new();
         exact.chain(
             (0..=self.name.len().min(MAX_PATTERN_BYTES)).filter_map(move |len| {

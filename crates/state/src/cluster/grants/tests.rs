@@ -49,7 +49,7 @@ fn decisions_follow_a_plain_list_of_grants_through_changes_and_snapshots() {
                 rights[random.next() as usize % 4],
             );
             let change = if let Some(known) = model.get(random.next() as usize % 30).cloned() {
-                model.retain(|it| *it != known);
+                model.retain(|grant| *grant != known);
                 Change::Revoke(vec![known])
             } else {
                 let grant =
@@ -60,11 +60,12 @@ fn decisions_follow_a_plain_list_of_grants_through_changes_and_snapshots() {
             state.apply(Command::Grants(change), 2).unwrap();
             state = State::decode(&state.encode().unwrap()).unwrap();
             let (name, group) = (word(random), word(random));
-            let expected = model.iter().any(|it| {
-                it.service == service
-                    && covers(&it.objects, &name)
-                    && (it.right == Right::Manage
-                        || it.right == right && (right != Right::Work || covers(&it.group, &group)))
+            let expected = model.iter().any(|grant| {
+                grant.service == service
+                    && covers(&grant.objects, &name)
+                    && (grant.right == Right::Manage
+                        || grant.right == right
+                            && (right != Right::Work || covers(&grant.group, &group)))
             });
             for suffix in ["", ".dead"] {
                 let mut target = Target::topic(&format!("{name}{suffix}"));
@@ -181,7 +182,7 @@ fn invalid_changes_and_those_beyond_a_bound_have_no_effect() {
         .apply(
             Change::Grant(
                 (0..MAX_GRANTS)
-                    .map(|it| read("b", &it.to_string()))
+                    .map(|number| read("b", &number.to_string()))
                     .collect(),
             ),
             1,
@@ -237,7 +238,7 @@ fn opening_collections_takes_no_slot_of_a_prefix_and_evicts_only_its_own() {
         .unwrap();
     for (name, now) in ["b".to_owned()]
         .into_iter()
-        .chain((0..100).map(|it| format!("a/{it}")))
+        .chain((0..100).map(|number| format!("a/{number}")))
         .zip(3..)
     {
         let group = Digest::from(&*name);

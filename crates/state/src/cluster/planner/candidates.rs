@@ -47,7 +47,8 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Fails if a spare is no candidate for a reason of its own. The text continues a sentence that begins with its name.
+    /// Fails if a spare is no candidate for a reason of its own. The text continues a sentence that
+    /// begins with its name.
     pub fn check_fit(&self, spare: &Digest) -> Result<&Report, String> {
         self.check_roster(spare)?;
         self.check_able(spare)
@@ -97,7 +98,8 @@ impl View<'_> {
         Ok(report)
     }
 
-    /// Fails unless `spare` can replace `old` now. A server that still works gives way only to a complete spare.
+    /// Fails unless `spare` can replace `old` now. A server that still works gives way only to a
+    /// complete spare.
     fn check_candidate(
         &self,
         spare: &Digest,
@@ -125,7 +127,8 @@ impl View<'_> {
         {
             return Err("is still copying".to_owned());
         }
-        // As a leader with an older list, the spare would return the votes of a server that is about to stop.
+        // As a leader with an older list, the spare would return the votes of a server that is
+        // about to stop.
         if report.keepers != self.state.keepers && !planted("takes-lagging") {
             return Err("is catching up with the registry".to_owned());
         }
@@ -145,7 +148,8 @@ impl View<'_> {
                         && self.check_fit(spare).is_ok()
                 }
                 None if planted("abandons-handovers") => false,
-                // Its answer may be late, and so may this replica of the registry.
+                // Give a silent spare time, because its answer may be late, or this replica of the
+                // registry may lag.
                 None => !self.state.is_enrolled(spare) || self.check_roster(spare).is_ok(),
             })
     }

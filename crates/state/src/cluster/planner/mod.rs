@@ -1,7 +1,9 @@
-//! Decides which server replaces which, when a new server is ready, and when an old one may stop (ADR 59).
+//! Decides which server replaces which, when a new server is ready, and when an old one may stop
+//! (ADR 59).
 //!
-//! Every server evaluates a [`View`], and the registry's leader commits the step. A step only changes the list of servers.
-//! Quorums come from each group's log, so a wrong step or clock cannot lose a write.
+//! Every server evaluates a [`View`], and the registry's leader commits the step. A step only
+//! changes the list of servers. Quorums come from each group's log, so a wrong step or clock cannot
+//! lose a write.
 
 mod candidates;
 mod report;
@@ -100,11 +102,13 @@ impl View<'_> {
             .then_some("is retired")
     }
 
-    /// Fails while the latest step is unfinished, as far as the listed servers that answer and store can tell.
+    /// Fails while the latest step is unfinished, as far as the listed servers that answer and
+    /// store can tell.
     fn check_moved(&self) -> Result<(), String> {
         let stores = |(_, report): &(&Digest, &Report)| !report.is_broken && !report.is_full;
         let is_silent = |id: &&Digest| !self.reports.contains_key(*id) && self.is_running(id);
-        // Among full servers, only the latest replacement can tell.
+        // If no answering server can store, wait for the silent one. It may be the latest
+        // replacement, which alone knows the progress.
         if !self.listed().any(|listed| stores(&listed))
             && let Some(id) = self.state.keepers.iter().find(is_silent)
             && !planted("takes-silence-for-moved")
@@ -112,7 +116,7 @@ impl View<'_> {
             return Err(format!("{} does not answer", self.name(id)));
         }
         for (id, report) in self.listed().filter(stores) {
-            // A program may close its groups before its node.
+            // Exempt a stopping server, because its program may close its groups before its node.
             if report.behind > 0 && !report.is_stopping && !planted("ignores-behind") {
                 return Err(format!(
                     "{} has copied {} of {} groups",
@@ -153,7 +157,8 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Succeeds if all groups have all their copies and votes. A server is not ready before it has seen this once.
+    /// Succeeds if all groups have all their copies and votes. A server is not ready before it has
+    /// seen this once.
     pub fn check_whole(&self) -> Result<(), String> {
         self.check_present()?;
         if !planted("ready-while-moving") {
@@ -172,7 +177,8 @@ impl View<'_> {
         }
     }
 
-    /// Succeeds if `server` may become ready for the first time, after which a platform stops the next machine.
+    /// Succeeds if `server` may become ready for the first time, after which a platform stops the
+    /// next machine.
     pub fn check_first_readiness(&self, server: &Digest) -> Result<(), String> {
         if !self.state.keepers.contains(server) && !planted("ready-while-unfit") {
             self.check_fit(server)
@@ -192,7 +198,8 @@ impl View<'_> {
         let complete = self
             .listed()
             .filter(|(_, report)| report.is_complete() && !report.is_broken && !report.is_full);
-        // The listed servers do not count a new group before they have opened it.
+        // Use the server's own report too, because the listed servers do not count a new group
+        // before they have opened it.
         let still_votes = self.reports.get(server).is_some_and(|own| {
             own.voting > 0 && !own.is_broken && !own.is_full && !planted("stops-while-voting")
         });
@@ -322,7 +329,8 @@ impl View<'_> {
         Ok(new)
     }
 
-    /// A blank server suggests that a platform has destroyed another one. During a copy, silence may only mean overload.
+    /// Returns whether a blank spare has appeared, which suggests that a platform has destroyed a
+    /// server. That does not count during a copy, when silence may only mean overload.
     fn has_newcomer(&self) -> bool {
         let is_copying = self
             .listed()
@@ -333,7 +341,8 @@ impl View<'_> {
                 .any(|id| self.check_fit(id).is_ok_and(|report| report.is_newcomer))
     }
 
-    /// Fails if `old` may hold acknowledged writes that no other server has. Only an operator gives those up.
+    /// Fails if `old` may hold acknowledged writes that no other server has. Only an operator gives
+    /// those up.
     fn check_dispensable(&self, old: &Digest, new: &Digest) -> Result<(), String> {
         let mut others: Vec<_> = self
             .listed()

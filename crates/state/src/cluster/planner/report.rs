@@ -6,12 +6,14 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Other releases decode this by name, so a new field needs a default that is safe.
+/// One server's state, for the planner. Other releases decode this by name, so a new field needs a
+/// safe default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Report {
-    /// The list that all of the server's groups have, and to which the counts refer. Empty until the server has caught up with the registry.
+    /// The list that all of the server's groups have, and to which the counts refer. Empty until
+    /// the server has caught up with the registry.
     pub keepers: Vec<Digest>,
     /// The servers to which this one is connected, and itself.
     pub reaches: Vec<Digest>,
@@ -21,7 +23,7 @@ pub struct Report {
     pub keeps_objects: bool,
     /// Why the server must not gain votes.
     pub objection: Option<String>,
-    /// Whether a rival epoch is in contact, or has superseded this one.
+    /// Whether a server of another epoch is in contact, or a later epoch has superseded this one.
     pub is_disputed: bool,
     /// Whether the server has started without data, and has not been ready yet.
     pub is_newcomer: bool,
@@ -31,7 +33,8 @@ pub struct Report {
     pub is_full: bool,
     pub used_bytes: u64,
     pub free_bytes: Option<u64>,
-    /// The number of groups of which the server has an up-to-date copy with all items, and the number of the others.
+    /// The number of groups of which the server has an up-to-date copy with all items, and the
+    /// number of the others.
     pub copied: u32,
     pub behind: u32,
     /// The number of groups whose committed voters are not exactly `keepers`.

@@ -1,4 +1,5 @@
-//! One situation for each rule that no plot of the simulator isolates. Each is judged wrongly with its planted fault.
+//! One situation for each rule that no plot of the simulator isolates. Each is judged wrongly with
+//! its planted fault.
 
 use {
     super::{Decision, FORGET_AFTER, REPLACE_AFTER, Report, Timers, View},

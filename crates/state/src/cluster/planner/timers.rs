@@ -5,10 +5,12 @@ use {
     std::collections::BTreeMap,
 };
 
-/// The most milliseconds that one observation adds. A process that was frozen knows nothing about the meantime.
+/// The most milliseconds that one observation adds. A process that was frozen knows nothing about
+/// the meantime.
 const MAX_GAP: u64 = 2_500;
-/// A timer outlasts missing answers for this many milliseconds. Otherwise a busy cluster might never count to the end.
-const MAX_DOUBT: u64 = 10_000;
+/// A timer outlasts missing answers for this many milliseconds. Otherwise a busy cluster might
+/// never count to the end.
+const MAX_UNCONFIRMED: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Trouble {
@@ -22,10 +24,11 @@ struct Timer {
     trouble: Trouble,
     lasted: u64,
     /// For how long too few servers have answered to confirm the trouble.
-    doubted: Option<u64>,
+    unconfirmed: Option<u64>,
 }
 
-/// Each server has its own, so that a new leader continues the count.
+/// How long each server has been in trouble. Every server counts, so that a new leader need not
+/// start again.
 #[derive(Clone, Debug, Default)]
 pub struct Timers(BTreeMap<Digest, Timer>);
 
@@ -52,16 +55,16 @@ impl Timers {
                 return Some(Timer {
                     trouble,
                     lasted: before.map_or(0, |timer| timer.lasted + counted),
-                    doubted: None,
+                    unconfirmed: None,
                 });
             }
             let before = before.filter(|_| {
                 !view.reports.contains_key(id) && !planted("silence-restarts-timers")
             })?;
-            let doubted = before.doubted.unwrap_or(0).saturating_add(elapsed);
-            let has_ended = doubted > MAX_DOUBT || view.refutes(id, before.trouble);
+            let unconfirmed = before.unconfirmed.unwrap_or(0).saturating_add(elapsed);
+            let has_ended = unconfirmed > MAX_UNCONFIRMED || view.refutes(id, before.trouble);
             (!has_ended || planted("timers-never-end")).then_some(Timer {
-                doubted: Some(doubted),
+                unconfirmed: Some(unconfirmed),
                 ..*before
             })
         };
@@ -73,10 +76,11 @@ impl Timers {
             .collect();
     }
 
-    /// Returns a server's trouble, and for how long it has lasted. That is zero unless the latest view has confirmed it.
+    /// Returns a server's trouble, and for how long it has lasted. That is zero unless the latest
+    /// view has confirmed it.
     pub(super) fn of(&self, server: &Digest) -> Option<(Trouble, u64)> {
         let timer = self.0.get(server)?;
-        Some((timer.trouble, timer.doubted.map_or(timer.lasted, |_| 0)))
+        Some((timer.trouble, timer.unconfirmed.map_or(timer.lasted, |_| 0)))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Objects are created and dropped, while copies of every age return, and the registry is recovered from old states.
+//! Objects are created and dropped, while copies of every age return, and the registry is recovered
+//! from old states.
 
 use {
     super::{Dice, Verdict, begin, check, describe, ensure, id, revision},

@@ -120,7 +120,7 @@ impl World {
     fn with_content(&self) -> Vec<Digest> {
         self.collections
             .iter()
-            .filter(|(_, it)| it.state.len() > 0)
+            .filter(|(_, content)| content.state.len() > 0)
             .map(|(id, _)| *id)
             .collect()
     }
@@ -186,7 +186,7 @@ fn history(dice: &mut Dice) -> Verdict {
                 if world
                     .earlier
                     .iter()
-                    .any(|it| it.directory.is_sole_holder(&id(own))) =>
+                    .any(|registry| registry.directory.is_sole_holder(&id(own))) =>
             {
                 sent.push(write(id(own)));
             }

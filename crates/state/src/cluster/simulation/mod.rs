@@ -1,5 +1,6 @@
-//! Seeded histories of the real registry, collections and rules. Each group's log is taken to be linearizable, while
-//! commands are delayed, and servers act on old states or die between any two steps.
+//! Seeded histories of the real registry, collections and rules. Each group's log is taken to be
+//! linearizable, while commands are delayed, and servers act on old states or die between any two
+//! steps.
 
 mod clusters;
 mod drops;

@@ -1,4 +1,5 @@
-//! Servers decide at the same time, from reports that miss each other's handovers, and disagree about which groups are busy.
+//! Servers decide at the same time, from reports that miss each other's handovers, and disagree
+//! about which groups are busy.
 
 use {
     super::{Activity, Report, decide},

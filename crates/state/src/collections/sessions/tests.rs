@@ -51,6 +51,7 @@ const fn tag(content: &Content<Map>, id: usize) -> Tag {
         position: 0,
         id: Some((id as u128).to_le_bytes()),
         wants_sum: false,
+        is_repeat: false,
     }
 }
 

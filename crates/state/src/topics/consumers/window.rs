@@ -36,7 +36,8 @@ pub struct Rank {
     pub offset: u64,
 }
 
-/// The place of an item that is kept apart from the log: the `nth` of those, before the log's item at `before`.
+/// The rank of a delayed or retried item. It is the `nth` such item, and precedes the log's item at
+/// `before`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Returned {
     pub(super) before: u64,
@@ -92,7 +93,9 @@ impl Pending {
 
     fn rank(&self, offset: u64) -> Rank {
         let returned = self.details.returned;
-        let (before, nth) = returned.map_or((offset, u64::MAX), |it| (it.before, it.nth));
+        let (before, nth) = returned.map_or((offset, u64::MAX), |returned| {
+            (returned.before, returned.nth)
+        });
         Rank {
             before,
             nth,
@@ -176,7 +179,7 @@ impl Window {
             }
         }
         let mut items = Vec::from_iter(core::mem::take(self).items);
-        items.sort_by_key(|(offset, it)| it.rank(*offset));
+        items.sort_by_key(|(offset, pending)| pending.rank(*offset));
         for (offset, pending) in items {
             self.add(offset, pending);
         }
@@ -191,7 +194,9 @@ impl Window {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Pending)> {
-        self.items.iter().map(|(offset, it)| (*offset, it))
+        self.items
+            .iter()
+            .map(|(offset, pending)| (*offset, pending))
     }
 
     pub(super) fn ranks(&self, after: Option<Rank>) -> impl DoubleEndedIterator<Item = Rank> {
@@ -214,7 +219,10 @@ impl Window {
     }
 
     pub(super) fn timed(&self) -> impl Iterator<Item = &Pending> {
-        self.index.timers.iter().filter_map(|it| self.get(it.1))
+        self.index
+            .timers
+            .iter()
+            .filter_map(|timer| self.get(timer.1))
     }
 
     pub(super) fn dead(&self) -> impl Iterator<Item = (u64, &Pending, &str)> {
@@ -253,7 +261,8 @@ impl Window {
         })
     }
 
-    /// Adds an item that ranks behind all others, unless its offset is taken. Returns whether it was added.
+    /// Adds an item that ranks behind all others, unless its offset is taken. Returns whether it
+    /// was added.
     pub(super) fn add(&mut self, offset: u64, pending: Pending) -> bool {
         let std::collections::btree_map::Entry::Vacant(free) = self.items.entry(offset) else {
             return false;

@@ -22,7 +22,8 @@ struct Group {
     filter: Option<Filter>,
     /// The unfinished items, in the order in which they became due.
     open: Vec<u64>,
-    /// The dead letters that have been given back. They are ordered only among the items in the window.
+    /// The dead letters that have been given back. They are ordered only among the items in the
+    /// window.
     retried: BTreeSet<u64>,
     held: Vec<(u64, u64)>,
     /// Every dead letter with its item's record, and whether it is still open.
@@ -32,7 +33,7 @@ struct Group {
 impl Group {
     fn finish(&mut self, offset: u64) {
         let before = self.open.len();
-        self.open.retain(|it| *it != offset);
+        self.open.retain(|other| *other != offset);
         assert!(self.retried.remove(&offset) || self.open.len() < before);
     }
 }
@@ -93,7 +94,10 @@ impl Model {
     fn offer(&mut self, offset: u64) {
         let key = self.items[offset as usize].key;
         for group in &mut self.groups {
-            let is_selected = group.filter.as_ref().is_none_or(|it| it.selects(key));
+            let is_selected = group
+                .filter
+                .as_ref()
+                .is_none_or(|filter| filter.selects(key));
             group.open.extend(is_selected.then_some(offset));
         }
     }
@@ -178,14 +182,14 @@ impl Model {
                 value: Raw(&value),
             };
             draft.encode_due(due, &mut drafts);
-            let due = due.map_or(0, |it| it.time(now));
+            let due = due.map_or(0, |due| due.time(now));
             items.push((id, Stored { key, value, due }));
         }
         let expected_end = [None, Some(end), Some(end + 1)][self.random.below(3)];
         let whole = (self.random.below(2) == 0).then_some(Whole { expected_end });
         let is_repeat = items
             .iter()
-            .all(|it| it.0.is_some_and(|id| self.ids.contains_key(&id)));
+            .all(|item| item.0.is_some_and(|id| self.ids.contains_key(&id)));
         let is_conflict = whole.is_some() && expected_end == Some(end + 1) && !is_repeat;
         match self.topic.run(Operation::Append(drafts.into(), whole)) {
             Outcome::Moved(at) => assert!(is_conflict && at == end),
@@ -194,7 +198,7 @@ impl Model {
                 self.seen.insert("a refused batch");
             }
             Outcome::Published(runs, refusal) => {
-                let offsets = runs.iter().flat_map(|it| it.0..it.0 + u64::from(it.1));
+                let offsets = runs.iter().flat_map(|run| run.0..run.0 + u64::from(run.1));
                 assert_eq!(offsets.clone().count() == items.len(), refusal.is_none());
                 assert!(!is_conflict && (whole.is_none() || refusal.is_none()));
                 for (offset, (id, item)) in offsets.zip(items) {
@@ -283,16 +287,16 @@ impl Model {
                 "finished, or not selected"
             );
             let has_key =
-                |it: &&u64| !item.key.is_empty() && self.items[**it as usize].key == item.key;
+                |other: &&u64| !item.key.is_empty() && self.items[**other as usize].key == item.key;
             let window = &self.topic.state.groups[name];
-            let is_running = |it: &&u64| {
+            let is_running = |other: &&u64| {
                 window
-                    .standing(**it)
-                    .is_some_and(|it| it.stage == Stage::Claimed)
+                    .standing(**other)
+                    .is_some_and(|standing| standing.stage == Stage::Claimed)
             };
             let same = group.open.iter().chain(&group.retried).filter(has_key);
             assert!(
-                same.filter(is_running).all(|it| *it == offset),
+                same.filter(is_running).all(|other| *other == offset),
                 "a key runs twice"
             );
             if self.is_exact && !group.retried.contains(&offset) {
@@ -301,7 +305,7 @@ impl Model {
                         .open
                         .iter()
                         .find(has_key)
-                        .is_none_or(|it| *it == offset),
+                        .is_none_or(|first| *first == offset),
                     "out of order"
                 );
             }
@@ -347,7 +351,7 @@ impl Model {
         };
         let stage = self.topic.state.groups[group.name]
             .standing(offset)
-            .map(|it| it.stage);
+            .map(|standing| standing.stage);
         if self.random.below(2) == 0 {
             let outcome = self.topic.run(Operation::Hasten(group.name.into(), offset));
             assert_eq!(
@@ -372,14 +376,14 @@ impl Model {
             .letters
             .iter()
             .enumerate()
-            .find(|(at, it)| it.2 && !chosen.contains(at));
+            .find(|(at, letter)| letter.2 && !chosen.contains(at));
         let resolution = Resolution {
             group: group.name.into(),
-            letters: chosen.iter().map(|it| group.letters[*it].0).collect(),
+            letters: chosen.iter().map(|index| group.letters[*index].0).collect(),
             records: is_retry.then(|| {
                 chosen
                     .iter()
-                    .flat_map(|it| group.letters[*it].1.clone())
+                    .flat_map(|index| group.letters[*index].1.clone())
                     .collect()
             }),
             before: others.map_or(
@@ -387,7 +391,7 @@ impl Model {
                     time: 0,
                     offset: group.letters.len() as u64,
                 },
-                |it| it.1.0,
+                |entry| entry.1.0,
             ),
         };
         let count = match self.topic.run(Operation::Resolve(resolution)) {
@@ -397,7 +401,7 @@ impl Model {
         };
         let open: Vec<_> = chosen
             .into_iter()
-            .filter(|it| group.letters[*it].2)
+            .filter(|index| group.letters[*index].2)
             .collect();
         assert!(count <= open.len(), "a letter is closed twice");
         for at in open.into_iter().take(count) {
@@ -413,7 +417,7 @@ impl Model {
             group
                 .letters
                 .iter()
-                .all(|it| closed.contains(&it.0) != it.2)
+                .all(|letter| closed.contains(&letter.0) != letter.2)
         );
     }
 
@@ -440,7 +444,8 @@ impl Model {
         };
         assert_eq!(self.topic.run(operation), Outcome::Done);
 
-        // Every due item from the start on must come. The line only says which of them come later than their offsets.
+        // Every due item from the start on must come. The line only says which of them come later
+        // than their offsets.
         let is_due = |offset: &u64| {
             self.items[*offset as usize].due <= self.topic.now && !self.cancelled.contains(offset)
         };
@@ -515,12 +520,12 @@ impl Model {
             .state
             .to_shelve()
             .iter()
-            .map(|it| it.handle)
+            .map(|item| item.handle)
             .collect();
         if !handles.is_empty() && self.random.below(4) == 0 {
             let records = handles
                 .iter()
-                .flat_map(|it| self.kept(*it).to_vec())
+                .flat_map(|handle| self.kept(*handle).to_vec())
                 .collect();
             self.topic.run(Operation::Shelve(handles, records));
             self.seen.insert("a move");
@@ -533,7 +538,7 @@ impl Model {
         let files = old
             .state
             .files()
-            .map(|it| old.state.export_file(it)(old.files[&it.id()].clone().into()));
+            .map(|file| old.state.export_file(file)(old.files[&file.id()].clone().into()));
         self.topic.now = old.now;
         for step in head.into_iter().chain(files).chain(tail) {
             let mut appended = Vec::new();
@@ -555,7 +560,7 @@ impl Model {
     fn check(&self) {
         let state = &self.topic.state;
         assert_eq!(state.delayed_count(), self.waiting.len() as u64);
-        assert_eq!(state.next_due(), self.waiting.first().map(|it| it.0));
+        assert_eq!(state.next_due(), self.waiting.first().map(|entry| entry.0));
         for file in state.files() {
             assert_eq!(
                 verify(&self.topic.files[&file.id()]),
@@ -670,7 +675,9 @@ fn items_of_others_and_items_that_are_not_due_hold_nothing_back() {
         );
     }
     let state = &model.topic.state;
-    assert!(state.first().offset > 1_900 && state.groups.values().all(|it| state.is_drained(it)));
+    assert!(
+        state.first().offset > 1_900 && state.groups.values().all(|group| state.is_drained(group))
+    );
     assert_eq!(Record::decode(model.kept(0)).unwrap().key, b"a1");
 
     let is_stored = |_: &u32| {

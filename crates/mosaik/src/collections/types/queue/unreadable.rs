@@ -4,8 +4,8 @@ use {
     super::PriorityQueue,
     crate::collections::{
         Key, OrderedKey, Unreadable, Value,
-        error::Refusal,
-        reading::{Access, try_key, unreadable::Place},
+        error::WriteRejection,
+        reading::{ContentAccess, try_key, unreadable::Place},
         replicated::Replicated,
         state::{Item, Queue, Queued, State},
         value::Encoded,
@@ -24,7 +24,7 @@ pub(in crate::collections) fn without_priority(item: &Item) -> Option<Item> {
     ))
 }
 
-impl<S: State> Access<S> {
+impl<S: State> ContentAccess<S> {
     pub(in crate::collections) fn job<P: Key, K: Key, V: Value>(
         &self,
         item: &Item,
@@ -80,7 +80,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 
     /// Checks the last key, whose entry is about to be overwritten. Fails if this handle has presented
     /// that entry as absent, and it is still unreadable.
-    pub(super) fn overwritten(&self, encoded: Encoded) -> Result<Encoded, Refusal> {
+    pub(super) fn overwritten(&self, encoded: Encoded) -> Result<Encoded, WriteRejection> {
         if !self.shared.is_lossy && self.shared.reader.hidden.contains(encoded.last()) {
             let stored = self
                 .shared
@@ -91,7 +91,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
                 .get(encoded.last())
                 .cloned();
             let stored = stored.map(|item| self.job(&item));
-            stored.transpose().map_err(Refusal::Unreadable)?;
+            stored.transpose().map_err(WriteRejection::Unreadable)?;
         }
         Ok(encoded)
     }

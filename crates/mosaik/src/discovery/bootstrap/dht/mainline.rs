@@ -4,7 +4,7 @@ use {
     super::{
         keys::{InfoHash, Slot},
         nodes,
-        settings::Access,
+        settings::DhtAccess,
         table::{Dht, Table, Unreachable},
     },
     core::{
@@ -39,7 +39,7 @@ pub(super) struct Mainline {
     _running: oneshot::Sender<()>,
 }
 
-impl Dht for Access {
+impl Dht for DhtAccess {
     type Table = Mainline;
 
     async fn connect(&self) -> Result<Mainline, Unreachable> {
@@ -209,7 +209,7 @@ mod tests {
         n0_mainline::Testnet,
     };
 
-    fn access(dht: &Testnet) -> Access {
+    fn access(dht: &Testnet) -> DhtAccess {
         let builder = Config::builder().with_private_dht(dht.bootstrap.iter().cloned());
         builder.dht(None)
     }

@@ -37,6 +37,6 @@ mod tests;
 
 #[cfg(fuzzing)]
 pub(in crate::discovery) use record::fuzz as fuzz_record;
-pub(crate) use settings::Access;
+pub(crate) use settings::DhtAccess;
 pub use status::{DhtPeer, DhtStatus};
 pub(in crate::discovery) use {settings::Settings, start::start};

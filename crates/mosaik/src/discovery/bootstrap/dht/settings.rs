@@ -39,12 +39,12 @@ impl_debug! { Settings { has_secret: .secret.is_some(), private_nodes, is_silent
 
 /// How a node uses the DHT.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Access {
+pub(crate) struct DhtAccess {
     pub(super) settings: Settings,
     pub(super) data_dir: Option<PathBuf>,
 }
 
-impl Access {
+impl DhtAccess {
     pub(in crate::discovery) fn new(settings: Settings, data_dir: Option<PathBuf>) -> Self {
         Self { settings, data_dir }
     }

@@ -4,7 +4,7 @@ use {
     super::{
         machine::{Identity, Machine, seed},
         run::Driver,
-        settings::Access,
+        settings::DhtAccess,
         status::DhtStatus,
     },
     crate::{
@@ -23,7 +23,7 @@ use {
 pub(in crate::discovery) fn start(
     links: &Links,
     introducer: &Introducer,
-    access: Access,
+    access: DhtAccess,
     status: &Arc<watch::Sender<DhtStatus>>,
 ) {
     let Some(endpoint) = links.endpoint() else {

@@ -10,7 +10,7 @@ use {
                 io::{Io, peer_key},
                 member::Member,
             },
-            keeping::Custody,
+            keeping::HostingMode,
         },
         util::PeerId,
     },
@@ -64,7 +64,7 @@ impl Copying {
 impl Member {
     /// The registry is exempt, because a new server can do nothing without it.
     fn is_throttled(&self) -> bool {
-        self.shared.is_keeper() && !matches!(self.config.custody, Custody::Registry(_))
+        self.shared.is_keeper() && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
     }
 
     fn is_copying_to(&self, peer: &PeerKey) -> bool {

@@ -18,7 +18,7 @@ use {
             },
             event::{Event, Side},
             lanes::{Frame, Hello, LaneSender},
-            terms::{SIDE_REVISION, Side as Role, Verdict},
+            peer_policy::{SIDE_REVISION, Side as Role, Verdict},
         },
         peer::PeerInfo,
         tickets::Denial,
@@ -48,7 +48,7 @@ pub(crate) struct Up {
     pub(crate) state: Arc<BondState>,
     /// Whether the peer has tried to write without a writer ticket.
     pub(crate) write_attempted: bool,
-    pub(super) screening: super::terms::Screening,
+    pub(super) screening: super::peer_policy::Screening,
     pub(super) urgency: super::urgency::Urgency,
 }
 
@@ -189,8 +189,8 @@ impl Member {
         let Some((lane, link)) = io.peers.main(&bond.peer) else {
             return;
         };
-        let (id, terms) = (*self.config.group_id(), self.shared.terms());
-        if terms.is_none() && self.shared.kept.is_some() {
+        let (id, peer_policy) = (*self.config.group_id(), self.shared.peer_policy());
+        if peer_policy.is_none() && self.shared.kept.is_some() {
             return;
         }
         if !bond.handshake.has_sent_hello() {
@@ -202,7 +202,7 @@ impl Member {
             slot: self.slot,
             nonce,
             heard,
-            side: terms
+            side: peer_policy
                 .map(|it| it.side)
                 .filter(|_| lane.revision() >= SIDE_REVISION),
             proof: self
@@ -454,13 +454,13 @@ impl Member {
         let state = BondState::new(id, cell, control);
         // The grants or the peer's credentials may have changed since its hello.
         let (grants, entry) = (self.shared.grants(), state.entry());
-        if grants.is_some_and(|it| it.judge(&entry, bond.side) != Verdict::Bond) {
+        if grants.is_some_and(|it| it.bond_verdict(&entry, bond.side) != Verdict::Bond) {
             return;
         }
         let is_outdated = self
             .shared
-            .terms()
-            .is_some_and(|terms| lane.revision() < terms.keepers_revision);
+            .peer_policy()
+            .is_some_and(|peer_policy| lane.revision() < peer_policy.keepers_revision);
         if is_outdated && bond.side.is_some_and(|side| side.is_keeper) {
             return;
         }
@@ -478,7 +478,7 @@ impl Member {
             lane,
             state,
             write_attempted: false,
-            screening: super::terms::Screening::default(),
+            screening: super::peer_policy::Screening::default(),
             urgency: super::urgency::Urgency::default(),
         });
         bond.failures = 0;
@@ -664,7 +664,7 @@ impl Member {
         let known = io.discovery.entry(&bond.peer);
         let info = known.unwrap_or_else(|| PeerInfo::signed(up.state.entry(), None));
         let grants = self.shared.grants();
-        if grants.is_some_and(|it| it.judge(&info, bond.side) != Verdict::Bond) {
+        if grants.is_some_and(|it| it.bond_verdict(&info, bond.side) != Verdict::Bond) {
             return self.close_bond(key, reasons::GroupNotFound::REASON.code, io);
         }
         match self.membership.admission.of(&info) {

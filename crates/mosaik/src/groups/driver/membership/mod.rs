@@ -9,11 +9,11 @@ pub(super) mod holders;
 mod horizon;
 mod messages;
 mod namesakes;
+mod peer_policy;
 pub(super) mod peers;
 pub(super) mod probe;
 mod refusals;
 mod servers;
-mod terms;
 mod urgency;
 
 use {

@@ -10,7 +10,7 @@ use {
         discovery::TicketVersion,
         groups::{
             driver::{io::Io, member::Member},
-            keeping::Custody,
+            keeping::HostingMode,
         },
         util::PeerId,
     },
@@ -54,7 +54,7 @@ impl Member {
         }
         let needs_tickets = self.membership.admission.needs_tickets();
         // The rule for keepers is part of no id, so the other keepers may have one that this node lacks.
-        if !needs_tickets && !matches!(self.config.custody, Custody::Registry(_)) {
+        if !needs_tickets && !matches!(self.config.hosting_mode, HostingMode::Registry(_)) {
             return;
         }
         let is_keeper = |peer| {

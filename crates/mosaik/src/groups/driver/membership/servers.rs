@@ -4,9 +4,9 @@ use {
     crate::{
         groups::{
             driver::{io::Io, member::Member},
-            keeping::Custody,
+            keeping::HostingMode,
             known_servers::{self, Reservation},
-            terms::Side,
+            peer_policy::Side,
         },
         util::inspection::{problem_kind, report::Problem},
     },
@@ -35,7 +35,7 @@ impl Servers {
 impl Member {
     pub(in crate::groups::driver) fn review_servers(&mut self, io: &mut Io) {
         let (group, name) = (*self.config.group_id(), self.config.naming.on_servers);
-        let is_exempt = name.is_none() && matches!(self.config.custody, Custody::Exempt);
+        let is_exempt = name.is_none() && matches!(self.config.hosting_mode, HostingMode::Exempt);
         if is_exempt || self.shared.kept.is_some() || io.warden.is_some() {
             return;
         }

@@ -13,7 +13,8 @@ pub(crate) trait Route: Send {
     type Answer: Send;
     type Error: ObjectError + Send + Sync;
 
-    /// Returns the handle's server, after a handshake if it has none, and whether the request may be repeated there.
+    /// Returns the handle's server, after a handshake if it has none, and whether the request may
+    /// be repeated there.
     fn connect(
         &mut self,
         per_server: Duration,

@@ -1,4 +1,5 @@
-//! [`Locator`]: the one way in which a node's handles reach servers. It keeps them all in one cluster.
+//! [`Locator`]: the one way in which a node's handles reach servers. It keeps them all in one
+//! cluster.
 
 use {
     super::{
@@ -9,7 +10,7 @@ use {
         compat::Features,
         discovery::Discovery,
         functions::{CallError, Caller, Functions},
-        groups::{GroupConfig, keeping::Custody, known_servers},
+        groups::{GroupConfig, keeping::HostingMode, known_servers},
         network::inspect::Inspector,
         tickets::{Jwt, Policy},
         util::{PeerId, blocking, impl_debug},
@@ -49,7 +50,8 @@ pub(crate) struct Locator {
     discovery: Discovery,
     functions: Functions,
     caller: OnceLock<Caller<Request, Reply, ()>>,
-    /// With `require_handler_ticket`, the functions' ids would depend on the rule for keepers.
+    /// The rule for keepers. It is checked here because `require_handler_ticket` would make the
+    /// functions' ids depend on it.
     pub(crate) rule: Policy,
     /// Whether a node that meets the rule for keepers has answered, or there is no rule.
     pub(crate) is_verified: watch::Sender<bool>,
@@ -74,7 +76,7 @@ pub(crate) struct Located<T> {
 impl Locator {
     pub(in crate::network) fn new(settings: &Settings, node: &Inspector) -> Self {
         let rules = settings.rules();
-        let is_keeper = settings.role.is_some_and(|it| it != Role::Client);
+        let is_keeper = settings.role.is_some_and(|role| role != Role::Client);
         Self {
             discovery: node.discovery.clone(),
             functions: node.functions.clone(),
@@ -145,13 +147,14 @@ impl Locator {
         self.trust.lock().is_pinned()
     }
 
-    /// Returns whether only certain nodes count as keepers, so that they may learn the keys of protected objects.
+    /// Returns whether only certain nodes count as keepers, so that they may learn the keys of
+    /// protected objects.
     pub(crate) fn has_rule(&self) -> bool {
         self.settings.has_rule()
     }
 
-    /// Returns the stamp for a greeting from a handle that has used this generation.
-    pub(crate) fn greeting(&self, generation: Option<Generation>) -> Option<Stamp> {
+    /// Returns the stamp for a handshake from a handle that has used this generation.
+    pub(crate) fn handshake_stamp(&self, generation: Option<Generation>) -> Option<Stamp> {
         self.trust
             .lock()
             .seen()
@@ -169,8 +172,9 @@ impl Locator {
         self.is_joining.store(false, Ordering::Release);
     }
 
-    /// Returns whether this node is a keeper that is still joining, and neither its pin nor its data is of this cluster.
-    /// Otherwise, the first cluster to answer would get the writes of the keeper's own handles.
+    /// Returns whether a keeper that is still joining must avoid `cluster`, which matches neither
+    /// its pin nor its data. Otherwise, the first cluster to answer would get the writes of the
+    /// keeper's own handles.
     fn is_stranger(&self, cluster: u64) -> bool {
         self.is_joining.load(Ordering::Acquire)
             && !self.is_pinned()
@@ -211,7 +215,7 @@ impl Locator {
         Ok(())
     }
 
-    /// Returns the stamp of a handle's request. Fails if the handle must greet a server first.
+    /// Returns the stamp of a handle's request. Fails if the handle needs a handshake first.
     pub(crate) fn expectation(
         &self,
         history: &History,
@@ -232,9 +236,10 @@ impl Locator {
         ))
     }
 
-    /// Removes the servers of other clusters, and moves those of younger ones to the end. Returns where these start.
+    /// Removes the servers of other clusters, and moves those of younger ones to the end. Returns
+    /// where these start.
     fn arrange(&self, servers: &mut Vec<PeerId>) -> (usize, Option<Distrust>) {
-        let (seen, mut foreign) = (self.greeting(None), None);
+        let (seen, mut foreign) = (self.handshake_stamp(None), None);
         servers.retain(|peer| {
             let clusters = seen
                 .zip(self.advert(peer))
@@ -252,21 +257,22 @@ impl Locator {
         let is_younger = |peer: &PeerId| {
             self.advert(peer)
                 .zip(oldest)
-                .is_some_and(|(it, oldest)| it.cluster != oldest.cluster)
+                .is_some_and(|(theirs, oldest)| theirs.cluster != oldest.cluster)
         };
         servers.sort_by_cached_key(is_younger);
         servers.truncate(MAX_ASKED);
         (servers.partition_point(|peer| !is_younger(peer)), foreign)
     }
 
-    /// Greets `servers`, the first one first, until the best is known. `greet` gets the list into which [`Rank::Usable`] points.
-    /// Clusters do not matter to a group that `is_exempt` from keepers.
+    /// Makes handshakes with `servers`, in order, until the best is known. `handshake` gets the
+    /// list into which [`Rank::Usable`] points. Clusters do not matter to a group that `is_exempt`
+    /// from keepers.
     pub(crate) async fn find<T, F: Future<Output = (Rank, T)>>(
         &self,
         timing: Timing,
         mut servers: Vec<PeerId>,
         is_exempt: bool,
-        greet: impl Fn(PeerId, Arc<[PeerId]>) -> F,
+        handshake: impl Fn(PeerId, Arc<[PeerId]>) -> F,
     ) -> Located<T> {
         let is_joining = self.is_joining.load(Ordering::Acquire);
         let offered = servers.len();
@@ -277,7 +283,8 @@ impl Locator {
             });
         }
         let has_only_strangers = servers.is_empty() && offered > 0;
-        // The callers of a server's own gateway must not even reach a server that states no cluster.
+        // Until this server has joined its cluster, its gateway's callers reach no server, not even
+        // one that states no cluster.
         if has_only_strangers || is_joining && self.functions.guest().is_some() {
             return Located {
                 answers: Vec::new(),
@@ -297,7 +304,7 @@ impl Locator {
             servers.retain(|peer| {
                 self.discovery
                     .any_entry(peer)
-                    .is_some_and(|it| access.trusts(&it))
+                    .is_some_and(|entry| access.trusts(&entry))
             });
         }
         let (first_reserve, foreign) = if is_exempt {
@@ -307,15 +314,16 @@ impl Locator {
         };
         let servers = Arc::<[PeerId]>::from(servers);
         let mut search = Search::new(timing, servers.len().min(MAX_ASKED), first_reserve);
-        let (started, mut greetings, mut answers) =
+        let (started, mut handshakes, mut answers) =
             (Instant::now(), FuturesUnordered::new(), Vec::new());
         let (mut input, mut outputs, mut best) = (Input::Tick, Vec::new(), Rank::Silent);
         let chosen = 'search: loop {
             search.handle(Time::ZERO + started.elapsed(), input, &mut outputs);
             for output in outputs.drain(..) {
                 match output {
-                    Output::Ask(at) => greetings.push(
-                        greet(servers[at], Arc::clone(&servers)).map(move |answer| (at, answer)),
+                    Output::Ask(at) => handshakes.push(
+                        handshake(servers[at], Arc::clone(&servers))
+                            .map(move |answer| (at, answer)),
                     ),
                     Output::Chosen(at) => break 'search at.map(|at| servers[at]),
                 }
@@ -323,7 +331,7 @@ impl Locator {
             let due = search.deadline().map(|at| started + at.since(Time::ZERO));
             input = tokio::select! {
                 biased;
-                Some((at, (rank, answer))) = greetings.next() => {
+                Some((at, (rank, answer))) = handshakes.next() => {
                     answers.push((servers[at], answer));
                     best = best.max(rank);
                     Input::Answered(at, rank)
@@ -334,8 +342,10 @@ impl Locator {
         answers.sort_by_key(|(peer, _)| (Some(*peer) != chosen, *peer));
         let mut since = self.foreign_since.lock();
         *since = since.filter(|_| best == Rank::Silent || is_exempt);
-        // A node that has been served waits until the servers' file is renewed.
-        let is_final = foreign.is_some() || access.is_none_or(|it| !it.has_admitted_server());
+        // Invalid credentials of the servers are not final for a node that they have served before.
+        // It waits for their renewal.
+        let is_final =
+            foreign.is_some() || access.is_none_or(|access| !access.has_admitted_server());
         let refused = || {
             Some(Refusal {
                 kind: Kind::Untrusted,
@@ -366,7 +376,8 @@ impl Locator {
             Ok(reply) => reply,
             Err(error) => {
                 tracing::debug!(%error, "a keeper did not answer");
-                // A node that is shut out gets no more gossip, but the server's entry lists the revocations.
+                // Fetch the server's entry, which lists the revocations. A rejected node no longer
+                // gets it by gossip.
                 if matches!(error, CallError::Rejected(_)) && self.discovery.access().is_some() {
                     Box::pin(self.discovery.refresh(peer)).await;
                 }
@@ -377,7 +388,7 @@ impl Locator {
         if let Err(why) = self.accept(reply.stamp) {
             let own_account = reply
                 .refusal
-                .filter(|it| !it.is_final() && reply.keepers.is_empty());
+                .filter(|refusal| !refusal.is_final() && reply.keepers.is_empty());
             return (Rank::Unavailable, Err(own_account.or(Some(why.into()))));
         }
         let rank = match &reply.refusal {
@@ -420,28 +431,31 @@ impl Locator {
         used: Option<Stamp>,
         request: Request,
     ) -> Reply {
-        let (description, is_withheld) = match &config.custody {
-            Custody::Described(_) if config.is_protected() && !self.has_rule() => {
+        let (description, is_withheld) = match &config.hosting_mode {
+            HostingMode::Described(_) if config.is_protected() && !self.has_rule() => {
                 (Vec::new(), true)
             }
-            Custody::Described(description) => (description.to_vec(), false),
+            HostingMode::Described(description) => (description.to_vec(), false),
             _ => (Vec::new(), false),
         };
         let request = Request {
             group: Some(*config.group_id()),
             description,
-            stamp: self.greeting(used.and_then(|it| it.generation)).or(used),
+            stamp: self
+                .handshake_stamp(used.and_then(|stamp| stamp.generation))
+                .or(used),
             ..request
         };
         let mut reply = self.ask(&request).await;
         if let Some(refusal) = reply
             .refusal
             .as_mut()
-            .filter(|it| it.is_final() && is_withheld && !reply.keepers.is_empty())
+            .filter(|refusal| refusal.is_final() && is_withheld && !reply.keepers.is_empty())
         {
             *refusal = refusals::unguarded("this client");
         }
-        // A short command may end without asking again about a group that is being founded.
+        // Note the use even while the group is bootstrapping, because a short command may never ask
+        // again.
         let is_accepted =
             !reply.keepers.is_empty() && reply.refusal.as_ref().is_none_or(|why| !why.is_final());
         if let Some(stamp) = reply.stamp.filter(|_| reply.exists || is_accepted) {
@@ -461,8 +475,8 @@ impl Locator {
             noted.insert(group)
         };
         if is_new {
-            let name = match &config.custody {
-                Custody::Described(description) => Some(name_of(description)),
+            let name = match &config.hosting_mode {
+                HostingMode::Described(description) => Some(name_of(description)),
                 _ => None,
             };
             let discovery = self.discovery.clone();
@@ -482,7 +496,7 @@ impl Locator {
         drop(timeout(TIMING.stagger, candidates.wait_for(|all| !all.is_empty())).await);
         self.ask(&Request {
             lookup: Some(store),
-            stamp: self.greeting(None),
+            stamp: self.handshake_stamp(None),
             ..Request::default()
         })
         .await

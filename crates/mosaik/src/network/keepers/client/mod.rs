@@ -1,8 +1,9 @@
 //! How a node reaches the servers.
 //!
-//! The `driver` sends a request of any protocol until it has an answer. The `locator` chooses servers of the node's cluster.
-//! `orders` is the route of requests about the cluster itself.
-//! On a node with the role `client`, `registration` asks the servers to keep its groups, and `redialing` finds them again.
+//! The `driver` sends a request of any protocol until it has an answer. The `locator` chooses
+//! servers of the node's cluster. `orders` is the route of requests about the cluster itself. On a
+//! node with the role `client`, `registration` asks the servers to keep its groups, and `redialing`
+//! finds them again.
 
 mod driver;
 mod locator;

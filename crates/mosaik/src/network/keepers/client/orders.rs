@@ -24,7 +24,8 @@ const TIMING: Timing = Timing {
 };
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// How long only servers without orders answer before the client concludes that there are no others.
+/// How long only servers without orders answer before the client concludes that there are no
+/// others.
 const GRACE: Duration = Duration::from_secs(3);
 
 fn silence() -> Refusal<NoObject> {
@@ -89,7 +90,7 @@ impl<E> OrderRoute<'_, E> {
                 .features(&server)
                 .has(Features::ORDERS)
                 .then_some(order),
-            stamp: self.locator.greeting(None),
+            stamp: self.locator.handshake_stamp(None),
             ..Request::default()
         };
         let reply = self.caller.call_peer(&server, request).await;
@@ -154,7 +155,8 @@ impl<E: ObjectError + Send + Sync> Route for OrderRoute<'_, E> {
         if let Some(shown) = self.shown.take() {
             return Ok(shown);
         }
-        // The released reply cannot say whether an order has run, so only a final refusal rules that out.
+        // The released reply cannot say whether an order has run, so only a final refusal rules
+        // that out.
         let outcome = self.ask(server, self.order).await.map_err(|refusal| {
             let may_have_run = !refusal.is_final();
             refusal.uncertain(may_have_run)

@@ -1,7 +1,8 @@
 //! Leads a client back to its servers when its seeds no longer do.
 //!
-//! The catalog forgets a peer that has left, or has been silent for a few minutes. By then, the seeds may name only
-//! servers that were replaced long ago. Whether a node that answers may be used is up to the locator.
+//! The catalog forgets a peer that has left, or has been silent for a few minutes. By then, the
+//! seeds may name only servers that were replaced long ago. Whether a node that answers may be used
+//! is up to the locator.
 
 use {
     super::super::{function, role::MAX_KEEPERS},
@@ -12,7 +13,7 @@ use {
     tokio::time::sleep,
 };
 
-/// Also limits how often a changing catalog is read.
+/// The shortest delay between dials, and between reads of a changing catalog.
 const MIN_DELAY: Duration = Duration::from_secs(1);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 

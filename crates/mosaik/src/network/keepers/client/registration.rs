@@ -13,8 +13,8 @@ use {
         credentials::Access,
         groups::{
             GroupConfig, Groups, Overview, Role,
-            keeping::Kept,
-            terms::{Side, Terms},
+            keeping::RoleState,
+            peer_policy::{PeerPolicy, Side},
         },
         network::inspect::Inspector,
         util::{GroupId, impl_debug, inspection::problem_kind},
@@ -38,7 +38,8 @@ pub(crate) struct Registrar {
     groups: Groups,
     access: Option<Arc<Access>>,
     copies: Copies,
-    /// The generations that private copies may join. Until the keepers have their history, no drop applies to them.
+    /// The generations that private copies may join. Until the keepers have their history, no drop
+    /// applies to them.
     invited: Mutex<BTreeMap<GroupId, Note>>,
 }
 
@@ -60,7 +61,7 @@ pub(in crate::network::keepers) fn start(
     });
     let this = Arc::clone(&client);
     node.discovery.tasks().spawn(async move {
-        tokio::join!(this.greet_groups(), this.run());
+        tokio::join!(this.set_first_policies(), this.run());
     });
     node.discovery
         .tasks()
@@ -69,7 +70,7 @@ pub(in crate::network::keepers) fn start(
 }
 
 impl Registrar {
-    fn terms(&self, group: &GroupId) -> Terms {
+    fn peer_policy(&self, group: &GroupId) -> PeerPolicy {
         let invited = || self.invited.lock().get(group).copied();
         let stamp = self
             .copies
@@ -78,8 +79,8 @@ impl Registrar {
             .map(|(cluster, generation)| {
                 let epoch = self
                     .locator
-                    .greeting(None)
-                    .map(|it| it.epoch)
+                    .handshake_stamp(None)
+                    .map(|stamp| stamp.epoch)
                     .unwrap_or_default();
                 Stamp {
                     cluster,
@@ -87,24 +88,25 @@ impl Registrar {
                     generation: Some(generation),
                 }
             });
-        Terms {
-            grants: self.access.as_ref().map(|it| it.version()),
-            ..Terms::of(Side {
+        PeerPolicy {
+            grants: self.access.as_ref().map(|access| access.version()),
+            ..PeerPolicy::of(Side {
                 is_keeper: false,
                 stamp,
             })
         }
     }
 
-    /// Lets new members bond without waiting for a keeper, since other nodes may still keep their groups.
-    async fn greet_groups(&self) {
+    /// Gives each new member its first policy, so that it can bond without waiting for a keeper.
+    /// Other nodes may still keep its group.
+    async fn set_first_policies(&self) {
         let mut joins = self.groups.joins();
         loop {
             for group in kept(&self.groups)
                 .iter()
-                .filter(|it| it.shared.terms().is_none())
+                .filter(|group| group.shared.peer_policy().is_none())
             {
-                group.set_terms(self.terms(group.config.group_id()));
+                group.set_peer_policy(self.peer_policy(group.config.group_id()));
             }
             if joins.changed().await.is_err() {
                 return;
@@ -122,13 +124,16 @@ impl Registrar {
             .filter(|id| self.copies.note(id).is_none())
             .collect();
         let (mut joins, mut candidates) = (self.groups.joins(), self.locator.caller().candidates());
-        let mut grants = self.access.as_ref().map(|it| it.changed.subscribe());
+        let mut grants = self
+            .access
+            .as_ref()
+            .map(|access| access.changed.subscribe());
         loop {
             if !unknown.is_empty() {
                 let rest = unknown.len().saturating_sub(MAX_BATCH);
                 let request = Request {
                     existing: unknown[rest..].to_vec(),
-                    stamp: self.locator.greeting(None),
+                    stamp: self.locator.handshake_stamp(None),
                     ..Request::default()
                 };
                 if self.locator.ask(&request).await.refusal.is_none() {
@@ -154,32 +159,33 @@ impl Registrar {
     fn ask_again(&self) {
         for kept in kept(&self.groups)
             .iter()
-            .filter_map(|it| it.shared.kept.as_ref())
+            .filter_map(|group| group.shared.kept.as_ref())
         {
             *kept.ask_at.lock() = Instant::now();
         }
     }
 
     /// Empties a replica of a dropped generation, and notes the generation that it is to have.
-    async fn follow(&self, group: &Overview, kept: &Kept, reply: &Reply) -> io::Result<()> {
+    async fn follow(&self, group: &Overview, kept: &RoleState, reply: &Reply) -> io::Result<()> {
         let id = *group.config.group_id();
         let listed = reply
             .stamp
-            .and_then(|it| Some((it.cluster, it.generation?)));
+            .and_then(|stamp| Some((stamp.cluster, stamp.generation?)));
         if reply.is_private {
             self.invited.lock().extend(listed.map(|note| (id, note)));
             return Ok(());
         }
         if reply.is_dropped {
             self.invited.lock().remove(&id);
-            // A running program does not create a dropped collection again, but one that starts later does.
+            // A running program does not create a dropped collection again, but one that starts
+            // later does.
             if kept.was_listed.load(Ordering::Acquire) && !group.shared.status.lock().last.is_zero()
             {
                 kept.is_dropped.store(true, Ordering::Release);
             }
-            group.set_terms(Terms {
+            group.set_peer_policy(PeerPolicy {
                 is_suspended: true,
-                ..self.terms(&id)
+                ..self.peer_policy(&id)
             });
             while group.shared.status.lock().lineage.is_some() || self.groups.has_stored(id).await {
                 if *group.shared.ended.borrow() {
@@ -205,11 +211,11 @@ impl Registrar {
             .await
     }
 
-    async fn ask_about(&self, group: &Overview, kept: &Kept, exists: bool) -> Reply {
+    async fn ask_about(&self, group: &Overview, kept: &RoleState, exists: bool) -> Reply {
         let id = group.config.group_id();
-        let stamp = self.copies.note(id).and(self.terms(id).side.stamp);
+        let stamp = self.copies.note(id).and(self.peer_policy(id).side.stamp);
         if let Some((own, seen)) = stamp
-            .zip(self.locator.greeting(None))
+            .zip(self.locator.handshake_stamp(None))
             .filter(|(own, seen)| own.cluster != seen.cluster)
         {
             let detail = format!(
@@ -239,6 +245,7 @@ impl Registrar {
         reply
     }
 
+    /// Asks the keepers about a group when that is due, and updates its policy and problems.
     async fn review(&self, group: Overview) {
         let (id, shared) = (*group.config.group_id(), &group.shared);
         let is_led = || {
@@ -264,7 +271,7 @@ impl Registrar {
             .as_ref()
             .is_some_and(Refusal::excludes_replica);
         let is_answered = is_excluded || !reply.keepers.is_empty();
-        let refusals = match reply.refusal.as_ref().filter(|it| it.is_denial()) {
+        let refusals = match reply.refusal.as_ref().filter(|refusal| refusal.is_denial()) {
             Some(denial) => Some(
                 Need::OF_COMMANDS
                     .map(|need| (need, denial.to_string()))
@@ -300,10 +307,15 @@ impl Registrar {
             wait => (None, wait),
         };
         // An exclusion lasts until a keeper lifts it.
-        if !is_answered && shared.terms().is_some_and(|it| it.is_suspended) {
+        if !is_answered
+            && shared
+                .peer_policy()
+                .is_some_and(|peer_policy| peer_policy.is_suspended)
+        {
             return;
         }
-        // Otherwise, a group that exists may well work, so its writes are not refused.
+        // Refuse writes only in these cases, because a group that exists may work despite a
+        // refusal.
         let not_kept = refusal
             .as_ref()
             .filter(|_| is_excluded || !reply.exists && !exists() || !is_answered && !has_leader)
@@ -323,15 +335,16 @@ impl Registrar {
             grants.set_refusals(refusals);
         }
         if is_answered {
-            group.set_terms(Terms {
+            group.set_peer_policy(PeerPolicy {
                 is_suspended: is_excluded,
                 admits_any: !reply.has_tombstone,
-                ..self.terms(&id)
+                ..self.peer_policy(&id)
             });
         }
     }
 
-    /// Registers a group. `exists` says that the group has data, and `used` is its last known stamp.
+    /// Registers a group. `exists` says that the group has data, and `used` is its last known
+    /// stamp.
     #[mosaik_macros::precompiled]
     pub(crate) async fn request(
         &self,

@@ -3,7 +3,7 @@
 use {
     super::{Keeper, Refusal, RoleError, registry::Command},
     crate::{
-        groups::terms::SIDE_REVISION,
+        groups::peer_policy::SIDE_REVISION,
         util::{GroupId, inspection::node},
     },
     core::{fmt, str::FromStr, sync::atomic::Ordering},
@@ -11,7 +11,8 @@ use {
     mosaik_state::cluster::{Distrust, Epoch, Fate, Identity, Stamp, registry::Standing},
 };
 
-/// Identifies the servers that have formed one registry, as 16 hex digits. Recoveries and restores keep the id.
+/// Identifies the servers that have formed one registry, as 16 hex digits. Recoveries and restores
+/// keep the id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ClusterId(pub(crate) u64);
 
@@ -46,13 +47,14 @@ fn start_of(lineage: &Digest) -> u64 {
 }
 
 impl Keeper {
-    /// Returns `None` until this node has joined a registry. The epoch's time is zero until the epoch has begun.
+    /// Returns `None` until this node has joined a registry. The epoch's time is zero until the
+    /// epoch has begun.
     pub(crate) fn identity(&self) -> Option<Identity> {
-        let shared = Some(self.registry.shared()).filter(|it| it.has_history())?;
+        let shared = Some(self.registry.shared()).filter(|shared| shared.has_history())?;
         let (cluster, id, oldest) = {
             let status = shared.status.lock();
             // An incarnation is the time at which a member first opened the group.
-            let oldest = status.members.iter().map(|it| it.incarnation).min();
+            let oldest = status.members.iter().map(|member| member.incarnation).min();
             (
                 start_of(&status.root),
                 start_of(&status.lineage?),
@@ -68,12 +70,12 @@ impl Keeper {
                 oldest
             },
             epoch: Some(state.directory.epoch)
-                .filter(|it| it.id == id)
+                .filter(|epoch| epoch.id == id)
                 .unwrap_or(Epoch { id, time: 0 }),
         })
     }
 
-    /// Returns whether the registry's state has caught up in this epoch, which has begun if it can.
+    /// Returns whether [`Self::confirm`] has succeeded in this epoch.
     pub(super) fn is_confirmed(&self, identity: &Identity) -> bool {
         self.confirmed.load(Ordering::Acquire) == identity.epoch.id
     }
@@ -88,7 +90,7 @@ impl Keeper {
                 .registry
                 .status()
                 .voters()
-                .all(|it| node(&it.peer) == self.id || revisions.contains_key(&it.peer))
+                .all(|voter| node(&voter.peer) == self.id || revisions.contains_key(&voter.peer))
     }
 
     /// Catches up with the registry, and begins the epoch of its lineage.
@@ -113,7 +115,8 @@ impl Keeper {
                     founded_at: now.founded_at,
                 })
                 .await;
-            // An upgraded server with a full disk still serves reads.
+            // Tolerate a stall before the first epoch, so that a newly upgraded server with a full
+            // disk still serves reads.
             if is_upgraded || self.registry.status().stall.is_none() {
                 begun?;
             }
@@ -138,13 +141,14 @@ impl Keeper {
         }
     }
 
-    /// Succeeds if this node may answer clients. Without a registry, it serves the groups that are being adopted.
+    /// Succeeds if this node may answer clients. Without a registry, it serves the groups that are
+    /// being adopted.
     pub(crate) fn serving(&self) -> Result<Option<Identity>, Refusal> {
         self.check_undisputed()?;
         self.check_claimed()?;
         match self.identity() {
             None if self.pinned.is_none() => Ok(None),
-            Some(identity) if self.is_confirmed(&identity) && self.rivals.lock().has_looked => {
+            Some(identity) if self.is_confirmed(&identity) && self.conflicts.lock().has_looked => {
                 Ok(Some(identity))
             }
             _ => self
@@ -153,8 +157,8 @@ impl Keeper {
         }
     }
 
-    /// Returns the stamp of a reply about `group`, or why a client that `expects` other data gets none. Only a greeting
-    /// may lead a client to a later epoch or generation.
+    /// Returns the stamp for a reply about `group`. Fails if the client has `expected` other data.
+    /// Only a handshake may move a client to a later epoch or generation.
     pub(crate) fn stamp(
         &self,
         group: Option<&GroupId>,
@@ -180,14 +184,17 @@ impl Keeper {
             if state.fate(group, generation) == Fate::Dropped {
                 return Err(Refusal::temporary("the object is being dropped"));
             }
-            // Its eviction must not look like a drop.
+            // Hide an unwritten object's generation, so that its eviction does not look like a
+            // drop.
             let is_unwritten = state
                 .directory
                 .objects
                 .get(group)
-                .is_some_and(|it| it.standing == Standing::Unwritten);
+                .is_some_and(|object| object.standing == Standing::Unwritten);
             if is_unwritten
-                && expected.is_none_or(|it| it.generation.is_none() || it.epoch.id != own.epoch.id)
+                && expected.is_none_or(|expected| {
+                    expected.generation.is_none() || expected.epoch.id != own.epoch.id
+                })
             {
                 own.generation = None;
             }

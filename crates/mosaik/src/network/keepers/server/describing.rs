@@ -23,7 +23,8 @@ impl Keeper {
         self.list(command, &group, &description, limit).await
     }
 
-    /// Like [`Self::describe`], for a worker's topic or a reader's collection. From the second level, the object is tentative.
+    /// Like [`Self::describe`], for a worker's topic or a reader's collection. From the second
+    /// level, the object is tentative.
     pub(crate) async fn describe_tentatively(
         &self,
         group: GroupId,
@@ -91,7 +92,8 @@ impl Keeper {
         Err(reached.map_or_else(|| refusals::no_slot(limit), refusals::full_prefix))
     }
 
-    /// Returns whether `peer` could write to a collection that only readers have opened, and so must not adopt its types.
+    /// Returns whether `peer` could write to a collection that only readers have opened, and so
+    /// must not adopt its types.
     pub(crate) fn hides(&self, group: &GroupId, peer: &PeerEntry) -> bool {
         let object = self.state.borrow().directory.objects.get(group).copied();
         object.is_some_and(|object| object.standing == Standing::Unwritten)
@@ -99,7 +101,8 @@ impl Keeper {
             && self.allows(peer, Need::Prepare, group)
     }
 
-    /// Replaces a collection's description if that is still `from`. Does nothing at the first level.
+    /// Replaces a collection's description if that is still `from`. Does nothing at the first
+    /// level.
     pub(crate) async fn redescribe(
         &self,
         group: GroupId,

@@ -1,4 +1,5 @@
-//! Makes a keeper's files follow the registry: notes new generations, erases dropped ones, and purges deleted values.
+//! Makes a keeper's files follow the registry: notes new generations, erases dropped ones, and
+//! purges deleted values.
 
 use {
     super::{
@@ -9,8 +10,8 @@ use {
     crate::{
         groups::{
             Overview,
-            keeping::Custody,
-            patrol::{Patrol, Scope},
+            keeping::HostingMode,
+            sweep::{Scope, Sweep},
         },
         util::{GroupId, inspection::problem_kind},
     },
@@ -72,7 +73,8 @@ fn set_aside(directory: &Path) -> io::Result<Vec<String>> {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Starts the thread that rewrites the store. In a pool, the allocator would keep the memory of one rewrite for each thread.
+/// Starts the thread that rewrites the store. In a pool, the allocator would keep the memory of one
+/// rewrite for each thread.
 fn scrubber() -> io::Result<mpsc::SyncSender<Job>> {
     let (sender, jobs) = mpsc::sync_channel::<Job>(1);
     thread::Builder::new()
@@ -85,7 +87,7 @@ impl Keeper {
     fn show_failure(&self, kind: &'static str, failure: Option<String>) {
         let registry = kept(&self.node.groups)
             .into_iter()
-            .find(|it| it.config.group_id() == self.registry.id());
+            .find(|group| group.config.group_id() == self.registry.id());
         let remedy =
             "Check the disk, which needs room for a copy of the store. The server keeps trying.";
         if let Some(registry) = registry {
@@ -103,15 +105,14 @@ impl Keeper {
     }
 
     pub(super) async fn follow_objects(&self) {
-        let (mut state, mut had_failed, mut patrol) =
-            (self.state.clone(), false, Patrol::default());
+        let (mut state, mut had_failed, mut sweep) = (self.state.clone(), false, Sweep::default());
         loop {
-            let outcome = match self.note_new(&patrol.next(&self.node.groups)).await {
+            let outcome = match self.note_new(&sweep.next(&self.node.groups)).await {
                 Ok(false) => self.reconcile().await,
                 outcome => outcome,
             };
             if !matches!(outcome, Ok(true)) {
-                patrol.restart();
+                sweep.restart();
             }
             let failure = outcome.err();
             if core::mem::replace(&mut had_failed, failure.is_some()) || had_failed {
@@ -131,21 +132,22 @@ impl Keeper {
         }
     }
 
-    /// Does what `reconcile` would, if the groups in `scope` need at most their first note. Otherwise returns `false`.
+    /// Does what `reconcile` would, if the groups in `scope` need at most their first note.
+    /// Otherwise returns `false`.
     async fn note_new(&self, scope: &Scope) -> io::Result<bool> {
         let (Scope::Only(ids), Some(own)) =
             (scope, self.identity().filter(|_| self.is_caught_up()))
         else {
             return Ok(false);
         };
-        let (_custody, mut new) = (self.custody.lock().await, BTreeMap::new());
+        let (_lifecycle, mut new) = (self.lifecycle.lock().await, BTreeMap::new());
         for id in ids {
             let state = self.state.borrow();
             let wanted = state
                 .directory
                 .objects
                 .get(id)
-                .map(|it| (own.cluster, it.generation));
+                .map(|object| (own.cluster, object.generation));
             match self.copies.note(id) {
                 _ if state.fate(id, self.copies.generation(id)) == Fate::Dropped => {
                     return Ok(false);
@@ -158,7 +160,7 @@ impl Keeper {
         if !new.is_empty() {
             let groups = &self.node.groups;
             self.copies
-                .edit(groups, |it| it.groups.extend(&new))
+                .edit(groups, |notes| notes.groups.extend(&new))
                 .await?;
             groups.changes().note(new.into_keys());
             self.changed.send_replace(());
@@ -168,17 +170,23 @@ impl Keeper {
 
     /// Returns the dropped objects of which this node has a copy.
     fn dropped(&self, state: &State, joined: &[Overview]) -> BTreeSet<GroupId> {
-        // A program's own group may be waiting to be founded again.
-        let is_copy = |it: &&Overview| {
-            !it.shared.is_dropped()
-                && it.shared.is_keeper()
-                && (it.config.naming.is_internal
-                    || it.shared.topic.get().is_some()
-                    || it.shared.has_history())
+        // Skip a program's own group that has no history, because it may be waiting to bootstrap
+        // again.
+        let is_copy = |group: &&Overview| {
+            !group.shared.is_dropped()
+                && group.shared.is_keeper()
+                && (group.config.naming.is_internal
+                    || group.shared.topic.get().is_some()
+                    || group.shared.has_history())
         };
         let mut held = self.copies.stored.lock().clone();
         held.extend(self.copies.notes.lock().groups.keys());
-        held.extend(joined.iter().filter(is_copy).map(|it| it.config.group_id()));
+        held.extend(
+            joined
+                .iter()
+                .filter(is_copy)
+                .map(|group| group.config.group_id()),
+        );
         held.retain(|id| state.fate(id, self.copies.generation(id)) == Fate::Dropped);
         held
     }
@@ -189,10 +197,11 @@ impl Keeper {
             return Ok(false);
         };
         let groups = &self.node.groups;
-        let _custody = self.custody.lock().await;
+        let _lifecycle = self.lifecycle.lock().await;
         let joined = groups.overview();
         let mut dropped = self.dropped(&self.state.borrow(), &joined);
-        // Without a generation, a copy may be newer than this node's registry.
+        // Catch up before erasing a copy without a generation, which may be newer than this node's
+        // registry.
         if dropped.iter().any(|id| self.copies.note(id).is_none()) && self.barrier().await.is_err()
         {
             return Ok(false);
@@ -200,24 +209,25 @@ impl Keeper {
         let mut notes: BTreeMap<_, _> = {
             let state = self.state.borrow();
             dropped = self.dropped(&state, &joined);
-            // Until it is adopted, a copy that the registry has lost could be taken for an earlier one with a tombstone.
+            // Keep the notes of copies that the registry has lost. Until it is adopted, such a copy
+            // could otherwise be taken for an earlier one with a tombstone.
             let mut unknown = self.copies.notes.lock().groups.clone();
             unknown.retain(|id, _| {
                 !dropped.contains(id)
                     && !state.origins.contains_key(id)
                     && !state.descriptions.contains_key(id)
                     && (self.copies.stored.lock().contains(id)
-                        || joined.iter().any(|it| it.config.group_id() == id))
+                        || joined.iter().any(|group| group.config.group_id() == id))
             });
             state
                 .directory
                 .objects
                 .iter()
-                .map(|(id, it)| (*id, (own.cluster, it.generation)))
+                .map(|(id, object)| (*id, (own.cluster, object.generation)))
                 .chain(unknown)
                 .collect()
         };
-        // A backup needs the store, the files and the notes to agree.
+        // Erase nothing during a backup, which needs the store, the files and the notes to agree.
         let no_backup = Arc::clone(&self.item_files).try_read_owned().ok();
         let is_deferred = no_backup.is_none() && !dropped.is_empty();
         if is_deferred {
@@ -227,11 +237,11 @@ impl Keeper {
         }
         let ending: Vec<_> = joined
             .into_iter()
-            .filter(|it| dropped.contains(it.config.group_id()))
+            .filter(|group| dropped.contains(group.config.group_id()))
             .collect();
-        let is_unwritten = |it: &&Overview| {
-            it.shared.status.lock().last.is_zero()
-                && !self.copies.stored.lock().contains(it.config.group_id())
+        let is_unwritten = |group: &&Overview| {
+            group.shared.status.lock().last.is_zero()
+                && !self.copies.stored.lock().contains(group.config.group_id())
         };
         let had_values = ending.iter().filter(is_unwritten).count() < dropped.len();
         if dropped.is_empty() && notes == self.copies.notes.lock().groups {
@@ -251,9 +261,9 @@ impl Keeper {
             .await?;
         self.copies.stored.lock().retain(|id| !erased.contains(id));
         self.copies
-            .edit(groups, |it| {
-                it.groups = notes;
-                it.needs_scrub |= had_values;
+            .edit(groups, |saved| {
+                saved.groups = notes;
+                saved.needs_scrub |= had_values;
             })
             .await?;
         groups.changes().note_all();
@@ -266,9 +276,10 @@ impl Keeper {
         self.reconcile().await?;
         let unopened = self.unopened(b"");
         let mut groups = kept(&self.node.groups);
-        // A program's own state machine may be unable to save its state.
-        groups.retain(|it| {
-            it.shared.topic.get().is_some() || matches!(it.config.custody, Custody::Described(_))
+        // Skip programs' own state machines, which may be unable to save their state.
+        groups.retain(|group| {
+            group.shared.topic.get().is_some()
+                || matches!(group.config.hosting_mode, HostingMode::Described(_))
         });
         let shed = stream::iter(groups).map(|group| async move {
             let label = group.config.subject().label();
@@ -311,12 +322,13 @@ impl Keeper {
             .collect()
     }
 
-    /// Returns an object that this server has stored, but not opened, as while it starts. Its description begins with `prefix`.
+    /// Returns an object that this server has stored, but not opened, as while it starts. Its
+    /// description begins with `prefix`.
     pub(crate) fn unopened(&self, prefix: &[u8]) -> Option<GroupId> {
         self.host()?;
         let stored = self.copies.stored.lock().clone();
         stored.into_iter().find(|id| {
-            let has_prefix = |it: &Vec<u8>| it.starts_with(prefix);
+            let has_prefix = |description: &Vec<u8>| description.starts_with(prefix);
             let is_wanted = self
                 .state
                 .borrow()
@@ -327,7 +339,8 @@ impl Keeper {
         })
     }
 
-    /// Returns how many objects have not caught up on this node, and whether a leader is supplying any of them.
+    /// Returns how many objects have not caught up on this node, and whether a leader is supplying
+    /// any of them.
     fn behind(&self) -> (usize, bool) {
         let (groups, mut is_supplied) = (&self.node.groups, false);
         let mut behind = BTreeSet::new();
@@ -379,7 +392,8 @@ impl Keeper {
         while !self.is_caught_up() {
             sleep(INTERVAL / 5).await;
         }
-        // Even a blank server owes the earlier purges: it may copy from one that has not finished them.
+        // Even a blank server must run the earlier purges, because it may copy from one that has
+        // not finished them.
         if self.owes_purge() {
             self.await_copies().await;
         }
@@ -387,7 +401,10 @@ impl Keeper {
             let (done, erase_upto, purge_upto) = {
                 let directory = &state.borrow_and_update().directory;
                 (
-                    directory.erased.get(&self.id).map_or(0, |it| it.upto),
+                    directory
+                        .erased
+                        .get(&self.id)
+                        .map_or(0, |erased| erased.upto),
                     directory.erase_upto,
                     directory.purge_upto,
                 )
@@ -418,13 +435,15 @@ impl Keeper {
         }
     }
 
+    /// Rewrites the store without dropped or purged values, and records that in the registry.
     async fn scrub(
         &self,
         thread: &mut Option<mpsc::SyncSender<Job>>,
         upto: u64,
         is_purge: bool,
     ) -> io::Result<()> {
-        // One group that cannot be purged must not keep the values of the others.
+        // Report a failure only at the end, so that one group cannot keep the others from being
+        // purged.
         let shed = if is_purge { self.shed().await } else { Ok(()) };
         if !self.reconcile().await? {
             return Ok(());
@@ -450,9 +469,10 @@ impl Keeper {
             })
             .await?;
         *thread = Some(jobs);
-        // An object that was dropped meanwhile has raised the registry's index, which causes another round.
+        // An object that was dropped meanwhile has raised the registry's index, which causes
+        // another round.
         self.copies
-            .edit(groups, |it| it.needs_scrub = false)
+            .edit(groups, |notes| notes.needs_scrub = false)
             .await?;
         shed?;
         if let Err(refusal) = self

@@ -1,4 +1,5 @@
-//! Keeps a keeper's grants confirmed, publishes its revocations, and checks and logs its clients' requests.
+//! Keeps a keeper's grants confirmed, publishes its revocations, and checks and logs its clients'
+//! requests.
 
 use {
     super::{INTERVAL, Keeper, Refusal, wire::Request},
@@ -42,9 +43,9 @@ impl Keeper {
             .bonds()
             .all_peers()
             .into_iter()
-            .filter(|it| keepers.contains(&node(it)));
+            .filter(|peer| keepers.contains(&node(peer)));
         others
-            .filter_map(|it| discovery.entry(&it))
+            .filter_map(|peer| discovery.entry(&peer))
             .chain([discovery.my_info()])
             .collect()
     }
@@ -62,9 +63,10 @@ impl Keeper {
         }
     }
 
-    /// Makes a change count that another server has just acknowledged. A request does not wait for an election.
+    /// Catches up with changes of grants that another server has just acknowledged. The timeout
+    /// keeps a request from waiting for an election.
     pub(crate) async fn catch_up(&self) {
-        if let Some(access) = self.access().filter(|it| it.enforces()) {
+        if let Some(access) = self.access().filter(|access| access.enforces()) {
             drop(Box::pin(timeout(INTERVAL, self.confirm_grants(access))).await);
         }
     }
@@ -86,7 +88,7 @@ impl Keeper {
         let publishing = async {
             let (mut state, mut published) = (self.state.clone(), 0);
             while state
-                .wait_for(|it| it.grants.revision != published)
+                .wait_for(|state| state.grants.revision != published)
                 .await
                 .is_ok()
             {
@@ -94,7 +96,7 @@ impl Keeper {
                 self.node.discovery.replace_ticket(notice.ticket());
                 access.learn(&notice);
                 published = notice.revision;
-                // Every node receives each notice.
+                // Limit the rate of notices, because every node receives each one.
                 sleep(INTERVAL / 2).await;
             }
         };
@@ -118,7 +120,8 @@ impl Keeper {
         Ok(access.check(peer, need, target)?)
     }
 
-    /// Returns whether `peer` has a right on an object that the registry lists. Refresh the registry first.
+    /// Returns whether `peer` has a right on an object that the registry lists. Refresh the
+    /// registry first.
     pub(crate) fn allows(&self, peer: &PeerEntry, need: Need, group: &GroupId) -> bool {
         self.access()
             .is_none_or(|access| access.preview(peer, need, &self.target(group)).is_ok())
@@ -131,7 +134,8 @@ impl Keeper {
             .unwrap_or_else(|| Target::nameless(group))
     }
 
-    /// Checks a request to keep a group, and returns which of the client's commands would be refused.
+    /// Checks a request to keep a group, and returns which of the client's commands would be
+    /// refused.
     pub(super) async fn permit_keeping(
         &self,
         group: &GroupId,
@@ -149,7 +153,8 @@ impl Keeper {
         let lacks_name = !request.description.is_empty() && asked.is_nameless();
         let target = match self.state.borrow().target(group) {
             None => asked,
-            // The collection's first client had only its id. The registry is about to learn the name.
+            // The collection's first client had only its id. The registry is about to learn the
+            // name.
             Some(recorded)
                 if can_name
                     && recorded.id == asked.id
@@ -188,7 +193,7 @@ impl Keeper {
 
     /// Logs who has made an administrative change.
     pub(crate) fn audit(&self, peer: &PeerEntry, change: fmt::Arguments<'_>) {
-        let holder = self.access().and_then(|it| it.holder(peer));
+        let holder = self.access().and_then(|access| access.holder(peer));
         let who = holder.map_or_else(
             || "a node".to_owned(),
             |(holder, id)| format!("{holder} (credentials {id})"),

@@ -2,18 +2,19 @@
 
 use {
     super::{
-        ClusterId, CollectionHost, Copies, INTERVAL, Locator, Refusal, Role, Settings, kept_of,
+        ClusterId, CollectionHost, Copies, INTERVAL, Locator, Refusal, Role, Settings,
+        conflicts::ClusterConflicts,
+        kept_of,
         objects::wall_clock,
         planning::Planning,
         registry::{Command, Registry, State},
-        rivals::Rivals,
         wire::MAX_BATCH,
     },
     crate::{
         groups::{
             Consistency, Group, Halted, Overview, WAKING,
-            keeping::{Custody, Signals},
-            patrol::{Patrol, Scope},
+            keeping::{HostingMode, Signals},
+            sweep::{Scope, Sweep},
         },
         network::inspect::Inspector,
         tickets::{Policy, TicketValidator},
@@ -49,30 +50,32 @@ pub(crate) struct Keeper {
     pub(super) role: Role,
     pub(crate) rule: Policy,
     pub(crate) rules: Vec<Arc<dyn TicketValidator>>,
-    /// A backup locks this for writing, and topics remove files only while they can lock it for reading.
+    /// A backup locks this for writing, and topics remove files only while they can lock it for
+    /// reading.
     pub(crate) item_files: Arc<RwLock<()>>,
     pub(super) registry: Group<Registry>,
     pub(crate) state: watch::Receiver<State>,
     /// The server, if one has been started.
     pub(crate) host: Mutex<Option<Weak<dyn CollectionHost>>>,
-    /// Whether this process has written to the registry. Until then, `state` may be arbitrarily old.
+    /// Whether this process has written to the registry. Until then, `state` may be arbitrarily
+    /// old.
     is_current: AtomicBool,
     /// The id of the epoch in which `state` has caught up.
     pub(super) confirmed: AtomicU64,
     pub(super) pinned: Option<ClusterId>,
     pub(super) offsite: Option<watch::Receiver<super::offsite::Offsite>>,
     pub(super) locator: Arc<Locator>,
-    pub(super) rivals: Mutex<Rivals>,
+    pub(super) conflicts: Mutex<ClusterConflicts>,
     pub(super) copies: Copies,
     /// Held while objects are opened or erased.
-    pub(crate) custody: tokio::sync::Mutex<()>,
-    /// Announces changes to `confirmed`, `rivals` and `copies`.
+    pub(crate) lifecycle: tokio::sync::Mutex<()>,
+    /// Announces changes to `confirmed`, `conflicts` and `copies`.
     pub(crate) changed: watch::Sender<()>,
     pub(crate) signals: Arc<Signals>,
     pub(super) touched: Mutex<BTreeSet<GroupId>>,
     pub(super) started_at: u64,
-    pub(super) readiness: Mutex<Patrol>,
-    pub(super) liveness: Mutex<Patrol>,
+    pub(super) readiness: Mutex<Sweep>,
+    pub(super) liveness: Mutex<Sweep>,
     /// When a check last found no cause of unreadiness.
     pub(super) ready_at: Mutex<Option<Instant>>,
     pub(super) started_blank: bool,
@@ -105,7 +108,7 @@ impl Keeper {
             .groups
             .with_key(super::registry::NAME)
             .with_name(super::registry::NAME)
-            .with_custody(Custody::Registry(of))
+            .with_hosting_mode(HostingMode::Registry(of))
             .with_state_machine(Registry {
                 state: sender,
                 changes: local.groups.changes().clone(),
@@ -129,9 +132,9 @@ impl Keeper {
             pinned: settings.cluster,
             offsite: settings.offsite.clone(),
             locator: Arc::clone(locator),
-            rivals: Mutex::default(),
+            conflicts: Mutex::default(),
             copies,
-            custody: tokio::sync::Mutex::default(),
+            lifecycle: tokio::sync::Mutex::default(),
             changed: watch::Sender::new(()),
             signals,
             touched: Mutex::default(),
@@ -150,7 +153,7 @@ impl Keeper {
             tokio::join!(
                 this.steer(),
                 this.write(of),
-                this.watch_rivals(),
+                this.watch_conflicts(),
                 this.spread_leaders(leader_location),
                 this.repair(),
                 this.follow_grants(),
@@ -177,7 +180,8 @@ impl Keeper {
         self.state.borrow().origins.contains_key(group)
     }
 
-    /// Resolves with the cause when the registry has stopped on this node, which only a restart repairs.
+    /// Resolves with the cause when the registry has stopped on this node, which only a restart
+    /// repairs.
     pub(crate) async fn stopped(&self) -> String {
         while timeout(INTERVAL, self.registry.ended()).await.is_err() {
             if let Err(why) = self.check_pin() {
@@ -231,14 +235,15 @@ impl Keeper {
     async fn steer(&self) {
         let (mut state, mut joins) = (self.state.clone(), self.node.groups.joins());
         let mut changed = self.changed.subscribe();
-        // These concern all groups, and no change of a group announces them.
+        // The inputs that affect all groups. No group announces their changes, so each round
+        // compares them.
         let circumstances = || {
             let checks = [
                 self.check_undisputed().is_ok(),
                 self.serving().is_ok(),
                 self.check_registry().is_ok(),
             ];
-            let grants = self.access().map(|it| it.version());
+            let grants = self.access().map(|access| access.version());
             (
                 self.keepers(),
                 self.running(),
@@ -247,42 +252,42 @@ impl Keeper {
                 grants,
             )
         };
-        let (mut patrol, mut known) = (Patrol::default(), circumstances());
+        let (mut sweep, mut known) = (Sweep::default(), circumstances());
         let mut has_news = move || core::mem::replace(&mut known, circumstances()) != known;
         loop {
             self.advertise();
             if has_news() {
-                patrol.restart();
+                sweep.restart();
             }
-            patrol.again(*self.registry.id());
-            let scope = patrol.next(&self.node.groups);
+            sweep.again(*self.registry.id());
+            let scope = sweep.next(&self.node.groups);
             let (groups, keepers) = (kept_of(&self.node.groups, &scope), self.keepers());
             let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
-                self.find_namesakes(group);
+                self.find_name_conflicts(group);
                 if let Some(grants) = group.shared.grants() {
                     grants.learn_name(|| self.target(group.config.group_id()));
                 }
-                group.set_terms(self.terms(group));
+                group.set_peer_policy(self.peer_policy(group));
                 group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
             }
             if scope == Scope::All {
                 self.planning.steered.lock().clone_from(&keepers);
             }
             self.report(&groups, &keepers);
-            // A problem is shown only once it has lasted.
+            // Visit troubled groups again, because a problem is shown only once it has lasted.
             for group in groups {
                 if group
                     .shared
                     .kept
                     .as_ref()
-                    .is_some_and(|it| !it.troubled.lock().is_empty())
+                    .is_some_and(|kept| !kept.troubled.lock().is_empty())
                 {
-                    patrol.again(*group.config.group_id());
+                    sweep.again(*group.config.group_id());
                 }
             }
             if has_news() {
-                patrol.restart();
+                sweep.restart();
             }
             if let Some(pause) = pause {
                 sleep(pause).await;
@@ -296,8 +301,9 @@ impl Keeper {
         }
     }
 
-    /// Keeps the program's new collection from being founded beside that of a compatible type. Clients ask the server instead.
-    fn find_namesakes(&self, group: &Overview) {
+    /// Finds the stored collections that have the group's name and a compatible type, so that this
+    /// keeper's program bootstraps no new one beside them. Clients ask the server instead.
+    fn find_name_conflicts(&self, group: &Overview) {
         let config = &group.config;
         if config.naming.alternatives.is_empty() {
             return;
@@ -347,9 +353,10 @@ impl Keeper {
         }
     }
 
-    /// Writes what this node knows to the registry. Failures show as problems of the groups that wait.
+    /// Writes what this node knows to the registry. Failures show as problems of the groups that
+    /// wait.
     async fn write(&self, of: u32) {
-        let (mut patrol, mut evict_at) = (Patrol::default(), Instant::now());
+        let (mut sweep, mut evict_at) = (Sweep::default(), Instant::now());
         loop {
             self.registry.when().online().await;
             // Looking for idle objects is a pass over all of them.
@@ -357,8 +364,8 @@ impl Keeper {
             if evicts {
                 evict_at = Instant::now() + 5 * self.node.groups.pause_after_pass();
             }
-            if let Err(refusal) = self.write_once(of, &mut patrol, evicts).await {
-                patrol.restart();
+            if let Err(refusal) = self.write_once(of, &mut sweep, evicts).await {
+                sweep.restart();
                 tracing::debug!("{}", refusal.detail);
             }
             tokio::select! {
@@ -368,16 +375,20 @@ impl Keeper {
         }
     }
 
-    /// Returns the groups to adopt, and the other commands that record how this node's groups began.
+    /// Returns the groups to adopt, and the other commands that record how this node's groups
+    /// began.
     async fn unrecorded(&self, scope: &Scope) -> (Vec<GroupId>, Vec<Command>) {
-        let _custody = self.custody.lock().await;
+        let _lifecycle = self.lifecycle.lock().await;
         let stored = match (scope, self.copies.stored.lock()) {
             (Scope::All, stored) => stored.clone(),
             (Scope::Only(ids), stored) => ids & &stored,
         };
         let mut origins: BTreeMap<_, _> = stored.into_iter().map(|id| (id, None)).collect();
         for Overview { config, shared, .. } in kept_of(&self.node.groups, scope) {
-            let genesis = shared.kept.as_ref().and_then(|it| it.genesis.lock().take());
+            let genesis = shared
+                .kept
+                .as_ref()
+                .and_then(|kept| kept.genesis.lock().take());
             if shared.has_history() || genesis.is_some() {
                 origins
                     .entry(*config.group_id())
@@ -405,7 +416,7 @@ impl Keeper {
         (existing, commands)
     }
 
-    async fn write_once(&self, of: u32, patrol: &mut Patrol, evicts: bool) -> Result<(), Refusal> {
+    async fn write_once(&self, of: u32, sweep: &mut Sweep, evicts: bool) -> Result<(), Refusal> {
         self.confirm().await?;
         if let Some(time) = self
             .superseded_by()
@@ -413,13 +424,17 @@ impl Keeper {
         {
             self.execute(Command::Superseded(time)).await?;
         }
-        let scope = patrol.next(&self.node.groups);
+        let scope = sweep.next(&self.node.groups);
         let (existing, commands) = self.unrecorded(&scope).await;
         if self.check_room().is_ok() {
             self.adopt(&existing).await?;
-            futures::future::try_join_all(commands.into_iter().map(|it| self.execute(it))).await?;
+            futures::future::try_join_all(
+                commands.into_iter().map(|command| self.execute(command)),
+            )
+            .await?;
         }
-        // A first server that died after enrolling without its role would never be replaced.
+        // Declare the role before enrolling. A first server that enrolled without it and then died
+        // would never be replaced.
         self.declare_role().await?;
         if !self.is_current.load(Ordering::Acquire) || !self.state.borrow().is_enrolled(&self.id) {
             let name = self.node.name.chars().take(MAX_NAME_CHARS).collect();

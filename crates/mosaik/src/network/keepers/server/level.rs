@@ -2,7 +2,7 @@
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry::Command},
-    crate::{groups::patrol::Scope, peer::PeerInfo, util::inspection::node},
+    crate::{groups::sweep::Scope, peer::PeerInfo, util::inspection::node},
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::Level,
     serde::{Deserialize, Serialize},
@@ -10,10 +10,12 @@ use {
     tokio::{sync::Notify, time::sleep},
 };
 
-/// The revision of the group protocol by which a server shows that it supports each level, in ascending order.
+/// The revision of the group protocol by which a server shows that it supports each level, in
+/// ascending order.
 const REVISIONS: [(Level, u8); 2] = [(Level::FIRST, 0), (Level::SECOND, 6)];
 
-/// Which formats and commands the servers use, from [`Cluster::feature_level`](crate::keepers::Cluster::feature_level).
+/// Which formats and commands the servers use, from
+/// [`Cluster::feature_level`](crate::keepers::Cluster::feature_level).
 ///
 /// Level 1 is that of mosaik 0.7.0, and level 2 that of 0.8.0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,12 +63,13 @@ pub(super) fn revision_for(level: Level) -> u8 {
 }
 
 impl Keeper {
-    /// The result may be outdated, but is never too high.
+    /// Returns the cluster's feature level. It may be outdated, but is never too high.
     pub(crate) fn level(&self) -> Level {
         self.state.borrow().level
     }
 
-    /// Only a live connection counts, because a stopped server may return with another release.
+    /// Returns the level that each server supports. Only a live connection counts, because a
+    /// stopped server may return with another release.
     pub(super) fn feature_level(&self) -> FeatureLevel {
         let (status, revisions) = (self.registry.status(), self.registry.bonds().revisions());
         let state = self.state.borrow();
@@ -95,7 +98,8 @@ impl Keeper {
         }
     }
 
-    /// A cluster whose first keepers have not all enrolled has never served, and so has no release to go back to.
+    /// Raises a new cluster to the newest level. Until its first keepers have all enrolled it has
+    /// never served, and so has no release to go back to.
     pub(super) async fn start_at_newest_level(&self) -> Result<(), Refusal> {
         let is_new = self.state.borrow().keepers.is_empty();
         if is_new
@@ -143,7 +147,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Takes a snapshot after each raise. An older release that replayed the log would open objects before it came to the raise.
+    /// Takes a snapshot after each raise. An older release that replayed the log would open objects
+    /// before it came to the raise.
     pub(super) async fn save_levels(&self, raised: &Notify) {
         loop {
             raised.notified().await;

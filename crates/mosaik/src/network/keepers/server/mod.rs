@@ -5,10 +5,11 @@
 //! | the checks that admission calls | `cluster` (stamps), `grants`, `objects` (names) |
 //! | the keepers' function | `requests`, `describing`, `orders`, `operator`, `level` |
 //! | repairs under `server:N` | `survey`, `planning`, `plan`, `readiness` |
-//! | background tasks | `keeper`, `erasing`, `noting`, `recoveries`, `rivals`, `spreading` |
+//! | background tasks | `keeper`, `erasing`, `noting`, `recoveries`, `conflicts`, `spreading` |
 //! | reports | `problems`, `offsite` |
 
 mod cluster;
+mod conflicts;
 mod describing;
 mod erasing;
 mod grants;
@@ -25,7 +26,6 @@ mod problems;
 mod readiness;
 mod recoveries;
 mod requests;
-mod rivals;
 mod spreading;
 mod survey;
 
@@ -33,7 +33,7 @@ use super::{
     Copies, INTERVAL, Locator, Named, Refusal, Role, RoleError, Settings, kept, kept_of, refusals,
     registry, role, wire,
 };
-pub(super) use rivals::advertised_by;
+pub(super) use conflicts::advertised_by;
 pub use {
     cluster::ClusterId,
     level::{FeatureLevel, ServerLevel},

@@ -9,12 +9,13 @@ use {
     tokio::time::sleep,
 };
 
-/// How soon notes return that were removed, as by a cleaner of temporary files.
+/// How often the notes are rewritten, in case a cleaner of temporary files has removed them.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 /// Each pass covers all keys, so a pause in proportion follows it.
 const PAUSE_PER_KEY: Duration = Duration::from_micros(200);
 
-/// Returns the names of written collections, and the ids of other groups. Only servers create topics anyway.
+/// Returns the names of written collections, and the ids of other groups. Only servers create
+/// topics anyway.
 fn keys(state: &State) -> Vec<Digest> {
     let groups = state.origins.keys().filter(|group| {
         let description = state.descriptions.get(*group);
@@ -36,7 +37,8 @@ impl Keeper {
         };
         let (mut state, mut changed) = (self.state.clone(), self.changed.subscribe());
         loop {
-            // Until then, the state may lack names that an earlier run has noted.
+            // Wait for the registry to catch up, or it may lack names that an earlier run has
+            // noted.
             if let Some(identity) = self.identity().filter(|own| self.is_confirmed(own)) {
                 let keys = keys(&state.borrow_and_update());
                 let (discovery, directory) = (self.node.discovery.clone(), directory.clone());

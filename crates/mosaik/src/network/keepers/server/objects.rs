@@ -5,8 +5,8 @@ use {
     crate::{
         groups::{
             NoOp, Overview,
-            patrol::Scope,
-            terms::{Intent, Side, Terms},
+            peer_policy::{Intent, PeerPolicy, Side},
+            sweep::Scope,
         },
         peer::PeerInfo,
         util::{GroupId, inspection::millis},
@@ -22,7 +22,8 @@ const TOUCH_MS: u64 = 60_000;
 /// How long an object that was never written outlasts its last use.
 const IDLE_MS: u64 = 5 * TOUCH_MS;
 
-/// The bounds of the pause after each [`WAKING`](crate::groups::WAKING) objects that a server opens.
+/// The bounds of the pause after each [`WAKING`](crate::groups::WAKING) objects that a server
+/// opens.
 const MIN_PACE: Duration = Duration::from_millis(30);
 const MAX_PACE: Duration = Duration::from_secs(2);
 
@@ -31,17 +32,18 @@ pub(super) fn wall_clock() -> u64 {
 }
 
 impl Keeper {
-    pub(super) fn terms(&self, member: &Overview) -> Terms {
+    /// Derives a group's policy from the registry's state.
+    pub(super) fn peer_policy(&self, member: &Overview) -> PeerPolicy {
         let group = member.config.group_id();
         let (identity, generation) = (self.identity(), self.copies.generation(group));
-        let terms = Terms::of(Side {
+        let peer_policy = PeerPolicy::of(Side {
             is_keeper: true,
-            stamp: identity.map(|it| it.stamp(Some(generation))),
+            stamp: identity.map(|identity| identity.stamp(Some(generation))),
         });
         if group == self.registry.id() {
-            return Terms {
-                pinned: self.pinned.map(|it| it.0),
-                ..terms
+            return PeerPolicy {
+                pinned: self.pinned.map(|cluster| cluster.0),
+                ..peer_policy
             };
         }
         let (is_suspended, is_serving) = (
@@ -50,16 +52,16 @@ impl Keeper {
                 .is_err(),
             self.serving().is_ok(),
         );
-        let grants = self.access().map(|it| it.version());
+        let grants = self.access().map(|access| access.version());
         let is_closed = self.has_lost_name(group) && member.shared.has_history();
         let state = self.state.borrow();
         let directory = &state.directory;
         let object = directory
             .objects
             .get(group)
-            .filter(|it| it.generation == generation);
+            .filter(|object| object.generation == generation);
         let is_adopted = generation == Generation::ADOPTED;
-        Terms {
+        PeerPolicy {
             allowed: match object {
                 _ if is_adopted && (object.is_none() || !state.is_upgraded()) => Intent::Write,
                 Some(_) if is_serving && directory.is_sole_holder(group) => Intent::Write,
@@ -68,13 +70,13 @@ impl Keeper {
                 }
                 _ => Intent::Read,
             },
-            admits_any: object.map_or(is_adopted, |it| it.needs_tombstone),
+            admits_any: object.map_or(is_adopted, |object| object.needs_tombstone),
             refuses_merges: is_closed && state.is_upgraded()
                 || directory.tombstones.contains(group),
             keepers_revision: super::level::revision_for(state.level),
             grants,
             is_suspended,
-            ..terms
+            ..peer_policy
         }
     }
 
@@ -108,11 +110,13 @@ impl Keeper {
         host.decide(*group, client, intent).await
     }
 
-    /// Notes that an object is in use. An idle handle only keeps an unwritten one from being evicted.
+    /// Notes that an object is in use. An idle handle only keeps an unwritten one from being
+    /// evicted.
     pub(crate) fn touch(&self, group: &GroupId, is_idle: bool) {
         let object = self.state.borrow().directory.objects.get(group).copied();
-        if object.is_some_and(|it| {
-            (!is_idle || it.standing == Standing::Unwritten) && it.used_at + TOUCH_MS < wall_clock()
+        if object.is_some_and(|object| {
+            (!is_idle || object.standing == Standing::Unwritten)
+                && object.used_at + TOUCH_MS < wall_clock()
         }) {
             self.touched.lock().insert(*group);
         }
@@ -144,8 +148,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Returns the descriptions of the objects that may be opened, except for those that `is_open` names. Hold
-    /// [`custody`](Self::custody) until they are open.
+    /// Returns the descriptions of the objects that may be opened, except for those that `is_open`
+    /// names. Hold [`lifecycle`](Self::lifecycle) until they are open.
     pub(crate) fn openable(
         &self,
         scope: &Scope,
@@ -158,8 +162,8 @@ impl Keeper {
         closed.map(|(id, bytes)| (*id, bytes.clone())).collect()
     }
 
-    /// Waits until the groups that were just opened have met the other keepers, so that a server with thousands of
-    /// objects starts no faster than the keepers can answer.
+    /// Waits until the groups that were just opened have met the other keepers, so that a server
+    /// with thousands of objects starts no faster than the keepers can answer.
     pub(crate) async fn pace(&self, opened: &Scope) {
         let (groups, deadline) = (
             self.node.groups.overview_of(opened),
@@ -168,9 +172,10 @@ impl Keeper {
         loop {
             sleep(MIN_PACE).await;
             let running = self.running().len();
-            let has_met = |it: &Overview| it.shared.bonds.bonds::<NoOp>().len() + 1 >= running;
+            let has_met =
+                |group: &Overview| group.shared.bonds.bonds::<NoOp>().len() + 1 >= running;
             // A few objects with problems of their own must not hold up all others.
-            if groups.iter().filter(|it| !has_met(it)).count() <= groups.len() / 4
+            if groups.iter().filter(|group| !has_met(group)).count() <= groups.len() / 4
                 || Instant::now() >= deadline
             {
                 return;

@@ -1,4 +1,5 @@
-//! What a server's backup location means for its cluster (ADR 60). The tool reads and writes the location.
+//! What a server's backup location means for its cluster (ADR 60). The tool reads and writes the
+//! location.
 
 use {
     super::{
@@ -143,7 +144,8 @@ impl Keeper {
         })
     }
 
-    /// Returns whether more than N servers may start together. They could form two registries, but only one would serve.
+    /// Returns whether more than N servers may start together. They could form two registries, but
+    /// only one would serve.
     pub(super) fn location_chooses_cluster(&self) -> bool {
         self.offsite.is_some() && self.role.copies().is_some()
     }
@@ -154,7 +156,8 @@ impl Keeper {
         else {
             return Ok(());
         };
-        // A server without data is no new cluster, and its clients need to hear of the restore.
+        // If this server is waiting for an existing cluster, report that instead, because its
+        // remedy mentions the restore.
         let awaited = self
             .location_forbids_founding()
             .filter(|_| self.identity().is_none());

@@ -29,8 +29,8 @@ impl Keeper {
         let dispute = self
             .check_undisputed()
             .err()
-            .or_else(|| Some(self.rivalry()?.1))
-            .map(|it| it.to_string());
+            .or_else(|| Some(self.conflict()?.1))
+            .map(|refusal| refusal.to_string());
         let (identity, is_superseded) = (self.identity(), self.superseded_by().is_some());
         let refusal = self.check_admitted().err();
         let mut problems = self.registry.status().problems.into_iter();
@@ -85,7 +85,8 @@ impl Keeper {
             };
             groups.insert(*config.group_id(), group);
         }
-        // An operator who ended an adoption now would leave these groups behind.
+        // List the groups of nodes without a role too, because ending an adoption now would leave
+        // them behind.
         let roleless = catalog
             .peers()
             .filter(|peer| Role::advertised_by(peer).is_none());
@@ -97,7 +98,9 @@ impl Keeper {
             .collect();
         groups.extend(unknown.into_iter().map(|id| unopened(*id, false)));
         KeepersOverview {
-            nodes: nodes.filter(|it| it.is_listed || it.is_running).collect(),
+            nodes: nodes
+                .filter(|node| node.is_listed || node.is_running)
+                .collect(),
             groups: groups.into_values().collect(),
             is_refused: refusal.is_some(),
             problem: refusal
@@ -107,7 +110,7 @@ impl Keeper {
                     .into_iter()
                     .chain(dispute)
                     .reduce(|fork, dispute| format!("{fork}; {dispute}"))),
-            cluster: identity.map(|it| super::ClusterId(it.cluster).to_string()),
+            cluster: identity.map(|identity| super::ClusterId(identity.cluster).to_string()),
             is_superseded,
             registry: Some(*self.registry.id()),
             plan,
@@ -119,7 +122,8 @@ impl Keeper {
         self.registry.bonds().all_peers()
     }
 
-    /// Logs a change that `client` has asked for. Without a client, the request came through the control socket.
+    /// Logs a change that `client` has asked for. Without a client, the request came through the
+    /// control socket.
     fn audit_order(&self, client: Option<&PeerInfo>, change: fmt::Arguments<'_>) {
         if let Some(client) = client {
             self.audit(client, change);
@@ -165,7 +169,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// In an automatic cluster, the number of servers changes only towards the one in their roles. Otherwise, a retired server waits for its replacement.
+    /// Validates and commits a change of the servers. Under `server:N`, their number only moves
+    /// towards N, so a retired server may have to wait for its replacement.
     async fn commit_change(
         &self,
         added: Option<Digest>,

@@ -12,7 +12,11 @@ use {
 };
 
 impl Keeper {
-    pub(super) async fn obey(&self, order: Order, client: &PeerInfo) -> Result<Outcome, Refusal> {
+    pub(super) async fn execute_order(
+        &self,
+        order: Order,
+        client: &PeerInfo,
+    ) -> Result<Outcome, Refusal> {
         self.refresh().await?;
         self.permit(client, Need::Administer, &Target::nameless(&Digest::zero()))
             .await?;

@@ -99,7 +99,7 @@ impl Outlook {
 fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> PlannedServer {
     let is_listed = view.state.keepers.contains(&id);
     let is_retired = view.state.roster.retired.contains(&id);
-    // Without a leader, no copy is known to be up to date, although none may lack anything.
+    // Show no progress without a leader, because no copy is then known to be up to date.
     let report = view.reports.get(&id).filter(|_| view.has_leader);
     let groups = report.map_or(0, |_| view.groups());
     PlannedServer {
@@ -124,7 +124,8 @@ impl Probe for Keeper {
             return;
         }
         report.plan = Some(self.plan());
-        // Platforms also pace replacements by a report's health, so an incomplete server must not pass.
+        // Report unreadiness as an error, because platforms also pace replacements by a report's
+        // health.
         if let Err(why) = self.check_ready() {
             report.problems.push(report::Problem {
                 is_error: true,
@@ -152,7 +153,7 @@ impl Keeper {
                 steps,
                 ..outlook.plan.clone()
             };
-            // A server may have been listed since the plan was made.
+            // An outdated plan lets no server stop, because that server may have been listed since.
             for server in &mut plan.servers {
                 server.may_stop &= outlook.basis == Some(basis);
             }

@@ -1,4 +1,5 @@
-//! Drives the planner on a server with the role `server:N`: exchanges reports, and commits steps as the registry's leader (ADR 59).
+//! Drives the planner on a server with the role `server:N`: exchanges reports, and commits steps as
+//! the registry's leader (ADR 59).
 
 use {
     super::{
@@ -40,8 +41,8 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Planning {
     replace_after: u64,
     survey: Mutex<Survey>,
-    /// The latest list of servers that all groups have been given. Reports name this one, because a group that still
-    /// has an older list could return a stopping server's vote.
+    /// The latest list of servers that all groups have been given. Reports name this one, because a
+    /// group that still has an older list could return a stopping server's vote.
     pub(super) steered: Mutex<Vec<Digest>>,
     /// The used and the free bytes of the disk.
     pub(super) space: Mutex<(u64, Option<u64>)>,
@@ -92,7 +93,8 @@ impl Keeper {
         .await
     }
 
-    /// Waits for a new plan if the servers have changed since the latest. That plan could allow a new voter to stop.
+    /// Waits for a new plan if the servers have changed, because the old plan could allow a new
+    /// voter to stop.
     pub(crate) async fn update_plan(&self) {
         let mut outlook = self.planning.outlook.subscribe();
         let basis = outlook.borrow_and_update().basis;
@@ -214,7 +216,8 @@ impl Keeper {
             let reports = self.gather(&caller).await;
             let elapsed = core::mem::replace(&mut observed_at, Instant::now()).elapsed();
             let step = self.evaluate(&reports, &mut timers, elapsed);
-            // The next round plans again, and a step that arrives late has an outdated basis.
+            // A failure or timeout is harmless: the next round plans again, and a late step is
+            // refused for its outdated basis.
             if let Some(step) = step
                 && let Ok(Err(refusal)) =
                     timeout(TIMEOUT, self.execute(Command::Roster(step))).await
@@ -251,7 +254,7 @@ impl Keeper {
     ) -> Option<Amendment> {
         let status = self.registry.status();
         let voters: Vec<_> = status.voters().map(|voter| node(&voter.peer)).collect();
-        // A server that has not looked for rivals yet must take no step.
+        // Take no step before this server has looked for conflicting clusters.
         let leads = status.leader.as_ref().map(node) == Some(self.id) && self.serving().is_ok();
         let has_leader = self.check_registry().is_ok();
         let state = self.state.borrow();

@@ -29,7 +29,8 @@ impl Keeper {
             let is_registry = group.config.group_id() == self.registry.id();
             if is_registry {
                 self.report_plan(group);
-                // Existing groups keep working while their voters become keepers one at a time.
+                // This is only a warning while some group works, as when voters become keepers one
+                // at a time.
                 let is_error = registry.is_some()
                     && (!super::kept(&self.node.groups).iter().any(has_leader)
                         || self.miscount().is_some());
@@ -73,8 +74,9 @@ impl Keeper {
                 let dispute = self
                     .check_undisputed()
                     .err()
-                    .or_else(|| Some(self.rivalry()?.1));
-                // A keeper without a majority may be about to follow the others.
+                    .or_else(|| Some(self.conflict()?.1));
+                // Delay the problem on a keeper without a majority, which may be about to follow
+                // the others.
                 show(
                     group,
                     problem_kind::SECOND_CLUSTER,
@@ -88,7 +90,8 @@ impl Keeper {
                     self.check_rule().err(),
                 );
             } else {
-                // A group that has a history reports a stall by itself, and one beside a namesake reports that.
+                // Skip the groups that report their own cause: a stall if they have a history, or a
+                // name conflict.
                 let wait = (!group.shared.has_history()
                     && group.shared.blocked.borrow().namesake.is_none())
                 .then(|| registry.clone().or_else(|| self.check_group(group).err()));
@@ -105,7 +108,8 @@ impl Keeper {
                     self.without_role(group),
                 );
             }
-            // A keeper that is down is reported once, for the registry. The plan shows a new server's progress.
+            // A keeper that is down is reported once, for the registry. The plan shows a new
+            // server's progress.
             let expected = keepers
                 .iter()
                 .filter(|id| is_registry || !is_repairing && running.contains(id));
@@ -133,7 +137,8 @@ impl Keeper {
         self.host()?.failure()
     }
 
-    /// Warns from a restore or recovery until an admin has dealt with it. Even a backup without any grant may lack revocations.
+    /// Warns from a restore or recovery until an admin has dealt with it. Even a backup without any
+    /// grant may lack revocations.
     pub(crate) fn restored_grants(&self) -> Option<Refusal> {
         self.access()?;
         let identity = self
@@ -208,7 +213,7 @@ impl Keeper {
     /// Fails if the other keepers refuse this node. A stranger's refusal does not count.
     pub(super) fn check_admitted(&self) -> Result<(), Refusal> {
         let refuser = self.registry.status().refused_by.as_ref().map(node);
-        match refuser.filter(|it| self.state.borrow().keepers.contains(it)) {
+        match refuser.filter(|keeper| self.state.borrow().keepers.contains(keeper)) {
             None => Ok(()),
             Some(keeper) => Err(Refusal::unavailable(
                 format!(
@@ -220,14 +225,15 @@ impl Keeper {
         }
     }
 
-    /// Fails if this node's credentials are invalid, or it has no leader and refuses those of another keeper.
+    /// Fails if this node's credentials are invalid, or it has no leader and refuses those of
+    /// another keeper.
     fn check_credentials(&self) -> Result<(), Refusal> {
         let Some(access) = self.access() else {
             return Ok(());
         };
         let status = self.registry.status();
         let voters = status.voters().filter(|_| status.leader.is_none());
-        match access.separation(voters.map(|it| it.peer)) {
+        match access.separation(voters.map(|voter| voter.peer)) {
             Some(Refused::Denied { detail, remedy }) => Err(Refusal::unavailable(detail, &remedy)),
             _ => Ok(()),
         }
@@ -343,7 +349,8 @@ impl Keeper {
         })
     }
 
-    /// Only the leader reports members, because only the leader is connected to all of them.
+    /// Returns whether this node leads `group`. Only the leader reports on members, because only it
+    /// is connected to all of them.
     pub(super) fn leads(&self, group: &Overview) -> bool {
         group.shared.leadership.borrow().leader.as_ref().map(node) == Some(self.id)
     }
@@ -358,8 +365,8 @@ impl Keeper {
         let entries = writers.filter_map(|member| self.node.discovery.entry(&member.peer));
         let names = names(
             entries
-                .filter(|it| Role::advertised_by(it).is_none())
-                .map(|it| node(it.id())),
+                .filter(|entry| Role::advertised_by(entry).is_none())
+                .map(|entry| node(entry.id())),
         )?;
         Some(Refusal::unavailable(
             format!("{names} could found the group again when cut off from the keepers"),

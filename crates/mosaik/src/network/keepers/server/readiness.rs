@@ -5,7 +5,7 @@ use {
     crate::{
         groups::{
             Overview,
-            patrol::{Patrol, Scope},
+            sweep::{Scope, Sweep},
         },
         util::{
             GroupId,
@@ -28,7 +28,8 @@ const ELECTION_GRACE: Duration = Duration::from_secs(10);
 const START_CHECKS: u32 = 10;
 /// How long a running server has to open and found a new object.
 const FOUNDING_MS: u64 = 10_000;
-/// The errors that a client or a stranger can cause on all servers at once, and that no restart changes.
+/// The errors that a client or a stranger can cause on all servers at once, and that no restart
+/// changes.
 const NOT_THE_SERVERS: [&str; 13] = [
     problem_kind::INCOMPATIBLE_COMMANDS,
     problem_kind::UNFINISHED_MIGRATION,
@@ -52,15 +53,16 @@ impl Keeper {
             *self.ready_at.lock() = Some(Instant::now());
             return Ok(());
         };
-        if self.rides_out() {
+        if self.is_in_election_grace() {
             Ok(())
         } else {
             Err(place + &why)
         }
     }
 
-    /// Returns whether the server stays ready for now, because it may only be waiting for the elections after another one's failure.
-    fn rides_out(&self) -> bool {
+    /// Returns whether the server stays ready for now, because it may only be waiting for the
+    /// elections after another one's failure.
+    fn is_in_election_grace(&self) -> bool {
         let ready_at = *self.ready_at.lock();
         self.is_automatic()
             && ready_at.is_some_and(|at| at.elapsed() < ELECTION_GRACE)
@@ -78,7 +80,9 @@ impl Keeper {
         self.started_blank && self.ready_at.lock().is_none()
     }
 
-    /// Platforms stop the next machine when this one is ready, so the cluster must have been whole once since this process started.
+    /// Returns why the server is unready apart from its own groups. The cluster must have been
+    /// whole once since this process started, because platforms stop the next machine when this one
+    /// is ready.
     fn cause_in_cluster(&self) -> Option<String> {
         if self.is_stopping() {
             return Some("the server is stopping".to_owned());
@@ -95,11 +99,14 @@ impl Keeper {
     pub(crate) fn check_alive(&self) -> Result<(), String> {
         let found = self.find(&self.liveness, 1, |group| {
             let status = group.shared.status.lock();
-            let halted = status.halted.as_ref().filter(|it| it.needs_restart());
+            let halted = status
+                .halted
+                .as_ref()
+                .filter(|halted| halted.needs_restart());
             let failed = status
                 .problems
                 .iter()
-                .find(|it| it.kind == problem_kind::FAILED_DISK);
+                .find(|problem| problem.kind == problem_kind::FAILED_DISK);
             let why = halted
                 .map(ToString::to_string)
                 .or_else(|| Some(failed?.detail.clone()));
@@ -120,7 +127,7 @@ impl Keeper {
         let mut is_logged = BTreeMap::<String, bool>::new();
         loop {
             tokio::time::sleep(LOG_INTERVAL).await;
-            if self.is_stopping() || is_logged.is_empty() && self.rides_out() {
+            if self.is_stopping() || is_logged.is_empty() && self.is_in_election_grace() {
                 continue;
             }
             let causes: BTreeMap<_, _> = self
@@ -148,10 +155,11 @@ impl Keeper {
         }
     }
 
-    /// Applies `look` to the groups that have changed or had findings, until there are about `limit` findings.
+    /// Applies `look` to the groups that have changed or had findings, until there are about
+    /// `limit` findings.
     fn find<T>(
         &self,
-        patrol: &Mutex<Patrol>,
+        sweep: &Mutex<Sweep>,
         limit: usize,
         look: impl Fn(&Overview) -> Option<Vec<T>>,
     ) -> Vec<T> {
@@ -160,10 +168,10 @@ impl Keeper {
             groups
                 .overview()
                 .iter()
-                .map(|it| *it.config.group_id())
+                .map(|group| *group.config.group_id())
                 .collect()
         };
-        patrol.lock().find(groups, all, limit, |id| {
+        sweep.lock().find(groups, all, limit, |id| {
             look(groups.overview_of(&Scope::Only([*id].into())).first()?)
         })
     }
@@ -179,10 +187,10 @@ impl Keeper {
         let of_groups = core::iter::once_with(move || {
             self.find(&self.readiness, limit, |group| {
                 let is_founding = self.is_founding(&self.state.borrow(), group.config.group_id());
-                Some(self.causes_in(group)).filter(|it| !it.is_empty() || is_founding)
+                Some(self.causes_in(group)).filter(|causes| !causes.is_empty() || is_founding)
             })
         });
-        own.map(|it| (String::new(), it.to_string()))
+        own.map(|refusal| (String::new(), refusal.to_string()))
             .chain(of_groups.flatten())
             .chain(self.cause_in_cluster().map(|why| (String::new(), why)))
     }
@@ -190,12 +198,12 @@ impl Keeper {
     /// Returns whether an object has no data yet, or a client has only just created it.
     pub(crate) fn is_new(&self, state: &super::registry::State, group: &GroupId) -> bool {
         let object = state.directory.objects.get(group);
-        object.is_some_and(|it| it.standing == Standing::Unwritten)
+        object.is_some_and(|object| object.standing == Standing::Unwritten)
             || self.is_founding(state, group)
     }
 
-    /// Returns whether an object is too new to count as missing. One that predates the latest change of servers always
-    /// counts, because a departing server may have its only copy.
+    /// Returns whether an object is too new to count as missing. One that predates the latest
+    /// change of servers always counts, because a departing server may have its only copy.
     pub(super) fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
         let changed_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
         state.directory.objects.get(group).is_some_and(|object| {
@@ -214,7 +222,7 @@ impl Keeper {
         let is_brought = status.voters().next().is_none() && status.leader.is_none()
             || status
                 .voters()
-                .any(|it| !state.is_enrolled(&node(&it.peer)));
+                .any(|voter| !state.is_enrolled(&node(&voter.peer)));
         is_brought && state.origins.get(id) == Some(&None) && !self.adopts(id)
     }
 
@@ -287,7 +295,11 @@ impl Keeper {
         {
             causes.push("this node does not have all items of the topic yet".to_owned());
         }
-        causes.extend(self.check_recovered(group).err().map(|it| it.to_string()));
+        causes.extend(
+            self.check_recovered(group)
+                .err()
+                .map(|refusal| refusal.to_string()),
+        );
         let place = || match &topic {
             Some(topic) => format!("group {} (topic {:?}): ", id.short(), topic.name),
             None => format!("group {}: ", id.short()),

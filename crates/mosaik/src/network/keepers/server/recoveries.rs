@@ -1,16 +1,17 @@
 //! Keeps the copies from before a group's recovery from serving.
 //!
-//! Lost keepers that return may follow the recovered registry, and still have a majority of another group among themselves.
+//! Lost keepers that return may follow the recovered registry, and still have a majority of another
+//! group among themselves.
 
 use {
     super::{Keeper, Refusal, kept_of, registry::Command},
-    crate::groups::{Overview, patrol::Scope},
+    crate::groups::{Overview, sweep::Scope},
     futures::future::try_join_all,
     mosaik_protocol::consensus::Term,
     mosaik_state::cluster::Fate,
 };
 
-/// Each recovery begins a new range of terms.
+/// Returns how often the group has been recovered. Each recovery begins a new range of terms.
 fn count(group: &Overview) -> u64 {
     Term(group.shared.status.lock().term.as_u64()).epoch()
 }
@@ -30,11 +31,14 @@ impl Keeper {
     pub(super) async fn record_recoveries(&self, scope: &Scope) -> Result<(), Refusal> {
         let changes = kept_of(&self.node.groups, scope)
             .into_iter()
-            .filter(|it| it.shared.leadership.borrow().online)
-            .filter_map(|it| {
-                let (group, count, state) =
-                    (*it.config.group_id(), count(&it), self.state.borrow());
-                // The recovered side may since have merged into the other.
+            .filter(|member| member.shared.leadership.borrow().online)
+            .filter_map(|member| {
+                let (group, count, state) = (
+                    *member.config.group_id(),
+                    count(&member),
+                    self.state.borrow(),
+                );
+                // Lower the count again if the recovered side has since merged into the other.
                 let has_merged = state
                     .directory
                     .recoveries
@@ -52,7 +56,7 @@ impl Keeper {
                     })
             });
         let changes: Vec<_> = changes.collect();
-        try_join_all(changes.into_iter().map(|it| self.execute(it)))
+        try_join_all(changes.into_iter().map(|command| self.execute(command)))
             .await
             .map(drop)
     }

@@ -8,7 +8,7 @@ use {
     },
     crate::{
         functions::Handler,
-        groups::{patrol::Scope, terms::Intent},
+        groups::{peer_policy::Intent, sweep::Scope},
         peer::PeerInfo,
         util::GroupId,
     },
@@ -77,15 +77,16 @@ impl Keeper {
             ..Reply::default()
         };
         if let Some(order) = request.order {
-            reply.outcome = Some(Box::new(self.obey(order, client).await?));
+            reply.outcome = Some(Box::new(self.execute_order(order, client).await?));
             return Ok(reply);
         }
         if let Some((store, host)) = request.lookup.zip(self.host()) {
             self.refresh().await?;
             reply.named = host.look_up(store, client).await;
         }
-        // Under grants, only servers say which groups exist, and none takes its content from a client.
-        let is_trusted = self.access().is_none_or(|it| it.trusts(client));
+        // Under grants, only servers say which groups exist, and none takes its content from a
+        // client.
+        let is_trusted = self.access().is_none_or(|access| access.trusts(client));
         request
             .existing
             .retain(|id| is_trusted || request.group == Some(*id));
@@ -105,7 +106,7 @@ impl Keeper {
             }
             Err(refusal) => return Err(refusal),
         }
-        let used = request.stamp.and_then(|it| it.generation);
+        let used = request.stamp.and_then(|stamp| stamp.generation);
         let copy = used.or(request
             .existing
             .contains(&id)
@@ -120,12 +121,12 @@ impl Keeper {
             .directory
             .objects
             .get(&id)
-            .map(|it| it.generation);
+            .map(|object| object.generation);
         if fate() == Some(Fate::Unknown)
             && request.existing.contains(&id)
-            && [used, listed]
-                .iter()
-                .all(|it| it.is_some_and(|it| it != Generation::ADOPTED))
+            && [used, listed].iter().all(|generation| {
+                generation.is_some_and(|generation| generation != Generation::ADOPTED)
+            })
         {
             reply.refusal = Some(Refusal::excluded(
                 "this node's copy is of a collection that a recovery or restore has lost, and that has been created again",
@@ -137,7 +138,7 @@ impl Keeper {
         reply.is_private = used.is_none()
             && request.existing.contains(&id)
             && self.is_private(&id, request.root).unwrap_or(true);
-        // The copy is no reason to adopt a group that is dropped meanwhile.
+        // Ignore the client's copy, so that a group that is dropped meanwhile is not adopted again.
         if is_dropped || used.is_some() && fate() == Some(Fate::Listed) {
             request.existing.clear();
         }
@@ -172,7 +173,7 @@ impl Keeper {
         let (directory, object) = (&state.directory, state.directory.objects.get(&id));
         if let Some(stamp) = &mut reply.stamp {
             stamp.generation = object
-                .map(|it| it.generation)
+                .map(|object| object.generation)
                 .or((is_open && !is_dropped).then(|| self.copies.generation(&id)));
         }
         Ok(Reply {
@@ -183,20 +184,22 @@ impl Keeper {
         })
     }
 
-    /// Returns whether a copy with this `root` began apart from this node's, or `None` unless both have a history.
+    /// Returns whether a copy with this `root` began apart from this node's, or `None` unless both
+    /// have a history.
     fn is_private(&self, id: &GroupId, root: Option<Digest>) -> Option<bool> {
         let own = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()?;
         Some(own.shared.root()? != root?)
     }
 
-    /// Returns whether a collection that was written does not have its name, so that it cannot take another copy's content.
+    /// Returns whether a collection that was written does not have its name, so that it cannot take
+    /// another copy's content.
     pub(super) fn has_lost_name(&self, id: &GroupId) -> bool {
         let directory = &self.state.borrow().directory;
         directory.objects.get(id).is_some_and(|own| {
             own.standing == Standing::Kept
                 && directory
                     .named(&own.name)
-                    .any(|(_, it)| it.standing == Standing::Bound)
+                    .any(|(_, object)| object.standing == Standing::Bound)
         })
     }
 

@@ -1,6 +1,7 @@
 //! Spreads the leaders of busy groups and programs' groups over the servers (ADR 61).
 //!
-//! This module gathers the servers' reports and hands over. `mosaik_state::cluster::spreading` decides.
+//! This module gathers the servers' reports and hands over. `mosaik_state::cluster::spreading`
+//! decides.
 
 use {
     super::{Keeper, kept_of},
@@ -11,7 +12,7 @@ use {
             Overview, Role,
             leading::Leading,
             naming::LEADERS,
-            patrol::{Patrol, Scope},
+            sweep::{Scope, Sweep},
         },
         util::{GroupId, PeerId, inspection::node},
     },
@@ -45,11 +46,12 @@ type Offer = BTreeMap<GroupId, u64>;
 
 #[derive(Default)]
 struct Load {
-    patrol: Patrol,
+    sweep: Sweep,
     activities: BTreeMap<GroupId, Activity>,
     /// The busy groups and programs' groups that this server leads.
     led: Offer,
-    /// The groups share one disk, so the latest verdict of any counts for all.
+    /// Until when this server is unfit to lead. The groups share one disk, so the latest time of
+    /// any group counts for all.
     unfit_until: Option<Instant>,
 }
 
@@ -119,7 +121,7 @@ impl Spreader {
     fn measure(&self) {
         let (groups, load) = (&self.keeper.node.groups, &mut *self.load.lock());
         let (scope, now) = (
-            load.patrol.next(groups),
+            load.sweep.next(groups),
             time::Instant::ZERO + self.started.elapsed(),
         );
         let mut open = BTreeSet::new();
@@ -165,7 +167,7 @@ impl Spreader {
                 && unfit_until < Some(now)
                 && !is_retired
                 && keeper.causes(1).next().is_none(),
-            // Below that level, an operator could not pause the handovers.
+            // Object to handovers below the second level, where an operator could not pause them.
             objects: keeper.level() < Level::SECOND
                 || keeper.is_paused()
                 || keeper.item_files.try_read().is_err(),
@@ -194,7 +196,8 @@ impl Spreader {
         Ok(self.report(offer))
     }
 
-    /// Returns `None` unless all other listed servers answer. A silent one may be taking a backup, as may one of 0.7.0.
+    /// Returns `None` unless all other listed servers answer. A silent one may be taking a backup,
+    /// as may one of 0.7.0.
     async fn ask(&self, offer: &Offer) -> Option<BTreeMap<PeerId, Report>> {
         let (listed, mut peers) = (self.keeper.keepers(), self.keeper.connected());
         let serving = Arc::clone(&self.caller.candidates().borrow());
@@ -236,7 +239,7 @@ impl Spreader {
             page.map(|(id, committed)| (*id, *committed)).collect()
         };
         let ids = |offer: &Offer| offer.keys().copied().collect::<Vec<_>>();
-        // In a balanced cluster, no server needs to look at single groups.
+        // Compare only the totals first, so that a balanced cluster examines no single groups.
         let nothing = Offer::new();
         let others = self.ask(&nothing).await?;
         if decide(&self.report(&nothing), &others, &ids(&offer)).is_empty() {

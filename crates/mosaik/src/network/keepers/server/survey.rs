@@ -3,7 +3,7 @@
 use {
     super::Keeper,
     crate::{
-        groups::{Halted, Overview, patrol::Patrol},
+        groups::{Halted, Overview, sweep::Sweep},
         util::{
             GroupId, blocking,
             inspection::{node, problem_kind},
@@ -42,7 +42,7 @@ struct Facts {
 
 #[derive(Default)]
 pub(super) struct Survey {
-    patrol: Patrol,
+    sweep: Sweep,
     keepers: Vec<Digest>,
     groups: BTreeMap<GroupId, Facts>,
 }
@@ -51,12 +51,12 @@ impl Survey {
     fn update(&mut self, keeper: &Keeper) {
         let steered = keeper.planning.steered.lock().clone();
         if core::mem::replace(&mut self.keepers, steered) != self.keepers {
-            self.patrol.restart();
+            self.sweep.restart();
         }
-        let scope = self.patrol.next(&keeper.node.groups);
+        let scope = self.sweep.next(&keeper.node.groups);
         let mut news = Vec::new();
         for group in keeper.node.groups.overview_of(&scope) {
-            // A group that has halted is still owed a copy, unlike one that the program has closed.
+            // Skip a group that the program has closed. One that has halted still needs a copy.
             let has_ended = *group.shared.ended.borrow();
             if group.shared.kept.is_none()
                 || has_ended && group.shared.status.lock().halted.is_none()
@@ -66,7 +66,7 @@ impl Survey {
             let id = *group.config.group_id();
             let facts = keeper.facts(&group, &self.keepers, self.groups.get(&id));
             if facts.is_passing {
-                self.patrol.again(id);
+                self.sweep.again(id);
             }
             news.push((id, facts));
         }
@@ -86,7 +86,7 @@ impl Survey {
     }
 
     pub(super) fn report(&mut self, keeper: &Keeper) -> Report {
-        // An object that is opened after this check is among the groups.
+        // Check this before the update, so that an object that opens in between is not missed.
         let unopened = keeper.host_failure();
         self.update(keeper);
         let refusal = unopened.clone().filter(super::Refusal::is_final);
@@ -199,10 +199,12 @@ impl Keeper {
                     .voters()
                     .all(|voter| keepers.contains(&node(&voter.peer)));
             facts.is_moving = !has_keepers || is_changing_voters || !status.lost_voters.is_empty();
-            // Clients that keep creating objects must not keep the cluster from ever being whole.
+            // Exempt new objects, or clients that keep creating them would keep the cluster from
+            // ever being whole.
             facts.is_behind = !facts.is_copied && !is_founding;
             if self.leads(group) && !is_founding {
-                // `can_lose` drops whenever a busy voter answers late, so it counts only until it has confirmed the voters.
+                // `can_lose` drops whenever a busy voter answers late, so it counts only until it
+                // has confirmed the voters.
                 let is_confirmed = before
                     .is_some_and(|before| before.is_copied && !before.is_moving && !before.is_weak)
                     || status.can_lose >= Some(keepers.len().saturating_sub(1) as u32 / 2);
@@ -227,7 +229,8 @@ impl Keeper {
         facts
     }
 
-    /// Runs apart from the survey, because a disk may hang.
+    /// Measures the disk's space periodically. This runs apart from the survey, because a disk may
+    /// hang.
     pub(super) async fn measure_disk(&self) {
         while let Some(directory) = self.node.groups.directory() {
             let measured =

@@ -1,10 +1,11 @@
-//! Limits what one client can take of a topic's sessions, and what topics can take of a server's memory.
+//! Limits what one client can take of a topic's sessions, and what topics can take of a server's
+//! memory.
 
 use {
-    super::{Host, replica::Replica, topic_names},
+    super::{TopicServer, replica::Replica, topic_names},
     crate::{
         collections::replicated::duties::Finding,
-        groups::patrol::Scope,
+        groups::sweep::Scope,
         topics::{
             Error,
             state::{Consumers, MAX_CLAIMED, Operation, Turn},
@@ -18,20 +19,22 @@ use {
     tokio::time::Instant,
 };
 
-/// A quarter of the sessions that a topic remembers, in the time for which a client repeats a request by default.
+/// The most sessions that a peer may open per `PERIOD`: a quarter of those that a topic remembers.
+/// The period is the time for which a client repeats a request by default.
 const MAX_NEW_SESSIONS: u32 = 1_024;
 const PERIOD: Duration = Duration::from_secs(30);
 const MAX_PEERS: usize = 4_096;
 
 /// How many sessions each peer has opened in the current period.
 #[derive(Default)]
-pub(super) struct Sessions {
+pub(super) struct SessionQuota {
     ends_at: Option<Instant>,
     opened: HashMap<PeerId, u32>,
 }
 
-impl Sessions {
-    /// A peer that is alone displaces no other's sessions, and has no limit.
+impl SessionQuota {
+    /// Counts a request, and returns whether the peer is within its quota. A peer that is alone has
+    /// no limit, because it displaces no other peer's sessions.
     fn admit(&mut self, peer: PeerId, is_new: bool, now: Instant) -> bool {
         if self.ends_at.is_none_or(|at| now >= at) || self.opened.len() >= MAX_PEERS {
             *self = Self {
@@ -47,21 +50,23 @@ impl Sessions {
 
 impl Replica {
     pub(super) fn check_session(&self, turn: &Turn, peer: &PeerId) -> Result<(), Refusal> {
-        // An idle worker polls without ever being recorded.
+        // Count only a session's first request, because the state never records an idle worker's
+        // polls.
         let is_new = turn.number == 1 && !self.store.state.read().sessions.contains(turn.session);
         self.sessions.lock().admit(*peer, is_new, Instant::now()).then_some(()).ok_or_else(|| {
             Refusal::offline(format!("this node has used its share of {MAX_NEW_SESSIONS} new sessions in {PERIOD:?}; reuse its publishers and workers"))
         })
     }
 
-    /// A prefix that items have filled still gets consumer groups, which may be needed to drain it.
+    /// Returns whether the topic's state must stop growing. A prefix gets twice its limit here,
+    /// because draining a full topic may need a new consumer group.
     fn is_full(&self) -> bool {
         self.node.is_full.load(Relaxed)
             || self
                 .node
                 .keeper
                 .access()
-                .is_some_and(|it| it.exceeded(&Target::topic(&self.name), 2).is_some())
+                .is_some_and(|access| access.exceeded(&Target::topic(&self.name), 2).is_some())
     }
 
     pub(super) fn check_memory(&self, operation: &Operation) -> Result<(), Error> {
@@ -80,13 +85,14 @@ impl Replica {
         }
     }
 
-    /// A group works on with a small window, although keys then hold up more items.
+    /// Returns whether a group's window may grow. On a full server it stays small, so that the
+    /// group still works, although ordering keys block more items.
     pub(super) fn may_look_ahead(&self, group: &Consumers) -> bool {
         group.window_len() < MAX_CLAIMED as usize || !self.is_full()
     }
 }
 
-impl Host {
+impl TopicServer {
     /// Returns the memory that each topic's state takes, and the size of its items.
     pub(in crate::keepers) fn sizes(&self, scope: &Scope) -> Vec<(GroupId, (u64, u64))> {
         let names = topic_names(scope.of(&self.node.keeper.state.borrow().descriptions));
@@ -98,7 +104,8 @@ impl Host {
         sizes.collect()
     }
 
-    /// `full` has the largest object and the problem to show there, while the server is full.
+    /// Records whether the server is full. If so, `full` has the largest object and the problem to
+    /// show there.
     pub(in crate::keepers) fn set_full(&self, full: Option<&(GroupId, Finding)>) {
         if !self.node.is_full.swap(full.is_some(), Relaxed) && full.is_none() {
             return;
@@ -121,7 +128,7 @@ impl Host {
 #[test]
 fn a_peer_exceeds_its_share_of_sessions_only_while_it_is_alone() {
     let [greedy, other] = [1, 2].map(|byte| iroh::SecretKey::from_bytes(&[byte; 32]).public());
-    let (mut sessions, now) = (Sessions::default(), Instant::now());
+    let (mut sessions, now) = (SessionQuota::default(), Instant::now());
     assert!((0..2 * MAX_NEW_SESSIONS).all(|_| sessions.admit(greedy, true, now)));
     assert!(sessions.admit(other, true, now) && sessions.admit(greedy, false, now));
     assert!(!sessions.admit(greedy, true, now) && sessions.admit(greedy, true, now + PERIOD));

@@ -1,7 +1,8 @@
-//! [`Patrol`]: tells a periodic duty which of a node's groups to look at, so that idle groups cost it little (ADR 51).
+//! [`Sweep`]: selects the groups that a periodic task visits, so that idle groups cost it little
+//! (ADR 51).
 //!
-//! A duty looks at the groups that have changed, and at a few others in turn. The second part bounds the time for which
-//! a change can go unnoticed if nothing has announced it.
+//! Each round has the groups that have changed, and a few of the others in rotation. The rotation
+//! bounds how long a change can go unnoticed if nothing has announced it.
 
 use {
     super::Groups,
@@ -18,11 +19,12 @@ use {
     tokio::time::Instant,
 };
 
-/// A duty that falls behind by more changes looks at all groups.
+/// A task that falls behind by more changes looks at all groups.
 const MAX_CHANGES: usize = 16_384;
 /// With up to this many groups, every round looks at all.
 const FEW: usize = 16;
-/// Unchanged groups are visited `FEW` per step, or more if a whole cycle would otherwise take longer than `CYCLE`.
+/// Unchanged groups are visited `FEW` per step, or more if a whole cycle would otherwise take
+/// longer than `CYCLE`.
 const STEP: Duration = Duration::from_millis(450);
 const CYCLE: Duration = Duration::from_mins(2);
 
@@ -56,7 +58,7 @@ impl Scope {
         map: &mut BTreeMap<GroupId, V>,
         keeps: impl Fn(&GroupId, &V) -> bool,
     ) {
-        let gone = self.of(map).filter(|(id, it)| !keeps(id, it));
+        let gone = self.of(map).filter(|(id, value)| !keeps(id, value));
         for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
             map.remove(&id);
         }
@@ -68,7 +70,7 @@ struct Log {
     /// The position of the first of `groups`.
     first: u64,
     groups: VecDeque<GroupId>,
-    /// No patrol has read beyond this position.
+    /// No sweep has read beyond this position.
     read: u64,
 }
 
@@ -86,7 +88,7 @@ impl Log {
     }
 }
 
-/// A node's latest changes. Note a change after making it, and before waking a duty.
+/// A node's latest changes. Note a change after making it, and before waking a task.
 #[derive(Clone, Default)]
 pub(crate) struct Changes(Arc<Mutex<Log>>);
 
@@ -114,7 +116,7 @@ impl Changes {
         log.read = log.end();
         match position
             .replace(log.read)
-            .and_then(|it| it.checked_sub(log.first))
+            .and_then(|position| position.checked_sub(log.first))
         {
             Some(seen) => Scope::Only(log.groups.range(seen as usize..).copied().collect()),
             None => Scope::All,
@@ -140,18 +142,18 @@ impl OwnChanges {
     }
 }
 
-/// One duty's progress. Its first round has all groups.
+/// One task's progress. Its first round has all groups.
 #[derive(Default)]
-pub(crate) struct Patrol {
+pub(crate) struct Sweep {
     position: Option<u64>,
     again: BTreeSet<GroupId>,
     /// The unchanged group that was visited last, and when.
     visited: Option<(GroupId, Instant)>,
 }
 
-impl Patrol {
+impl Sweep {
     pub(crate) fn next(&mut self, groups: &Groups) -> Scope {
-        match (self.news(groups), core::mem::take(&mut self.again)) {
+        match (self.next_scope(groups), core::mem::take(&mut self.again)) {
             (Scope::Only(mut ids), again) => {
                 ids.extend(again);
                 Scope::Only(ids)
@@ -170,8 +172,8 @@ impl Patrol {
         self.position = None;
     }
 
-    /// Looks at groups until there are `limit` findings. Only a group for which `look` returns `None` is spared until
-    /// it changes. `all` lists the groups that this duty knows.
+    /// Visits groups until there are `limit` findings. A group is visited again in the next call,
+    /// unless `look` returns `None` for it. `all` lists the groups that the caller knows.
     pub(crate) fn find<T>(
         &mut self,
         groups: &Groups,
@@ -179,7 +181,7 @@ impl Patrol {
         limit: usize,
         mut look: impl FnMut(&GroupId) -> Option<Vec<T>>,
     ) -> Vec<T> {
-        match self.news(groups) {
+        match self.next_scope(groups) {
             Scope::All => self.again.extend(all()),
             Scope::Only(ids) => self.again.extend(ids),
         }
@@ -199,7 +201,7 @@ impl Patrol {
         found
     }
 
-    fn news(&mut self, groups: &Groups) -> Scope {
+    fn next_scope(&mut self, groups: &Groups) -> Scope {
         let changed = groups.changes().since(&mut self.position);
         groups.with_joined(|joined| self.widen(changed, joined, Instant::now()))
     }
@@ -236,10 +238,10 @@ mod tests {
     }
 
     #[test]
-    fn every_patrol_learns_of_every_change_however_rarely_it_looks() {
+    fn every_sweep_learns_of_every_change_however_rarely_it_looks() {
         let (changes, mut random) = (Changes::default(), Prng::new(1));
-        let groups: Vec<_> = (0..20).map(|it| changes.of(id(it))).collect();
-        let mut patrols = vec![(None, BTreeSet::new()); 3];
+        let groups: Vec<_> = (0..20).map(|number| changes.of(id(number))).collect();
+        let mut sweeps = vec![(None, BTreeSet::new()); 3];
         let mut narrow = 0;
         for _ in 0..20_000 {
             let group = &groups[random.next() as usize % groups.len()];
@@ -248,7 +250,7 @@ mod tests {
                 1 => changes.note(core::iter::repeat_n(group.group, MAX_CHANGES)),
                 _ => group.note(),
             }
-            for ((position, changed), period) in patrols.iter_mut().zip([2, 30, 500]) {
+            for ((position, changed), period) in sweeps.iter_mut().zip([2, 30, 500]) {
                 changed.insert(group.group);
                 if random.next().is_multiple_of(period) {
                     let changed = core::mem::take(changed);
@@ -266,13 +268,13 @@ mod tests {
     #[test]
     fn unchanged_groups_are_visited_once_in_a_cycle_and_few_at_a_time() {
         for (count, millis) in [(17, 500), (1_000, 50), (10_000, 250), (10_000, 1_000)] {
-            let joined: BTreeMap<_, _> = (0..count).map(|it| (id(it), it)).collect();
-            let (mut patrol, started, mut seen) =
-                (Patrol::default(), Instant::now(), BTreeSet::new());
+            let joined: BTreeMap<_, _> = (0..count).map(|number| (id(number), number)).collect();
+            let (mut sweep, started, mut seen) =
+                (Sweep::default(), Instant::now(), BTreeSet::new());
             let interval = Duration::from_millis(millis);
             for round in 0..=(CYCLE + STEP).as_millis().div_ceil(millis.into()) as u32 {
                 let unchanged = Scope::Only(BTreeSet::new());
-                let Scope::Only(ids) = patrol.widen(unchanged, &joined, started + interval * round)
+                let Scope::Only(ids) = sweep.widen(unchanged, &joined, started + interval * round)
                 else {
                     panic!("a round has all of {count} groups");
                 };

@@ -1,11 +1,11 @@
-//! Enforces a group's [`Terms`](crate::groups::terms::Terms) on bonds and messages.
+//! Enforces a group's [`PeerPolicy`](crate::groups::peer_policy::PeerPolicy) on bonds and messages.
 
 use {
     crate::{
         groups::{
             driver::{io::Io, member::Member},
-            keeping::Custody,
-            terms::{Intent, Side, Verdict},
+            keeping::HostingMode,
+            peer_policy::{Intent, Side, Verdict},
         },
         peer::PeerEntry,
         transport::close::groups::GroupNotFound,
@@ -26,7 +26,9 @@ pub(super) struct Screening {
 
 impl Member {
     pub(crate) fn is_suspended(&self) -> bool {
-        self.shared.terms().is_some_and(|terms| terms.is_suspended)
+        self.shared
+            .peer_policy()
+            .is_some_and(|peer_policy| peer_policy.is_suspended)
     }
 
     /// Returns whether it counts that the peer lists the group, or has its key.
@@ -35,19 +37,19 @@ impl Member {
     }
 
     fn verdict(&self, theirs: Option<Side>, exists: bool) -> Verdict {
-        match self.shared.terms() {
+        match self.shared.peer_policy() {
             None if self.shared.kept.is_some() => Verdict::Later,
             None => Verdict::Bond,
-            Some(terms) if matches!(self.config.custody, Custody::Registry(_)) => {
-                terms.judge_in_registry(theirs)
+            Some(peer_policy) if matches!(self.config.hosting_mode, HostingMode::Registry(_)) => {
+                peer_policy.bond_verdict_in_registry(theirs)
             }
-            Some(terms) => terms.judge(theirs, exists),
+            Some(peer_policy) => peer_policy.bond_verdict(theirs, exists),
         }
     }
 
     pub(super) fn judge_side(&self, peer: &PeerEntry, theirs: Option<Side>) -> Verdict {
         if let Some(refusal @ (Verdict::Later | Verdict::Never)) =
-            self.shared.grants().map(|it| it.judge(peer, theirs))
+            self.shared.grants().map(|it| it.bond_verdict(peer, theirs))
         {
             return refusal;
         }
@@ -69,8 +71,8 @@ impl Member {
             .collect();
         let allowed = self
             .shared
-            .terms()
-            .map_or(Intent::Read, |terms| terms.allowed);
+            .peer_policy()
+            .map_or(Intent::Read, |peer_policy| peer_policy.allowed);
         for (key, side, is_up) in bonds {
             if !is_up {
                 self.send_hello(key, io);
@@ -89,8 +91,8 @@ impl Member {
     pub(super) fn is_screened(&self, key: &PeerKey) -> bool {
         !self
             .shared
-            .terms()
-            .is_some_and(|terms| terms.refuses_merges)
+            .peer_policy()
+            .is_some_and(|peer_policy| peer_policy.refuses_merges)
             || self.membership.bonds.get(key).is_some_and(|bond| {
                 bond.side.is_some_and(|side| side.is_keeper)
                     || bond.up.as_ref().is_some_and(|up| up.screening.has_passed)
@@ -105,7 +107,7 @@ impl Member {
         bytes: usize,
         io: &mut Io,
     ) -> Option<Message> {
-        // A peer that is admitted now stays so when the terms change.
+        // A peer that is admitted now stays so when the policy changes.
         if matches!(message.body, Body::Hello(_))
             && self.is_screened(&message.from.peer)
             && let Some(up) = self
@@ -116,9 +118,9 @@ impl Member {
         {
             up.screening.has_passed = true;
         }
-        let Some(terms) = self
+        let Some(peer_policy) = self
             .shared
-            .terms()
+            .peer_policy()
             .filter(|it| it.refuses_merges || it.allowed < Intent::Write)
         else {
             return Some(message);
@@ -138,7 +140,7 @@ impl Member {
         if states_role && self.shared.kept.as_ref()?.lists(&peer) {
             return Some(message);
         }
-        let refuses_merges = terms.refuses_merges && !states_role;
+        let refuses_merges = peer_policy.refuses_merges && !states_role;
         let screening = &mut bond.up.as_mut()?.screening;
         if refuses_merges && let Body::Hello(hello) = &message.body {
             let root = hello
@@ -166,7 +168,7 @@ impl Member {
         } else {
             Intent::Write
         };
-        if intent <= terms.allowed {
+        if intent <= peer_policy.allowed {
             return Some(message);
         }
         if held_bytes < MAX_HELD_BYTES {

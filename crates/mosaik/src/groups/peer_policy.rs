@@ -1,4 +1,5 @@
-//! [`Terms`]: with whom a member under keepers bonds, and which of their commands it takes (ADR 49).
+//! [`PeerPolicy`]: with which peers a member under keepers bonds, and which of their commands it
+//! accepts (ADR 49).
 
 use {
     mosaik_state::cluster::Stamp,
@@ -16,7 +17,7 @@ pub(crate) struct Side {
     pub(crate) stamp: Option<Stamp>,
 }
 
-/// What a peer wants of a group, in the order of what that takes.
+/// What a peer wants to do in a group, ordered by the rights that it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Intent {
     Read,
@@ -27,17 +28,19 @@ pub(crate) enum Intent {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct PeerPolicy {
     pub(crate) side: Side,
-    /// The most that the commands of other nodes than keepers may do without a decision of the server.
+    /// The highest intent that a non-keeper's commands may have without the server's approval.
     pub(crate) allowed: Intent,
     /// Whether peers that state no [`Side`] may bond.
     pub(crate) admits_any: bool,
-    /// Whether logs of another founding are refused. They may be of a dropped generation, or a seal would discard their content.
+    /// Whether logs from a separate bootstrap are refused. They may be of a dropped generation, or
+    /// a seal would discard their content.
     pub(crate) refuses_merges: bool,
     /// Whether this member refuses commands and strong reads.
     pub(crate) is_suspended: bool,
-    /// The protocol revision that other keepers need. An older one would skip the commands of the cluster's feature level.
+    /// The protocol revision that other keepers need. An older one would skip the commands of the
+    /// cluster's feature level.
     pub(crate) keepers_revision: u8,
     /// For the registry, the only cluster that this keeper joins.
     pub(crate) pinned: Option<u64>,
@@ -52,7 +55,7 @@ pub(crate) enum Verdict {
     Never,
 }
 
-impl Terms {
+impl PeerPolicy {
     pub(crate) const fn of(side: Side) -> Self {
         Self {
             side,
@@ -66,8 +69,9 @@ impl Terms {
         }
     }
 
-    /// A blank keeper learns its cluster in the registry, and two registries report each other as a fork.
-    pub(super) fn judge_in_registry(&self, theirs: Option<Side>) -> Verdict {
+    /// Decides on a bond in the registry. Only a pin restricts those, because a blank keeper learns
+    /// its cluster there, and two registries must meet to report a fork.
+    pub(super) fn bond_verdict_in_registry(&self, theirs: Option<Side>) -> Verdict {
         match (self.pinned, theirs.and_then(|side| side.stamp)) {
             (Some(pinned), Some(theirs)) if theirs.cluster != pinned => Verdict::Never,
             (Some(_), None) if self.side.stamp.is_none() => Verdict::Later,
@@ -75,8 +79,9 @@ impl Terms {
         }
     }
 
-    /// A bond that `exists` outlasts the moment in which only one side knows the cluster, or its new epoch.
-    pub(super) fn judge(&self, theirs: Option<Side>, exists: bool) -> Verdict {
+    /// Decides on a bond in any other group. A bond that already `exists` stays while only one side
+    /// knows the cluster, or its new epoch.
+    pub(super) fn bond_verdict(&self, theirs: Option<Side>, exists: bool) -> Verdict {
         let bond_if = |condition| {
             if condition {
                 Verdict::Bond

@@ -1,4 +1,5 @@
-//! Notices servers of another cluster or epoch. Each keeper advertises its own, and calls those whose adverts differ.
+//! Notices servers of another cluster or epoch. Each keeper advertises its own, and calls those
+//! whose adverts differ.
 
 use {
     super::{ClusterId, INTERVAL, Keeper, Refusal, registry::Command},
@@ -20,11 +21,12 @@ const FIRST_LOOK: Duration = Duration::from_secs(1);
 const MAX_ASKED: usize = 64;
 
 #[derive(Default)]
-pub(super) struct Rivals {
+pub(super) struct ClusterConflicts {
     pub(super) has_looked: bool,
-    /// The server that matters most, among those that have a majority.
+    /// The server with the most serious conflict, among those that have a majority.
     found: Option<(Relation, PeerId, Identity)>,
-    /// The time of a later epoch. The registry may be unable to record it while that epoch is in contact.
+    /// The time of a later epoch. The registry may be unable to record it while that epoch is in
+    /// contact.
     pub(super) superseded_by: u64,
 }
 
@@ -37,7 +39,8 @@ pub(crate) fn advertised_by(peer: &PeerEntry) -> Option<Identity> {
 }
 
 impl Keeper {
-    /// Returns this node's identity if its registry has a majority. An election does not count against that.
+    /// Returns this node's identity if its registry has a majority. An election does not count
+    /// against that.
     fn identity_with_majority(&self) -> Option<Identity> {
         let status = self.registry.status();
         self.identity().filter(|own| {
@@ -53,7 +56,7 @@ impl Keeper {
         }
     }
 
-    pub(super) async fn watch_rivals(self: &Arc<Self>) {
+    pub(super) async fn watch_conflicts(self: &Arc<Self>) {
         let (weak, functions) = (Arc::downgrade(self), &self.node.functions);
         let _handler = functions
             .handler()
@@ -72,7 +75,7 @@ impl Keeper {
         let caller: Caller<(), Identity, ()> =
             caller.online_when(|when| when.minimum_of(0)).build();
         let mut changed = self.changed.subscribe();
-        // Servers that are found later count from then on.
+        // A timeout is harmless, because later rounds find the remaining servers.
         let _ = timeout(FIRST_LOOK, self.node.discovery.settled()).await;
         loop {
             if let Some(own) = self.identity() {
@@ -99,32 +102,33 @@ impl Keeper {
             .into_iter()
             .flatten();
         let found = answers
-            .filter(|it| it.0 != Relation::Same)
-            .max_by_key(|it| (it.0, it.1));
-        let mut rivals = self.rivals.lock();
-        // A keeper without a majority may be about to follow the others.
+            .filter(|answer| answer.0 != Relation::Same)
+            .max_by_key(|answer| (answer.0, answer.1));
+        let mut conflicts = self.conflicts.lock();
+        // Only a keeper with a majority counts as superseded. Any other may be about to follow the
+        // later epoch.
         if let Some((Relation::LaterEpoch, _, theirs)) = found
             && own.epoch.time > 0
             && self.identity_with_majority() == Some(own)
         {
-            rivals.superseded_by = rivals.superseded_by.max(theirs.epoch.time);
+            conflicts.superseded_by = conflicts.superseded_by.max(theirs.epoch.time);
         }
-        if !rivals.has_looked || rivals.found != found {
-            (rivals.has_looked, rivals.found) = (true, found);
+        if !conflicts.has_looked || conflicts.found != found {
+            (conflicts.has_looked, conflicts.found) = (true, found);
             self.changed.send_replace(());
         }
     }
 
     /// Returns the time of the epoch that has superseded this one, if one has.
     pub(super) fn superseded_by(&self) -> Option<u64> {
-        let seen = self.rivals.lock().superseded_by;
+        let seen = self.conflicts.lock().superseded_by;
         let directory = &self.state.borrow().directory;
         Some(seen.max(directory.superseded_by)).filter(|time| *time > directory.epoch.time)
     }
 
-    /// Describes the other servers that are in contact.
-    pub(super) fn rivalry(&self) -> Option<(Relation, Refusal)> {
-        let (_, peer, theirs) = self.rivals.lock().found?;
+    /// Describes the conflict with a reachable server of another cluster or epoch, if there is one.
+    pub(super) fn conflict(&self) -> Option<(Relation, Refusal)> {
+        let (_, peer, theirs) = self.conflicts.lock().found?;
         let own = self.identity()?;
         let (relation, peer) = (own.relation(&theirs), peer.fmt_short());
         let (ours, other) = (ClusterId(own.cluster), ClusterId(theirs.cluster));
@@ -156,8 +160,9 @@ impl Keeper {
         ))
     }
 
+    /// Fails if another epoch of this cluster is in contact, or has superseded this one.
     pub(super) fn check_undisputed(&self) -> Result<(), Refusal> {
-        match self.rivalry() {
+        match self.conflict() {
             Some((relation, refusal))
                 if relation.suspends() && relation != Relation::OlderCluster =>
             {
@@ -171,9 +176,10 @@ impl Keeper {
         }
     }
 
-    /// Fails if clients that have no cluster yet belong to another one. A pinned server is where its operator wants it.
+    /// Fails if new clients should use an older cluster instead. A pinned server is exempt, because
+    /// its operator has chosen its cluster.
     pub(super) fn check_oldest(&self) -> Result<(), Refusal> {
-        self.rivalry()
+        self.conflict()
             .filter(|(relation, _)| {
                 relation.suspends() && self.pinned.is_none() && !self.is_pinned_by_location()
             })
@@ -182,13 +188,14 @@ impl Keeper {
 
     /// Begins an epoch after the one that has superseded this one.
     pub(crate) async fn resume(&self) -> Result<(), Refusal> {
-        if let Some((Relation::EarlierEpoch | Relation::LaterEpoch, refusal)) = self.rivalry() {
+        if let Some((Relation::EarlierEpoch | Relation::LaterEpoch, refusal)) = self.conflict() {
             return Err(refusal);
         }
         let Some((own, after)) = self.identity().zip(self.superseded_by()) else {
             return Ok(());
         };
-        // After a restore, the registry refuses writes until it has stopped hearing from the other side.
+        // After a restore, the registry refuses writes until it has stopped hearing from the other
+        // side.
         let deadline = Instant::now() + 5 * TIMEOUT;
         while self.registry.status().stall.is_some() && Instant::now() < deadline {
             sleep(INTERVAL).await;

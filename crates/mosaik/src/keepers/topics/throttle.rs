@@ -1,4 +1,5 @@
-//! [`Turns`]: lets one of a server's topics at a time fetch a segment in the background (ADR 61).
+//! [`FetchThrottle`]: lets one of a server's topics at a time fetch a segment in the background
+//! (ADR 61).
 
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -6,37 +7,37 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 pub(super) type Precedence = watch::Receiver<()>;
 
 #[derive(Default)]
-pub(super) struct Turns {
-    turn: Mutex<()>,
+pub(super) struct FetchThrottle {
+    permit: Mutex<()>,
     /// Topics without precedence queue here, so that at most one of them is ahead of the others.
-    lobby: Mutex<()>,
+    queue: Mutex<()>,
     precedence: watch::Sender<()>,
 }
 
-impl Turns {
+impl FetchThrottle {
     pub(super) fn precedence(&self) -> Precedence {
         self.precedence.subscribe()
     }
 
     pub(super) async fn take(&self, precedence: Option<&Precedence>) -> MutexGuard<'_, ()> {
         if precedence.is_some() {
-            return self.turn.lock().await;
+            return self.permit.lock().await;
         }
-        let _first = self.lobby.lock().await;
+        let _first = self.queue.lock().await;
         self.precedence.closed().await;
-        self.turn.lock().await
+        self.permit.lock().await
     }
 }
 
 #[tokio::test]
 async fn an_endangered_topic_fetches_all_its_segments_first() {
     use futures::FutureExt;
-    let turns = Turns::default();
-    let (precedence, mut other) = (turns.precedence(), Box::pin(turns.take(None)));
+    let throttle = FetchThrottle::default();
+    let (precedence, mut other) = (throttle.precedence(), Box::pin(throttle.take(None)));
     for _ in 0..3 {
         assert!((&mut other).now_or_never().is_none());
-        let _turn = turns.take(Some(&precedence)).await;
-        assert!(turns.take(Some(&precedence)).now_or_never().is_none());
+        let _permit = throttle.take(Some(&precedence)).await;
+        assert!(throttle.take(Some(&precedence)).now_or_never().is_none());
     }
     drop(precedence);
     assert!(other.now_or_never().is_some());

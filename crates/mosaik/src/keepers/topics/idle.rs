@@ -1,9 +1,11 @@
-//! Lets a topic's background duties sleep until something happens, so that an idle topic has no timers (ADR 51).
+//! Lets a topic's background tasks sleep until something happens, so that an idle topic has no
+//! timers (ADR 51).
 //!
-//! Only damage to the files and a lack of space arrive unannounced. The server finds them by reviewing its topics in turn.
+//! Only damage to the files and a lack of space arrive unannounced. The server finds them by
+//! reviewing its topics in turn.
 
 use {
-    super::{Host, machine::Store, replica::Replica},
+    super::{TopicServer, machine::Store, replica::Replica},
     core::{convert::Infallible, ops::Bound, sync::atomic::Ordering::Relaxed, time::Duration},
     tokio::{
         sync::watch,
@@ -11,20 +13,20 @@ use {
     },
 };
 
-/// How long duties wait after a change, so that one pass serves many commands.
+/// How long tasks wait after a change, so that one pass serves many commands.
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 /// How often a topic's directory is listed, and the free space is measured.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest time between the reviews of two topics. Many topics stretch `REVIEW_INTERVAL`.
 const REVIEW_GAP: Duration = Duration::from_millis(250);
 
-/// One duty's subscription to the changes of a topic.
-pub(super) struct Rest {
+/// One task's subscription to the changes of a topic.
+pub(super) struct Wakeup {
     changed: watch::Receiver<()>,
     reviews: Option<u64>,
 }
 
-impl Rest {
+impl Wakeup {
     pub(super) fn new(store: &Store) -> Self {
         Self {
             changed: store.changed.subscribe(),
@@ -32,10 +34,11 @@ impl Rest {
         }
     }
 
-    /// Waits until `pause` after the next change. With a `limit`, waits at most that long, or `pause` if that is longer.
+    /// Waits until `pause` after the next change. With a `limit`, waits at most that long, or
+    /// `pause` if that is longer.
     pub(super) async fn wait(&mut self, pause: Duration, limit: Option<Duration>) {
         let news = async {
-            // The store outlives its duties, and keeps the channel open.
+            // The store outlives its tasks, and keeps the channel open.
             let _ = self.changed.changed().await;
             sleep(pause).await;
         };
@@ -46,7 +49,7 @@ impl Rest {
         self.changed.mark_unchanged();
     }
 
-    /// Waits for `pause`, and before that for a change, unless the duty `is_busy`.
+    /// Waits for `pause`, and before that for a change, unless the task `is_busy`.
     pub(super) async fn pause(&mut self, pause: Duration, is_busy: bool) {
         self.wait(pause, is_busy.then_some(pause)).await;
     }
@@ -59,7 +62,7 @@ impl Rest {
 }
 
 impl Replica {
-    /// Wakes the duties whenever the group's leader, or this member's standing, changes.
+    /// Wakes the tasks whenever the group's leader, or this member's standing, changes.
     pub(super) async fn follow_leadership(&self) {
         let mut leadership = self.group.shared().leadership.subscribe();
         while leadership.changed().await.is_ok() {
@@ -68,7 +71,7 @@ impl Replica {
     }
 }
 
-impl Host {
+impl TopicServer {
     pub(super) async fn review_in_turn(&self) -> Infallible {
         let mut last = String::new();
         loop {

@@ -2,9 +2,9 @@
 
 use {
     super::{
+        idle::{INTERVAL, Wakeup},
         machine::Store,
         replica::Replica,
-        resting::{INTERVAL, Rest},
     },
     crate::{
         topics::{
@@ -19,7 +19,8 @@ use {
     tokio::time::{sleep, timeout},
 };
 
-/// How many of a server's topics look every `INTERVAL` whether their trouble has ended. More look less often.
+/// Up to this many topics with disk trouble retry every `INTERVAL`. If there are more, each retries
+/// less often.
 const POLLING_TOPICS: usize = 16;
 /// How often a server verifies one more segment. Its topics take turns.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
@@ -27,7 +28,8 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
 const WRITE_DELAY: Duration = Duration::from_secs(1);
 /// How long writing may take before other servers get the items.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Beyond this many holders, those that have left are removed. At its own limit, the state would forget the oldest, which may still run.
+/// From this number of holders on, those that have left the group are removed. Otherwise the state
+/// would reach its own limit and forget the oldest holder, which may still run.
 const MANY_HOLDERS: usize = 32;
 const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
 
@@ -36,7 +38,7 @@ fn describe_loss(lost: &[(Error, Segment)]) -> Option<String> {
     let ((first, _), others) = lost.split_first()?;
     let count: u64 = others
         .iter()
-        .map(|(_, it)| it.end.offset - it.start.offset)
+        .map(|(_, segment)| segment.end.offset - segment.start.offset)
         .sum();
     Some(match others.last() {
         Some((_, last)) => format!(
@@ -54,17 +56,18 @@ fn departed(holders: &[(Digest, u64)], members: &[Digest]) -> Option<Digest> {
 }
 
 impl Store {
-    /// Removes the files that the state does not list, and doubts the segments whose files are too short.
+    /// Removes the files that the state does not list, and marks the segments whose files are too
+    /// short as missing.
     pub(super) fn sweep(&self) -> io::Result<()> {
         let (segments, first) = {
             let state = self.state.read();
             let written = state.end.position - self.files.unwritten_bytes();
-            let segments = state.files().map(|it| match it.id() {
-                id if self.files.is_unwritten_shelf(id) => (it, id),
-                SHELF_POSITIONS.. => (it, it.end.position),
-                _ => (it, written.min(it.end.position)),
+            let segments = state.files().map(|file| match file.id() {
+                id if self.files.is_unwritten_shelf(id) => (file, id),
+                SHELF_POSITIONS.. => (file, file.end.position),
+                _ => (file, written.min(file.end.position)),
             });
-            let oldest = state.file_from(0).map_or(u64::MAX, |it| it.id());
+            let oldest = state.file_from(0).map_or(u64::MAX, |file| file.id());
             (
                 segments.collect::<Vec<_>>(),
                 oldest.min(state.first().position),
@@ -74,7 +77,7 @@ impl Store {
         let mut lengths = self.files.list()?;
         for (segment, written) in &segments {
             if segment.id() + lengths.remove(&segment.id()).unwrap_or(0) < *written {
-                self.judge(segment, false);
+                self.record_check(segment, false);
             }
         }
         lengths.into_keys().try_for_each(|id| {
@@ -87,13 +90,13 @@ impl Store {
     /// Verifies a segment unless it has a seal, and seals it if it is complete.
     fn check(&self, segment: &Segment) -> io::Result<()> {
         let is_missing = self
-            .doubts
+            .unverified
             .lock()
             .get(&segment.id())
-            .is_some_and(|doubt| doubt.is_missing);
+            .is_some_and(|mark| mark.is_missing);
         let is_sealed = !is_missing && self.files.is_sealed(segment);
         let is_intact = is_sealed || self.files.is_intact(segment);
-        self.judge(segment, is_intact);
+        self.record_check(segment, is_intact);
         let is_complete = {
             let state = self.state.read();
             state.segment(segment.id()) == Some(*segment) && segment.end != state.end
@@ -105,19 +108,20 @@ impl Store {
         }
     }
 
-    pub(super) fn doubted(&self, is_missing: bool) -> Vec<Segment> {
-        let (state, mut doubts) = (self.state.read(), self.doubts.lock());
-        doubts.retain(|id, _| state.segment(*id).is_some());
-        doubts
+    /// Returns the segments that have failed a check if `is_missing`, or else the unchecked ones.
+    pub(super) fn unverified_segments(&self, is_missing: bool) -> Vec<Segment> {
+        let (state, mut unverified) = (self.state.read(), self.unverified.lock());
+        unverified.retain(|id, _| state.segment(*id).is_some());
+        unverified
             .iter()
-            .filter(|(_, doubt)| doubt.is_missing == is_missing)
+            .filter(|(_, mark)| mark.is_missing == is_missing)
             .filter_map(|(id, _)| state.segment(*id))
             .collect()
     }
 }
 
 impl Replica {
-    pub(super) async fn keep_files(&self) {
+    pub(super) async fn maintain_files(&self) {
         tokio::join!(
             self.catch_up(),
             self.write(),
@@ -138,13 +142,14 @@ impl Replica {
                 sleep(INTERVAL).await;
             }
             if self.store.is_current() {
-                // Or each command would wake this task.
+                // Pause, so that this task does not wake for each command.
                 sleep(INTERVAL).await;
             }
         }
     }
 
-    /// An old state would miss the files that retention has removed, and remove those that it does not know yet.
+    /// Waits until the state is current. With an old state, maintenance would report expired files
+    /// as missing, and remove new ones.
     async fn caught_up(&self) {
         // `self` keeps the channel open.
         drop(
@@ -162,7 +167,8 @@ impl Replica {
         }
     }
 
-    /// Finds damage that no reader comes across, and adds the seals that a full disk or a repair has left out.
+    /// Finds damage that no reader comes across, and adds the seals that a full disk or a repair
+    /// has left out.
     async fn scrub(&self) {
         let (mut next, mut changed) = (0, self.store.changed.subscribe());
         loop {
@@ -171,7 +177,7 @@ impl Replica {
                 // `self` keeps the channel open.
                 let _ = changed.changed().await;
             }
-            let _turn = self.node.scrubbing.lock().await;
+            let _permit = self.node.scrubbing.lock().await;
             sleep(SCRUB_INTERVAL).await;
             let segment = [next, 0]
                 .into_iter()
@@ -205,10 +211,11 @@ impl Replica {
         );
     }
 
+    /// Writes queued records to the files, and reports a slow or failing disk.
     async fn write(&self) {
-        let (files, mut rest) = (&self.store.files, Rest::new(&self.store));
+        let (files, mut wakeup) = (&self.store.files, Wakeup::new(&self.store));
         loop {
-            if rest.takes_review(&self.store)
+            if wakeup.takes_review(&self.store)
                 || files.backlog_bytes() > 0
                 || files.trouble.lock().is_some()
             {
@@ -224,25 +231,27 @@ impl Replica {
             let pause = if is_troubled { INTERVAL } else { WRITE_DELAY };
             let rounds = self.node.disks.troubled().div_ceil(POLLING_TOPICS);
             tokio::select! {
-                () = rest.wait(pause, is_troubled.then(|| pause * rounds as u32)) => {}
+                () = wakeup.wait(pause, is_troubled.then(|| pause * rounds as u32)) => {}
                 () = self.store.should_flush.notified() => {}
             }
         }
     }
 
+    /// Verifies and seals segments, and removes the files that the state no longer lists.
     async fn tidy(&self) {
         let mut swept = [0; 3];
         let mut sealed = 0;
-        let mut rest = Rest::new(&self.store);
+        let mut wakeup = Wakeup::new(&self.store);
         loop {
             self.caught_up().await;
-            let mut unchecked = self.store.doubted(false);
+            let mut unchecked = self.store.unverified_segments(false);
             let mut outcome = None;
             let removals = {
                 let state = self.store.state.read();
                 sealed = state.end.position.min(sealed);
-                while let Some(segment) =
-                    state.segment_from(sealed).filter(|it| it.end != state.end)
+                while let Some(segment) = state
+                    .segment_from(sealed)
+                    .filter(|segment| segment.end != state.end)
                 {
                     unchecked.push(segment);
                     sealed = segment.end.position;
@@ -251,11 +260,13 @@ impl Replica {
             };
             for batch in unchecked.chunks(64).map(<[_]>::to_vec) {
                 outcome = outcome.or(self
-                    .blocking(move |store| batch.iter().try_for_each(|it| store.check(it)))
+                    .blocking(move |store| {
+                        batch.iter().try_for_each(|segment| store.check(segment))
+                    })
                     .await
                     .err());
             }
-            let is_review = rest.takes_review(&self.store);
+            let is_review = wakeup.takes_review(&self.store);
             if is_review {
                 self.store.marks.forget_part();
             }
@@ -277,8 +288,8 @@ impl Replica {
                     DISK,
                 );
             }
-            let is_busy = removals != swept || !self.store.doubted(false).is_empty();
-            rest.pause(INTERVAL, is_busy).await;
+            let is_busy = removals != swept || !self.store.unverified_segments(false).is_empty();
+            wakeup.pause(INTERVAL, is_busy).await;
         }
     }
 
@@ -299,17 +310,18 @@ impl Replica {
         complete.count() <= status.voters().count() / 2 + 1
     }
 
+    /// Fetches missing and damaged segments from the other keepers.
     async fn repair(&self) {
         let mut was_complete = false;
-        let (mut had_failed, mut rest) = (false, Rest::new(&self.store));
+        let (mut had_failed, mut wakeup) = (false, Wakeup::new(&self.store));
         loop {
             self.caught_up().await;
-            let missing = self.store.doubted(true);
+            let missing = self.store.unverified_segments(true);
             let mut lost = Vec::new();
             let own = self.as_holder();
             was_complete |= self.store.state.read().holders.contains(&own);
             if !missing.is_empty() {
-                // The server is not ready meanwhile.
+                // Trigger a readiness check, because a server that lacks items is not ready.
                 self.group.shared().note_change();
             }
             if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
@@ -324,12 +336,13 @@ impl Replica {
                     tracing::info!(topic, segments, "copying items from other keepers");
                 }
             }
-            let (turns, mut precedence) = (&self.node.fetching, None);
+            let (throttle, mut precedence) = (&self.node.fetching, None);
             for segment in missing {
-                // Items that may be lost for good must not hold up the other topics.
+                // Give up precedence after a failure, so that items that may be lost for good do
+                // not hold up other topics.
                 precedence = (!had_failed && lost.is_empty() && self.is_endangered())
-                    .then(|| turns.precedence());
-                let _turn = turns.take(precedence.as_ref()).await;
+                    .then(|| throttle.precedence());
+                let _permit = throttle.take(precedence.as_ref()).await;
                 if self.store.files.trouble.lock().is_some() {
                     break;
                 }
@@ -341,7 +354,8 @@ impl Replica {
             }
             drop(precedence);
             let failure = describe_loss(&lost);
-            // The first attempt may precede the connections to the other keepers.
+            // Report only a repeated failure, because the first attempt may precede the connections
+            // to the other keepers.
             let has_lasted = core::mem::replace(&mut had_failed, failure.is_some());
             let remedy = "Start the other keepers, or copy the topic's files from a backup. A restart writes the latest \
                           items again from the log. If nothing helps, run `mosaik topic accept-loss`.";
@@ -352,12 +366,13 @@ impl Replica {
                 remedy,
             );
             let pause = if had_failed { 8 * INTERVAL } else { INTERVAL };
-            let is_busy = had_failed || !self.store.doubted(true).is_empty();
-            rest.pause(pause, is_busy).await;
+            let is_busy = had_failed || !self.store.unverified_segments(true).is_empty();
+            wakeup.pause(pause, is_busy).await;
         }
     }
 
-    /// Waits until the topic exists. A command that is proposed earlier could land in the middle of an import.
+    /// Waits until the topic exists. A command that is proposed earlier could land in the middle of
+    /// an import.
     async fn created(&self) {
         let mut changes = self.store.changed.subscribe();
         while !self.store.state.read().exists {
@@ -367,18 +382,18 @@ impl Replica {
 
     /// Tells the other keepers whether this one has every item.
     async fn announce(&self) {
-        let mut rest = Rest::new(&self.store);
+        let mut wakeup = Wakeup::new(&self.store);
         loop {
             self.created().await;
             self.caught_up().await;
             let own = self.as_holder();
             let is_listed = self.store.state.read().holders.contains(&own);
             let has_changed = {
-                let doubts = self.store.doubts.lock();
+                let unverified = self.store.unverified.lock();
                 if is_listed {
-                    doubts.values().any(|it| it.is_missing)
+                    unverified.values().any(|mark| mark.is_missing)
                 } else {
-                    doubts.is_empty()
+                    unverified.is_empty()
                 }
             };
             let is_due = has_changed && self.group.leader().is_some();
@@ -394,7 +409,7 @@ impl Replica {
                     tracing::debug!(?refusal, "cannot tell the keepers about this copy");
                 }
             }
-            rest.pause(INTERVAL, is_due).await;
+            wakeup.pause(INTERVAL, is_due).await;
         }
     }
 }
