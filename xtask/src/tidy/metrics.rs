@@ -20,7 +20,8 @@ const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 16] = [
+const NOT_METRICS: [&str; 17] = [
+    "mosaik.features",
     "mosaik.clients.call",
     "mosaik.clients.scan",
     "mosaik.clients.topics",

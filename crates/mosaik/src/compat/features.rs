@@ -8,6 +8,7 @@
 pub(crate) struct Features(u64);
 
 impl Features {
+    pub(crate) const NONE: Self = Self(0);
     /// The server shows and changes the cluster's level and servers.
     pub(crate) const ORDERS: Self = Self(1);
     /// The server reads the sessions and ids of collections' writes.

@@ -7,6 +7,7 @@ use {
     },
     crate::{
         compat::{
+            Features,
             envelope::Envelope,
             topics::{self as released, Fault},
         },
@@ -173,6 +174,25 @@ pub(crate) struct Repair {
 }
 
 impl Request {
+    /// Returns the feature without which a server must not get this request.
+    pub(crate) const fn feature(&self) -> Features {
+        match self {
+            Self::Hello { .. }
+            | Self::List
+            | Self::Status
+            | Self::Seek(_)
+            | Self::Read(_)
+            | Self::Claim(..)
+            | Self::Execute(..)
+            | Self::Fetch { .. }
+            | Self::Lease(..)
+            | Self::Select { .. }
+            | Self::Pending(..)
+            | Self::Repair(..)
+            | Self::Preview(_) => Features::NONE,
+        }
+    }
+
     pub(crate) const fn class(&self) -> Class {
         match self {
             Self::Hello { .. } | Self::List => Class::Handshake,

@@ -228,20 +228,27 @@ fn run_table(shell: &Shell, program: &str, proof: Proof) {
         } else {
             "--@ @/*"
         };
-        for line in [
+        let common = [
             &*format!("grant % @ {grant}"),
             "map set % @/m a 1",
             "topic pub % @/t item",
             "queue push % @/q --key dead job",
             "queue work % @/q --until-empty --max-attempts 1 -- false",
             "queue push % @/q one two",
+            "topic reset % @/t --group @ --to first",
+        ];
+        // The rows that 0.6.0 lacks need these.
+        let later = [
             "topic pub % @/t --id-field . --after 1h later",
             "topic reset % @/t --group h --to first",
-            "topic reset % @/t --group @ --to first",
             "queue push % @/q-delayed --key dead job",
             "queue work % @/q-delayed --until-empty --max-attempts 1 -- false",
             "queue push % @/q-delayed --key later --after 1h job",
-        ] {
+        ];
+        for line in common
+            .iter()
+            .chain(later.iter().filter(|_| proof == Proof::File))
+        {
             shell
                 .start(&line.replace('%', ADMIN).replace('@', service))
                 .wait(seconds(60));

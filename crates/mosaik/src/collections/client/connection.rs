@@ -244,6 +244,7 @@ impl Connection {
                 )
                 .await?
         } else {
+            self.site.locator.require(&server, request.feature())?;
             let call = self.call(&server, stamp, history, request).await?;
             let reply = Box::pin(
                 self.calls

@@ -10,6 +10,7 @@ use {
                 snapshot::Content,
             },
         },
+        compat::Features,
         groups::GroupConfig,
         util::{GroupId, PeerId, inspection::node},
     },
@@ -122,6 +123,15 @@ pub(crate) enum Request {
 }
 
 impl Request {
+    /// Returns the feature without which a server must not get this request.
+    pub(crate) const fn feature(&self) -> Features {
+        match self {
+            Self::Hello | Self::Read(_) | Self::Write(_) | Self::Take(_) | Self::Wait(_) => {
+                Features::NONE
+            }
+        }
+    }
+
     pub(crate) const fn class(&self) -> Class {
         match self {
             Self::Hello => Class::Handshake,

@@ -78,6 +78,7 @@ impl Cluster {
             .check(server)
             .await
             .map_err(|why| Refusal::unreachable(why.to_string()))?;
+        self.locator.require(&server, request.feature())?;
         let reply = self.requests.call_peer(&server, self.call(request)).await;
         let (stamp, answer) = reply.map_err(|error| refusals::of_call(error, Refusal::from))?;
         self.locator

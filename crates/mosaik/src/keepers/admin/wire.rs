@@ -4,6 +4,7 @@ use {
     super::{Erasure, Grants, Object},
     crate::{
         collections::service::wire::{MAX_BATCH, at_most},
+        compat::Features,
         util::{GroupId, PeerId},
     },
     bytes::Bytes,
@@ -62,6 +63,22 @@ pub(super) enum Request {
 }
 
 impl Request {
+    /// Returns the feature without which a server must not get this request.
+    pub(super) const fn feature(&self) -> Features {
+        match self {
+            Self::Hello
+            | Self::List(..)
+            | Self::Drop(_)
+            | Self::Purge
+            | Self::Erased(_)
+            | Self::Check(_)
+            | Self::Begin(_)
+            | Self::Import(..)
+            | Self::Grants
+            | Self::Change(_) => Features::NONE,
+        }
+    }
+
     pub(super) const fn repeat(&self) -> Repeat {
         match self {
             Self::Hello | Self::List(..) | Self::Erased(_) | Self::Check(_) | Self::Grants => {

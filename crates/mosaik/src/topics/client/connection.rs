@@ -190,6 +190,7 @@ impl Connection {
             .check(server)
             .await
             .map_err(|why| Refusal::unreachable(format!("{SILENT}: {}", why.detail)))?;
+        locator.require(&server, request.feature())?;
         let is_handshake = request.class() == Class::Handshake;
         let known = *self.history.lock();
         if resets.is_some_and(|resets| resets != known.resets) {

@@ -135,6 +135,18 @@ impl Locator {
         stated().unwrap_or_default()
     }
 
+    /// Fails unless the server has the feature that a request needs. The refusal is not final,
+    /// because during an upgrade another server may have it.
+    pub(crate) fn require(&self, server: &PeerId, feature: Features) -> Result<(), Refusal> {
+        if feature == Features::NONE || self.features(server).has(feature) {
+            return Ok(());
+        }
+        Err(Refusal::unavailable(
+            "the server's release does not know this request",
+            "Upgrade the servers.",
+        ))
+    }
+
     pub(crate) fn sees_servers(&self) -> bool {
         let function = function();
         self.discovery
