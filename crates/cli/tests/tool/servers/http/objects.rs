@@ -1,7 +1,7 @@
 //! Types, names, conditions, leases and repetitions, alike for every kind of object.
 
 use {
-    super::{Order, Shop, gateway, order, order_json, program, single, succeeds},
+    super::{Api, Order, Shop, gateway, order, order_json, program, single, succeeds},
     mosaik::{
         collections::{Lock, Map, PriorityQueue},
         functions::handler::ClaimedCalls,
