@@ -45,7 +45,7 @@ pub(crate) struct Reply {
     pub(crate) keepers: Vec<Digest>,
     /// Whether the group has been founded or adopted.
     pub(crate) exists: bool,
-    #[serde(rename = "obstacle", with = "crate::compat::registry")]
+    #[serde(default, rename = "obstacle", with = "crate::compat::registry")]
     pub(crate) refusal: Option<Refusal>,
     /// Has a generation if the keepers have the group.
     #[serde(default)]
