@@ -10,6 +10,7 @@ pub(crate) mod registry;
 mod tests;
 pub(crate) mod texts;
 pub(crate) mod topics;
+pub(crate) mod variants;
 
 pub(crate) use features::Features;
 use mosaik_state::request::Refusal;

@@ -168,7 +168,8 @@ impl Connection {
             .clone()
             .filter(|known| self.sees_other_server(known))
         {
-            // That server may have replaced a known one, so ask for the list during the search.
+            // An unknown server may have replaced a known one. Fetch the list of servers while
+            // searching among the known ones.
             let (search, list) = (
                 Box::pin(self.search(current, own, Some(&known))),
                 Box::pin(self.keepers()),

@@ -10,7 +10,7 @@ use {
                 snapshot::Content,
             },
         },
-        compat::Features,
+        compat::{Features, variants::released_variants},
         groups::GroupConfig,
         util::{GroupId, PeerId, inspection::node},
     },
@@ -111,6 +111,7 @@ pub(crate) struct Sequence {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(crate) enum Request {
     /// Asks whether the node can serve. `applied` in the answer tells whether a migration has
     /// ended, and `item` why the node refuses writes.
@@ -121,6 +122,7 @@ pub(crate) enum Request {
     /// Long poll: returns when the version differs from this one, or after 2 s.
     Wait(u64),
 }
+released_variants!(Request, 5);
 
 impl Request {
     /// Returns the feature without which a server must not get this request.

@@ -4,7 +4,7 @@ use {
     super::{Erasure, Grants, Object},
     crate::{
         collections::service::wire::{MAX_BATCH, at_most},
-        compat::Features,
+        compat::{Features, variants::released_variants},
         util::{GroupId, PeerId},
     },
     bytes::Bytes,
@@ -42,6 +42,7 @@ pub(super) struct Head {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(super) enum Request {
     Hello,
     /// Lists the objects with this name or all, from after this id.
@@ -61,6 +62,7 @@ pub(super) enum Request {
     Grants,
     Change(Change),
 }
+released_variants!(Request, 10);
 
 impl Request {
     /// Returns the feature without which a server must not get this request.
@@ -91,6 +93,7 @@ impl Request {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(super) enum Answer {
     Done,
     Objects {
@@ -106,6 +109,7 @@ pub(super) enum Answer {
     Begun(Generation),
     Grants(Grants),
 }
+released_variants!(Answer, 6);
 
 pub(super) type Reply = (Stamp, Answer);
 

@@ -55,8 +55,7 @@ pub(super) struct CollectionServer {
     groups: Groups,
     /// Lock this after the registry's state.
     held: Mutex<BTreeMap<GroupId, Held>>,
-    /// The types of the writer that has last opened each collection here, where the registry has
-    /// others.
+    /// Each collection's latest writer's types, if they differ from those in the registry.
     latest_types: Mutex<BTreeMap<GroupId, [String; 2]>>,
     sizes: Mutex<Sizes>,
     /// Whether all objects together exceeded the server's limit at the last review.

@@ -198,7 +198,7 @@ impl CollectionServer {
             .iter()
             .filter(|other| other.id != group && self.is_bound(&other.id))
             .collect();
-        // Seal an empty collection whose name another one has. Replicas that never ask the servers
+        // This collection is empty, and another has taken its name, so seal it. Replicas that never ask the servers
         // would otherwise read the empty one.
         let is_hiding = object.standing == Standing::Kept
             && object.needs_tombstone

@@ -118,7 +118,7 @@ impl request::Request for Incoming<'_> {
                 return Ok(());
             }
             // Both the rules and the answer must reflect every acknowledged write.
-            Some(Request::Status | Request::Seek(_) | Request::Preview(_)) => {
+            _ if self.class == Class::Read => {
                 replica.refresh().await?;
             }
             _ => {}

@@ -45,7 +45,7 @@ pub(super) struct Open {
 #[derive(Default)]
 pub(super) struct Search {
     pub(super) open: Vec<Open>,
-    /// Every letter that was searched precedes this.
+    /// The end of the range that has been searched.
     pub(super) next: Letter,
     /// The offset at which the search is to end.
     pub(super) end: u64,

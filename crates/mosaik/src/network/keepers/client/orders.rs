@@ -155,8 +155,8 @@ impl<E: ObjectError + Send + Sync> Route for OrderRoute<'_, E> {
         if let Some(shown) = self.shown.take() {
             return Ok(shown);
         }
-        // The released reply cannot say whether an order has run, so only a final refusal rules
-        // that out.
+        // Assume that the order may have run unless the refusal is final. The reply has no field
+        // that would tell.
         let outcome = self.ask(server, self.order).await.map_err(|refusal| {
             let may_have_run = !refusal.is_final();
             refusal.uncertain(may_have_run)

@@ -31,7 +31,7 @@ use {
     },
 };
 
-/// The time between rounds while nothing is about to change, and otherwise.
+/// The time between rounds in a steady cluster, and during a repair.
 const CALM_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(1);
