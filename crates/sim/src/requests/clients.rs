@@ -74,7 +74,7 @@ impl World {
                 writes: (0..self.rng.between(1, 3))
                     .map(|_| self.next_write())
                     .collect(),
-                // The end of the sessions forgets the ids.
+                // With an id, the sessions could not end.
                 has_ids: kind == 4 && self.is_mild,
             },
         }

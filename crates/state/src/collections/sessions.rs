@@ -1,7 +1,7 @@
 //! [`Sessions`]: recognises the repeated writes of a collection's clients (ADR 62).
 //!
 //! A server puts a [`Tag`] before the command of each write. The state records the write's outcome, and skips a later
-//! command with the same tag or id. [`END`] removes the table, so that replicas of 0.7.0 can load the state again.
+//! command with the same tag or id. [`END`] removes a table without ids, so that replicas of 0.7.0 can load the state again.
 
 #[cfg(test)]
 mod tests;
@@ -235,6 +235,14 @@ impl Ids {
 }
 
 impl<S: State> Content<S> {
+    /// Returns whether a write has had an id. The sessions then never end, because a caller relies
+    /// on being able to repeat that write.
+    pub fn has_write_ids(&self) -> bool {
+        self.sessions
+            .as_ref()
+            .is_some_and(|sessions| !sessions.ids.writes.is_empty())
+    }
+
     pub fn recall(&self, tag: &Tag) -> Recall {
         match &self.sessions {
             Some(sessions) => sessions.recall(tag),

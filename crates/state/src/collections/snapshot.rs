@@ -168,7 +168,7 @@ impl<S: State> Content<S> {
         if let Some((tag, command)) = Tag::split(bytes) {
             return self.apply_tagged(&tag, command, cx, notes);
         }
-        if bytes == sessions::END {
+        if bytes == sessions::END && !self.has_write_ids() {
             self.sessions = None;
         }
         self.apply_untagged(bytes, cx, notes);
@@ -263,6 +263,7 @@ impl<S: State> Content<S> {
     /// Like [`Self::revision`], once the sessions have ended.
     pub fn lasting_revision(&self) -> u8 {
         match self.salt() {
+            _ if self.has_write_ids() => SESSIONS_REVISION,
             _ if self.state.is_extended() => EXTENDED_REVISION,
             _ if self.succession.transitions > 0 => SUCCESSION_REVISION,
             Some(_) => SALTED_REVISION,

@@ -120,8 +120,10 @@ macro_rules! client {
             /// that had an effect. Needs servers at feature level 2.
             ///
             /// A call that reads first, such as `update`, sees its own earlier effect when it is
-            /// repeated. It then gets that error, or finds its condition unmet. A migration, or a
-            /// replica of mosaik 0.7.0, makes the servers forget the ids.
+            /// repeated. It then gets that error, or finds its condition unmet.
+            ///
+            /// A migration forgets the ids. Once a write has had one, replicas of mosaik 0.7.0
+            /// cannot follow the collection.
             #[must_use = "writes of other handles do not carry the id"]
             pub fn with_write_id(&self, id: impl AsRef<[u8]>) -> Self {
                 Self { remote: self.remote.with_write_id(id.as_ref()), ..self.clone() }

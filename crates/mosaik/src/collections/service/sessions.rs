@@ -53,6 +53,9 @@ impl<S: Served> Replicated<S> {
     /// Returns whether all replicas support sessions. The level shows that only for servers, not
     /// for clients' replicas, which may even vote until the group has been adopted.
     pub(super) fn can_use_sessions(&self, level: Level) -> bool {
+        if self.store.read().has_write_ids() {
+            return true;
+        }
         level >= Level::SECOND
             && self
                 .store
@@ -115,7 +118,7 @@ impl<S: Served> Replicated<S> {
                     // The leader's next attempt to replicate asks again.
                     tracing::debug!(%error, "cannot end a collection's sessions");
                 } else {
-                    tracing::warn!(collection = %self.group, "a replica runs mosaik 0.7.0 or earlier, so the ids of writes are forgotten, and clients repeat no write while it runs");
+                    tracing::warn!(collection = %self.group, "a replica runs mosaik 0.7.0 or earlier, so clients repeat no write, and can give none an id, while it runs");
                 }
             }
             for group in groups.overview_of(&Scope::Only([*self.id()].into())) {
@@ -128,7 +131,7 @@ impl<S: Served> Replicated<S> {
 
 // Guarantees: K3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_replica_ends_the_sessions_and_catches_up() {
+async fn an_older_replica_ends_the_sessions_unless_a_write_has_had_an_id() {
     use crate::{
         collections::{Error, Map},
         network::{Network, Preset, keepers::Role},
@@ -147,31 +150,35 @@ async fn an_older_replica_ends_the_sessions_and_catches_up() {
         .await
         .unwrap();
     let other = node(Role::Client).build().await.unwrap();
-    let kept = Map::<u8, u8>::writer(&server, "map");
-    let replica = Map::<u8, u8>::reader(&other, "map");
-    let client = Map::<u8, u8>::client(&other, "map");
-    replica.when().online().await;
-    let first = client.with_write_id("first").add(1, 1).await.unwrap();
-    assert_eq!(
-        client.with_write_id("first").add(1, 1).await.unwrap(),
-        first
-    );
-    assert!(matches!(
-        client.with_write_id("first").add(1, 2).await,
-        Err(Error::Invalid(..))
-    ));
+    for (name, has_id) in [("plain", false), ("with an id", true)] {
+        let kept = Map::<u8, u8>::writer(&server, name);
+        let replica = Map::<u8, u8>::reader(&other, name);
+        let client = Map::<u8, u8>::client(&other, name);
+        let with_id = client.with_write_id("first");
+        replica.when().online().await;
+        let first = if has_id { &with_id } else { &client };
+        let first = first.add(1, 1).await.unwrap();
+        assert!(kept.shared.store.read().sessions.is_some());
 
-    kept.shared
-        .group
-        .bonds()
-        .pretend_revision(SESSIONS_REVISION - 1);
-    replica
-        .when()
-        .reaches(client.add(1, 1).await.unwrap())
-        .await;
-    assert_eq!(replica.get(&1), Some(2));
-    assert!(kept.shared.store.read().sessions.is_none() && kept.status().outdated.is_empty());
-    let with_id = client.with_write_id("first");
-    let (refused, plain) = tokio::join!(with_id.add(1, 1), client.add(1, 1));
-    assert!(matches!(refused, Err(Error::Invalid(..))) && plain.is_ok());
+        kept.shared
+            .group
+            .bonds()
+            .pretend_revision(SESSIONS_REVISION - 1);
+        let (repeat, plain) = tokio::join!(with_id.add(1, 1), client.add(1, 1));
+        let plain = plain.unwrap();
+        if has_id {
+            assert_eq!(repeat.unwrap(), first);
+            assert!(matches!(with_id.add(1, 2).await, Err(Error::Invalid(..))));
+            while kept.status().outdated.is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        } else {
+            assert!(matches!(repeat, Err(Error::Invalid(..))));
+            replica.when().reaches(plain).await;
+            assert_eq!(replica.get(&1), Some(2));
+            assert!(kept.status().outdated.is_empty());
+        }
+        assert_eq!(kept.get(&1), Some(2));
+        assert_eq!(kept.shared.store.read().sessions.is_some(), has_id);
+    }
 }

@@ -77,6 +77,7 @@ fn only_a_write_with_an_effect_uses_up_its_id() {
     apply(map, &full(false));
     for _ in 0..2 {
         assert_eq!(write(map, 0, 1), Recall::Known(5, Effect::Applied));
+        apply(map, END);
     }
     assert_eq!(write(map, 0, 2), Recall::Known(5, Effect::IdReused));
     assert_eq!(map.state.table.get(&[1]).unwrap().value(), [1]);
