@@ -117,7 +117,8 @@ async fn show_with_dashboard(
     args: &DemoArgs,
 ) -> Result<Report, Failure> {
     let server = Server::bind(None).await?;
-    server.print_url()?;
+    // Written directly, so that the URL precedes the first line of progress.
+    write!(io::stdout(), "{}", server.invite()?)?;
     let mut watcher = Watcher::local(Some(&nodes.network_name));
     tokio::select! {
         report = show(nodes, board, args) => report,

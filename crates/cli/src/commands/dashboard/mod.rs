@@ -42,7 +42,7 @@ pub(crate) async fn run(args: DashboardArgs) -> Result<(), Failure> {
     let mut watcher = args.source.watch().await?;
     let outcome = tokio::select! {
         Err(failure) = async {
-            server.print_url()?;
+            crate::io::output::announce(server.invite()?);
             server.serve(&mut watcher).await
         } => Err(failure),
         () = interrupted() => Ok(()),

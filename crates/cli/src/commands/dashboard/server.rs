@@ -91,12 +91,11 @@ impl Server {
         })
     }
 
-    /// Writes the URL to standard output, on a line of its own so that scripts can read it.
-    pub(crate) fn print_url(&self) -> Result<(), Failure> {
+    /// Invites the user to open the URL, and returns its line for standard output.
+    pub(crate) fn invite(&self) -> Result<String, Failure> {
         let address = self.listener.local_addr()?;
         say!("open this URL in a browser; press Ctrl-C to stop");
-        crate::io::output::announce(format!("http://{address}/?{}\n", self.token.query()));
-        Ok(())
+        Ok(format!("http://{address}/?{}\n", self.token.query()))
     }
 
     /// Serves the watcher's overviews. Dropping the future closes all connections.
