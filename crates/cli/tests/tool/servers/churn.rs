@@ -10,6 +10,7 @@ use {
     mosaik::{
         Network,
         collections::{Lock, Map},
+        futures::TryStreamExt,
         topics::{Start, Topic},
     },
     std::{collections::VecDeque, fs},
@@ -133,6 +134,8 @@ fn every_server_is_replaced_without_a_command_while_clients_outlive_their_seed()
     }
     let map = Map::<u64, u64>::client(&writer, "numbers");
     assert_eq!(succeeds(&runtime, map.len()) as u64, count);
+    let entries: Vec<_> = succeeds(&runtime, map.entries().try_collect());
+    assert!(entries.iter().all(|(key, sum)| key == sum), "{entries:?}");
     let job = succeeds(&runtime, worker.next()).unwrap();
     assert_eq!(job.offset(), 0);
     succeeds(&runtime, job.done());
