@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeVar, overload
 
 from .. import _native
 from .._arguments import write_id
-from .._errors import InvalidValueError, UnreadableError
+from .._errors import UnreadableError
 from .._hints import K, T
 from .._results import Changes, Token
 from .._shapes import codec
@@ -98,12 +98,6 @@ class Map(Generic[K, T]):
 
         An `id` needs a map of integers, and no `ttl`.
         """
-        # Any other sum is computed by this process, so its repeat would be a different write.
-        is_integer = isinstance(delta, int) and -(2**63) <= delta < 2**63
-        if id is not None and not (self._handle.has_integers and is_integer and ttl is None):
-            raise InvalidValueError(
-                "add with an id needs an int, a map of integers of up to 64 bits, and no ttl"
-            )
         total: T = self._values.decode(
             await run(self._writer(id).add(self._keys.encode(key), _NUMBERS.encode(delta), ttl))
         )

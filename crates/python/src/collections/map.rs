@@ -62,17 +62,13 @@ impl Client for DynamicMapClient {
 pub(crate) struct Map {
     node: Node,
     client: Arc<Owned<DynamicMapClient>>,
-    /// Whether the servers can add to the values.
-    #[pyo3(get)]
-    has_integers: bool,
 }
 
 impl Map {
-    fn of(node: &Node, client: DynamicMapClient, has_integers: bool) -> Self {
+    fn of(node: &Node, client: DynamicMapClient) -> Self {
         Self {
             node: node.clone(),
             client: Arc::new(Owned::new(client)),
-            has_integers,
         }
     }
 }
@@ -95,35 +91,21 @@ impl Map {
         Ok(node.read(
             "a server",
             started(async move {
-                let (node, client, (of, key_form)) =
+                let (node, client, (_, key_form)) =
                     wanted.connect(&owner, &settings, source).await?;
-                let has_integers = matches!(
-                    of.value_outline(),
-                    "i8" | "i16" | "i32" | "i64" | "u8" | "u16" | "u32" | "u64"
-                );
-                Ok((Self::of(&node, client, has_integers), key_form))
+                Ok((Self::of(&node, client), key_form))
             })?,
         ))
     }
 
     fn fenced(&self, token: &Token) -> Result<Self> {
-        self.node.with(|_| {
-            Ok(Self::of(
-                &self.node,
-                self.client.fenced(token.0),
-                self.has_integers,
-            ))
-        })
+        self.node
+            .with(|_| Ok(Self::of(&self.node, self.client.fenced(token.0))))
     }
 
     fn with_write_id(&self, id: &[u8]) -> Result<Self> {
-        self.node.with(|_| {
-            Ok(Self::of(
-                &self.node,
-                self.client.with_write_id(id),
-                self.has_integers,
-            ))
-        })
+        self.node
+            .with(|_| Ok(Self::of(&self.node, self.client.with_write_id(id))))
     }
 
     fn get(&self, key: Data) -> Operation {

@@ -83,7 +83,7 @@ fn writes_with_an_id_take_effect_once(shell: &Shell) {
         ("map set counts k 2 --id b", 1, "a different write"),
         ("map add counts k --id c", 1, "a different write"),
         ("map rm counts k --id a", 1, "a different write"),
-        ("map add prices tea --id f", 2, "a map of integers"),
+        ("map add prices tea --id f", 1, "a map of integers"),
         ("map add counts k --ttl 1 --id f", 2, "cannot be used with"),
         (
             "map set counts k 1 --if-absent --id f",

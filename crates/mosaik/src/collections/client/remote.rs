@@ -44,7 +44,7 @@ const MAX_OPERATION_BYTES: usize = 16 << 20;
 pub(in crate::collections) struct Remote {
     pub(in crate::collections) access: ContentAccess<Excerpt>,
     pub(super) batcher: Arc<Batcher>,
-    write_id: Option<WriteId>,
+    pub(in crate::collections) write_id: Option<WriteId>,
 }
 
 impl Deref for Remote {

@@ -305,6 +305,10 @@ impl Edits for DynamicMapClient {
         &self.codec
     }
 
+    fn has_write_id(&self) -> bool {
+        self.remote.write_id.is_some()
+    }
+
     async fn refresh(&self) -> Result<(), Error<()>> {
         self.remote.connected().await
     }

@@ -47,6 +47,10 @@ pub(super) trait Edits {
 
     fn codec(&self) -> &Codec;
 
+    fn has_write_id(&self) -> bool {
+        false
+    }
+
     /// Makes the following `stored` linearizable.
     async fn refresh(&self) -> Result<(), Error<()>>;
 
@@ -276,6 +280,12 @@ pub(super) trait Edits {
         let delta = delta.to_json();
         if let (Some(of), Ok(delta), None) = (integer(&self.codec().of), delta.parse(), ttl) {
             return self.add_in_state(&key, delta, of).await;
+        }
+        // This process computes any other sum, so its repeat would be a different write.
+        if self.has_write_id() {
+            return Err(invalid(
+                "add with an id needs an integer, a map of integers of up to 64 bits, and no ttl",
+            ));
         }
         self.refresh().await?;
         let mut conflicts = Conflicts::default();
