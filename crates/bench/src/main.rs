@@ -24,6 +24,7 @@ mod report;
 #[cfg(target_os = "linux")]
 mod servers;
 mod streams;
+mod structs;
 mod suite;
 mod tickets;
 mod together;

@@ -8,7 +8,7 @@ use {
         raw::{raw_rate, raw_round_trip},
         report::{Figure, Goal, Outcome},
         streams::{self, Numbered, Stage},
-        tickets, together, zones,
+        structs, tickets, together, zones,
     },
     core::time::Duration,
     iroh::endpoint::{MtuDiscoveryConfig, QuicTransportConfig, VarInt},
@@ -50,6 +50,9 @@ const FIGURES: &[Figure] = &[
         .against("raw")
         .with_goal(Goal::RatioAtLeast(0.65)),
     Figure::new("items-8", "8 B items, one consumer, lossless", "items/s"),
+    Figure::new("structs-64", "64 B structs of eight fields", "items/s"),
+    Figure::new("structs-text", "1 KiB structs with one text", "items/s"),
+    Figure::new("structs-list", "1 KiB lists of 146 structs", "items/s"),
     Figure::new(
         "fan-out-64",
         "64 B items, eight consumers on eight nodes, lossless",
@@ -131,7 +134,10 @@ fn measure_on(runtime: &Runtime, figure: &Figure, window: Duration) -> Outcome {
         "raw-round-trip-task" => Outcome::alone(spawned(runtime, raw_round_trip(window))),
         "items-64k" => runtime.block_on(blobs(64 * KIB, 16, window)),
         "items-1k" => runtime.block_on(blobs(KIB, 1_024, window)),
-        "items-8" => Outcome::alone(runtime.block_on(rate(1, 4_096, 0.0_f64, window)).a_second),
+        "items-8" => runtime.block_on(items(0.0_f64, window)),
+        "structs-64" => runtime.block_on(items(structs::quote(), window)),
+        "structs-text" => runtime.block_on(items(structs::text(), window)),
+        "structs-list" => runtime.block_on(items(structs::levels(), window)),
         "fan-out-64" => {
             let deliveries = runtime.block_on(rate(8, 4_096, [0.0_f64; 8], window));
             Outcome::alone(deliveries.a_second)
@@ -170,6 +176,11 @@ async fn blobs(len: usize, buffer: usize, window: Duration) -> Outcome {
     let raw = raw_rate(None, window).await;
     let items = rate(1, buffer, Bytes::from(vec![7; len]), window).await;
     Outcome::rates(items.per(MEGABYTE / len as f64), raw.per(MEGABYTE))
+}
+
+/// Measures the items per second that one consumer receives.
+async fn items<D: Numbered>(item: D, window: Duration) -> Outcome {
+    Outcome::alone(rate(1, 4_096, item, window).await.a_second)
 }
 
 async fn rate<D: Numbered>(consumers: usize, buffer: usize, item: D, window: Duration) -> Rate {
