@@ -1,7 +1,7 @@
 //! Refuses a decision by a message's text, because rewording the message would change behavior.
 //!
 //! The rule knows no types. It recognizes a message by its name, and a fixed text as a string
-//! literal, a constant or a `format!`. Tests and `compat` modules may read texts.
+//! literal, a constant, a `format!`, or a variable that the file binds to one of those. Tests and `compat` modules may read texts.
 
 use super::{
     Violation,
@@ -116,9 +116,16 @@ fn is_checked(name: &str) -> bool {
 fn decisions(source: &str) -> Vec<usize> {
     let code = lexer::with_strings_marked(source);
     let (words, lines): (Vec<_>, Vec<_>) = without_tests(&tokens(&code)).into_iter().unzip();
+    let variables: Vec<_> = (0..words.len())
+        .filter_map(|at| match &words[at..] {
+            ["let", name, "=", value @ ..] if starts_with_text(value) => Some(*name),
+            _ => None,
+        })
+        .collect();
+    let is_variable = |words: &[&str]| matches!(words, ["&", name, ")", ..] | [name, ")", ..] if variables.contains(name));
     let decides = |at: &usize| match words.split_at(*at) {
         (before, [".", method, "(", after @ ..]) if SEARCHES.contains(method) => {
-            ends_in_message(before) && starts_with_text(after)
+            ends_in_message(before) && (starts_with_text(after) || is_variable(after))
         }
         (before @ [.., last], ["=" | "!", "=", after @ ..]) => {
             ends_in_message(before) && starts_with_text(after) && !is_typed(after)
@@ -230,6 +237,7 @@ mod tests {
             "node.note.as_ref()?.contains(\"no\")",
             "message.trim_end_matches('\"').ends_with(END)",
             "rule.ends_with(&format!(\" {a}\"))",
+            "let start = format!(\"node {a}\"); detail.starts_with(&start)",
             "note.as_deref() == Some(GONE)",
             "close.reason != b\"no\"",
             "if \"no\" == problem.remedy.as_str() {}",
@@ -247,6 +255,7 @@ mod tests {
             "problem.kind == problem_kind::NOT_KEPT",
             "error == Error::Closed",
             "why == previous",
+            "let stall = stall.to_string(); message.contains(&stall)",
             "why == Denial::PENDING",
             "reason == Some(close::Success::REASON)",
             "message.ends_with('\"')",

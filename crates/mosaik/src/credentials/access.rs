@@ -303,7 +303,7 @@ impl Access {
     /// Reads a server's notice, or notes why a node that offers to serve is not admitted.
     pub(super) fn meet(&self, peer: &PeerEntry, verdict: Result<&Presented, &Denial>) {
         if let Ok(it) = verdict {
-            self.acquit(peer, it.enforces);
+            self.withdraw_findings(peer, it.enforces);
         }
         if !peer.functions().contains(&Digest::hash(b"mosaik.keepers")) {
             return;

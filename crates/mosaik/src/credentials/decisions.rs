@@ -2,7 +2,7 @@
 
 use {
     super::{Access, Holder, Version, refusals::Refusals},
-    crate::{compat::texts::DENIED, peer::PeerEntry, tickets::Denial},
+    crate::{compat::texts::DENIED, peer::PeerEntry, tickets::Denial, util::PeerId},
     core::{fmt, time::Duration},
     mosaik_state::cluster::{
         grants::{Amount, Grant, Grants, Need, Right, Target, option},
@@ -25,19 +25,40 @@ pub(crate) enum Refused {
     )]
     Unconfirmed,
     #[error("{DENIED}{detail}. {remedy}")]
-    Denied { detail: String, remedy: String },
+    Denied {
+        detail: String,
+        remedy: String,
+        cause: Cause,
+    },
+}
+
+/// The cause of a denial, by which a finding is withdrawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    /// The node has no valid credentials.
+    NoCredentials(PeerId),
+    /// The node has credentials, but only reports.
+    NotEnforcing(PeerId),
+    /// Anything else, such as a missing grant.
+    Other,
 }
 
 impl Refused {
-    pub(super) fn denied(detail: impl fmt::Display, remedy: &str) -> Self {
+    pub(crate) fn denied(detail: impl fmt::Display, remedy: &str) -> Self {
+        Self::because(Cause::Other, detail, remedy)
+    }
+
+    fn because(cause: Cause, detail: impl fmt::Display, remedy: &str) -> Self {
         Self::Denied {
             detail: detail.to_string(),
             remedy: remedy.to_owned(),
+            cause,
         }
     }
 
     pub(super) fn stranger(peer: &PeerEntry, why: &Denial) -> Self {
-        Self::denied(
+        Self::because(
+            Cause::NoCredentials(*peer.id()),
             format_args!("node {}: {why}", peer.id().fmt_short()),
             "Give that node a valid file with --credentials.",
         )
@@ -242,7 +263,8 @@ impl Access {
     pub(crate) fn check_replica(&self, peer: &PeerEntry, is_client: bool) -> Result<(), Refused> {
         match self.presented(peer) {
             Ok(it) if it.enforces && is_client => Ok(()),
-            Ok(it) => self.refuse_request(peer, Refused::denied(
+            Ok(it) => self.refuse_request(peer, Refused::because(
+                Cause::NotEnforcing(*peer.id()),
                 format_args!("node {} of {} does not enforce credentials, and so gets no replica", peer.id().fmt_short(), it.certificate.holder),
                 "Give it mosaik 0.7.0 and a file without `report-only`, or use a handle without a replica.")),
             Err(why) => self.refuse_request(peer, Refused::stranger(peer, &why)),
@@ -258,7 +280,7 @@ impl Access {
         if self.enforces() {
             return Err(why);
         }
-        if let Refused::Denied { detail, remedy } = &why {
+        if let Refused::Denied { detail, remedy, .. } = &why {
             let mut findings = self.ledger.findings.lock();
             findings.retain(|_, at| at.elapsed() < FINDING_LIFETIME);
             if (findings.len() < MAX_FINDINGS || findings.contains_key(&why))
@@ -282,14 +304,15 @@ impl Access {
     }
 
     /// Withdraws the findings about a node that has since got credentials, or begun to enforce them.
-    pub(super) fn acquit(&self, peer: &PeerEntry, enforces: bool) {
-        let start = format!(
-            "node {}{}",
-            peer.id().fmt_short(),
-            if enforces { "" } else { ":" }
-        );
-        self.ledger.findings.lock().retain(
-            |why, _| !matches!(why, Refused::Denied { detail, .. } if detail.starts_with(&start)),
-        );
+    pub(super) fn withdraw_findings(&self, peer: &PeerEntry, enforces: bool) {
+        let has_ended = |cause: &Cause| match cause {
+            Cause::NoCredentials(node) => node == peer.id(),
+            Cause::NotEnforcing(node) => enforces && node == peer.id(),
+            Cause::Other => false,
+        };
+        self.ledger
+            .findings
+            .lock()
+            .retain(|why, _| !matches!(why, Refused::Denied { cause, .. } if has_ended(cause)));
     }
 }

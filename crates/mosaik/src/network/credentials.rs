@@ -206,7 +206,7 @@ impl Probe for CredentialsFile {
                 "Once nothing would be refused, remove the line `report-only` from the file.",
             );
             for finding in self.access.findings() {
-                if let Refused::Denied { detail, remedy } = finding {
+                if let Refused::Denied { detail, remedy, .. } = finding {
                     warn(problem_kind::WOULD_REFUSE, detail, &remedy);
                 }
             }

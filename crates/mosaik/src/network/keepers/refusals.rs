@@ -71,7 +71,7 @@ impl<E> From<Refused> for request::Refusal<E> {
     fn from(why: Refused) -> Self {
         match why {
             Refused::Unconfirmed => Self::temporary(why.to_string()),
-            Refused::Denied { detail, remedy } => {
+            Refused::Denied { detail, remedy, .. } => {
                 Self::new(Kind::Denied, format!("{DENIED}{detail}"), &remedy)
             }
         }

@@ -26,12 +26,10 @@ impl Keeper {
             && self.access().is_none_or(|access| !access.enforces())
             && !self.is_keeper(client).await
         {
-            return Err(Refused::Denied {
-                detail: "only a node that meets the rule for keepers may change the servers"
-                    .to_owned(),
-                remedy: "Use a server's own node, or run `mosaik keeper` on a server's machine."
-                    .to_owned(),
-            }
+            return Err(Refused::denied(
+                "only a node that meets the rule for keepers may change the servers",
+                "Use a server's own node, or run `mosaik keeper` on a server's machine.",
+            )
             .into());
         }
         match order {

@@ -234,7 +234,9 @@ impl Keeper {
         let status = self.registry.status();
         let voters = status.voters().filter(|_| status.leader.is_none());
         match access.separation(voters.map(|voter| voter.peer)) {
-            Some(Refused::Denied { detail, remedy }) => Err(Refusal::unavailable(detail, &remedy)),
+            Some(Refused::Denied { detail, remedy, .. }) => {
+                Err(Refusal::unavailable(detail, &remedy))
+            }
             _ => Ok(()),
         }
     }
