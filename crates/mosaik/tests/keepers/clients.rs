@@ -9,7 +9,10 @@ use {
         collections::{
             Cell, Change, Error, Lock, Locks, Map, PriorityQueue, RetryPolicy, Set, Update,
             client::CollectionClient,
-            dynamic::{CollectionType, DynamicCellClient, DynamicQueueClient, DynamicSetClient},
+            dynamic::{
+                CollectionType, DynamicCellClient, DynamicMapClient, DynamicQueueClient,
+                DynamicSetClient,
+            },
         },
         dynamic::{Shape, Value},
         futures::{FutureExt, StreamExt, TryStreamExt, future::try_join_all},
@@ -260,6 +263,51 @@ async fn untyped_clients_share_content_with_typed_ones() {
         .unwrap();
     let job = succeeds("a job", any_queue.claim_next(HOUR, RetryPolicy::default())).await;
     assert_eq!([job.key().to_json(), job.value().to_json()], ["2", "3"]);
+
+    // Either kind of client can repeat the other's addition.
+    let map = Map::<u32, u32>::client(&client, "x");
+    let map_type = CollectionType::map(&shape, &shape);
+    let any_map = DynamicMapClient::open(&client, "x", &map_type, config()).unwrap();
+    let add_untyped = async |id| {
+        let (map, one) = (any_map.with_write_id(id), json("1"));
+        map.add(&one, &one, None).await.unwrap().to_json()
+    };
+    map.with_write_id("a").add(1, 1).await.unwrap();
+    assert_eq!([add_untyped("b").await, add_untyped("a").await], ["2", "1"]);
+    map.with_write_id("b").add(1, 1).await.unwrap();
+    assert_eq!(map.get(&1).await.unwrap(), Some(2));
+}
+
+/// Each sum takes an entry in the table of sessions, so these batches evict each other.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn additions_return_their_sums_when_they_overflow_the_sessions() {
+    const CLIENTS: usize = 20;
+    const BATCH: usize = 1_024;
+    let site = Site::new().await;
+    let _server = Running::start(site.keeper("a", 1), Server::new()).await;
+    let client = site.client().await;
+    let shape = Shape::of::<u32>().unwrap();
+    let (map_type, one) = (
+        CollectionType::map(&shape, &shape),
+        &Value::from_json("1").unwrap(),
+    );
+    let maps: Vec<_> = (0..CLIENTS)
+        .map(|_| DynamicMapClient::open(&client, "x", &map_type, CollectionConfig::default()))
+        .map(|map| map.unwrap().with_timeout(HOUR))
+        .collect();
+    for map in &maps {
+        succeeds("online", map.online()).await;
+    }
+    let additions = maps
+        .iter()
+        .flat_map(|map| (0..BATCH).map(move |_| map.add(one, one, None)));
+    let sums = succeeds("the additions", try_join_all(additions)).await;
+    let mut sums: Vec<usize> = sums
+        .iter()
+        .map(|sum| sum.to_json().parse().unwrap())
+        .collect();
+    sums.sort_unstable();
+    assert!(sums.into_iter().eq(1..=CLIENTS * BATCH));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

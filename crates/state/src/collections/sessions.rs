@@ -243,6 +243,12 @@ impl<S: State> Content<S> {
             .is_some_and(|sessions| !sessions.ids.writes.is_empty())
     }
 
+    /// Returns whether a write with this tag will be skipped because of its id.
+    pub fn knows_id(&self, tag: &Tag) -> bool {
+        let known = tag.id.zip(self.sessions.as_ref());
+        known.is_some_and(|(id, sessions)| sessions.ids.writes.contains_key(&id))
+    }
+
     pub fn recall(&self, tag: &Tag) -> Recall {
         match &self.sessions {
             Some(sessions) => sessions.recall(tag),

@@ -138,19 +138,24 @@ impl Operation {
     /// Returns the stored size of an atomic batch, or else of the largest item that the operation
     /// publishes.
     pub fn indivisible_bytes(&self) -> Result<u64, Refusal> {
-        let (drafts, is_whole) = match self {
-            Self::Publish(drafts) => (Draft::decode_all(drafts, false)?, false),
-            Self::Append(drafts, whole) => (Draft::decode_all(drafts, true)?, whole.is_some()),
-            _ => return Ok(0),
-        };
+        let drafts = self.drafts()?;
         let sizes = drafts
             .iter()
             .map(|(draft, _)| draft.record(0, 0).size() as u64);
-        Ok(if is_whole {
+        Ok(if matches!(self, Self::Append(_, Some(_))) {
             sizes.sum()
         } else {
             sizes.max().unwrap_or(0)
         })
+    }
+
+    /// Returns the items that the operation publishes.
+    pub(super) fn drafts(&self) -> Result<Vec<(Draft<'_>, Option<Due>)>, Refusal> {
+        match self {
+            Self::Publish(drafts) => Draft::decode_all(drafts, false),
+            Self::Append(drafts, _) => Draft::decode_all(drafts, true),
+            _ => Ok(Vec::new()),
+        }
     }
 
     /// Returns whether the operation adds to the topic's files on behalf of a client.

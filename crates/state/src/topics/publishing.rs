@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Appended, Draft, Kept, MAX_SEGMENT_BYTES, Note, Outcome, Place, Refusal,
+        Appended, Draft, Kept, MAX_SEGMENT_BYTES, Note, Operation, Outcome, Place, Refusal,
         SEGMENTS_PER_LIMIT, Segment, State, Whole, delays::MAX_KEPT, key_hash, shelves::crc,
     },
     crate::{
@@ -63,6 +63,14 @@ impl State {
     pub fn offset_of(&self, id: Option<u128>) -> Option<u64> {
         let delayed = || Some(self.kept.with_id(id?)?.handle);
         self.ids.get(id?).or_else(delayed)
+    }
+
+    /// Returns whether the operation publishes items, and the topic knows the ids of all of them.
+    pub fn only_repeats(&self, operation: &Operation) -> bool {
+        let is_known = |(draft, _): &(Draft<'_>, _)| self.offset_of(draft.id).is_some();
+        operation
+            .drafts()
+            .is_ok_and(|drafts| !drafts.is_empty() && drafts.iter().all(is_known))
     }
 
     pub(super) fn publish(

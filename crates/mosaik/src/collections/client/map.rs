@@ -245,13 +245,16 @@ impl<K: Key, V: Integer> MapClient<K, V> {
             is_signed: V::IS_SIGNED,
             bits: V::BITS,
         };
-        self.remote
-            .write(KeyedOperation::Add {
-                key: Raw(encode_key(&key)?.last()),
-                delta,
-                of,
-            })
-            .await
+        let operation = postcard::to_stdvec(&KeyedOperation::Add {
+            key: Raw(encode_key(&key)?.last()),
+            delta,
+            of,
+        });
+        // With an id, have the sum recorded, because a dynamic client's repeat returns it.
+        let answer = self
+            .remote
+            .send(operation, None, self.remote.has_write_id());
+        Ok(answer.await?.version())
     }
 }
 

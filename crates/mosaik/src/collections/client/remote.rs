@@ -165,6 +165,10 @@ impl Remote {
         }
     }
 
+    pub(super) const fn has_write_id(&self) -> bool {
+        self.write_id.is_some()
+    }
+
     pub(in crate::collections) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             access: self.access.clone(),

@@ -198,7 +198,9 @@ impl<S: State> Replicated<S> {
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
         let need = operation.as_ref().map_or(Need::Write, S::need);
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
-        let grows = operation.as_ref().is_ok_and(S::grows);
+        // A repeat stores nothing, and refusing it would say that the write has not run.
+        let is_repeat = tag.is_some_and(|tag| self.store.read().knows_id(tag));
+        let grows = !is_repeat && operation.as_ref().is_ok_and(S::grows);
         let commands = operation
             .map_err(WriteRejection::clone)
             .and_then(|operation| self.tagged_commands(operation, tag))

@@ -233,9 +233,10 @@ impl<S: Served> Replicated<S> {
         {
             return Ok(answers);
         }
+        // A session records its sums too, but may be evicted before its answers are complete.
         let epoch = writes
             .iter()
-            .any(|write| write.wants_item && write.tag.is_none())
+            .any(|write| write.wants_item)
             .then(|| self.store.watch().1);
         let mut submitted = Vec::with_capacity(writes.len());
         for run in writes.chunk_by(|one, next| one.author == next.author) {

@@ -212,8 +212,12 @@ impl Replica {
                 self.blocking(|store| store.files.measure()).await;
                 self.show_trouble();
             }
-            self.check_room()?;
-            self.check_size(&operation)?;
+            // A repeat stores nothing, and refusing it would say that its items are not stored.
+            if let Err(error) = self.check_room().and_then(|()| self.check_size(&operation))
+                && !self.store.state.read().only_repeats(&operation)
+            {
+                return Err(error.into());
+            }
         }
         // Start a new segment if the open one may be damaged. Without an intact copy of it, new
         // items would be lost with the old ones.

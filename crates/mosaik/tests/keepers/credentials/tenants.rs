@@ -207,6 +207,34 @@ async fn a_write_that_alone_exceeds_the_room_of_its_prefix_is_refused() {
     kinds.write("small").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeat_with_an_id_needs_no_room() {
+    let (secured, _servers) = Secured::with_servers(1).await;
+    secured.grant("a", Right::Manage, "*").await;
+    let node = secured.service("a").await;
+    let text = "x".repeat(50_000);
+    let map = Texts::client(&node, "map");
+    let publisher = Topic::<String>::new(&node, "topic").publisher();
+    let insert = async |id| map.with_write_id(id).insert(1, text.clone()).await;
+    let publish = async |id| publisher.publish(&text).id(id).await;
+    let inserted = succeeds("a write", insert("first")).await;
+    let offset = succeeds("an item", publish("first")).await;
+    // The first limit leaves too little room for either write, and the second is used up.
+    for bytes in [130_000, 80_000] {
+        let cluster = secured.cluster();
+        cluster.limit("*", None, Some(bytes)).await.unwrap();
+        // Usage is measured once a second. Replacing the value does not change it.
+        comes_to(Some("mosaik limit"), async || {
+            map.insert(1, text.clone()).await
+        })
+        .await;
+        fails("mosaik limit", insert("second")).await;
+        fails("mosaik limit", publish("second")).await;
+        assert_eq!(succeeds("a repeat", insert("first")).await, inserted);
+        assert_eq!(succeeds("a repeat", publish("first")).await, offset);
+    }
+}
+
 /// An import that is interrupted before its first command leaves the same state as this refused write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_collection_that_has_only_taken_its_name_can_be_imported() {
