@@ -55,10 +55,10 @@ pub(crate) fn text() -> Message<String> {
 }
 
 pub(crate) fn levels() -> Message<Vec<Level>> {
-    let level = |index| Level {
+    let level = |index: u32| Level {
         price: 100_000 + index,
         size: 50_000 + index,
-        is_bid: index % 2 == 0,
+        is_bid: index.is_multiple_of(2),
     };
     Message {
         number: 0,
