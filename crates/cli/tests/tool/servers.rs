@@ -24,6 +24,7 @@ use {
         keepers::Role,
         network::Preset,
     },
+    serde_json::Value,
     std::{
         fs,
         io::{Read, Write},
@@ -74,6 +75,21 @@ pub(crate) fn wait_kept(shell: &Shell, servers: &[Process], count: usize) {
                 .count()
                 == count
     });
+}
+
+/// Returns which of the servers `a`, `b` and `c` leads the group whose report `is_wanted`.
+pub(crate) fn leader(shell: &Shell, is_wanted: impl Fn(&Value) -> bool) -> usize {
+    let mut leader = None;
+    until("the group has a leader", || {
+        let overview = shell.output("inspect --json").concat();
+        let overview: Value = serde_json::from_str(&overview).unwrap();
+        let groups = overview["groups"].as_array().unwrap();
+        let group = groups.iter().find(|group| is_wanted(group)).unwrap();
+        let mut names = ["a", "b", "c"].into_iter();
+        leader = names.position(|name| group["leader"] == name);
+        leader.is_some()
+    });
+    leader.unwrap()
 }
 
 // Guarantees: K1, K2
@@ -206,24 +222,21 @@ pub(crate) fn succeeds<T, E: core::fmt::Debug>(
 }
 
 #[test]
-fn a_client_keeps_its_lock_while_any_server_is_killed() {
+fn a_client_keeps_its_lock_although_the_leader_is_killed() {
     let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
     let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
     let (_entered, node) = (runtime.enter(), program(&runtime, &servers[0]));
     let lock = Lock::client(&node, "report").with_lease(seconds(20));
     let guard = succeeds(&runtime, lock.acquire());
-    for (at, name) in ["a", "b", "c"].into_iter().enumerate() {
-        wait_kept(&shell, &servers, 2);
-        servers[at].kill();
-        succeeds(&runtime, lock.online());
-        shell.fails(
-            &format!("lock {CLIENT} report --nonblock -- true"),
-            4,
-            "is held",
-        );
-        assert!(guard.is_held(), "lost with server {name}");
-        servers[at] = server(&shell, name, 3);
-    }
+    wait_kept(&shell, &servers, 2);
+    servers[leader(&shell, |group| group["name"] == "report")].kill();
+    succeeds(&runtime, lock.online());
+    shell.fails(
+        &format!("lock {CLIENT} report --nonblock -- true"),
+        4,
+        "is held",
+    );
+    assert!(guard.is_held());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use {
     crate::{
         map::{Shell, says, stop},
-        servers::{program, server, succeeds, wait_kept},
+        servers::{leader, program, server, succeeds, wait_kept},
         tool::Place,
     },
     serde::{Deserialize, Serialize},
@@ -20,17 +20,7 @@ fn every_number_is_stored_once_and_in_order_although_the_leader_is_killed() {
     let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
     shell.output("topic configure -n shop numbers --max-bytes 1GB");
     wait_kept(&shell, &servers, 2);
-    let overview: Value = serde_json::from_str(&shell.output("inspect --json").concat()).unwrap();
-    let group = overview["groups"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .find(|it| it["topic"]["name"] == "numbers")
-        .unwrap();
-    let leader = ["a", "b", "c"]
-        .iter()
-        .position(|it| group["leader"] == *it)
-        .unwrap();
+    let leader = leader(&shell, |group| group["topic"]["name"] == "numbers");
 
     let numbers: Vec<_> = (0..100_000).map(|it| it.to_string()).collect();
     let live = shell.start("topic sub -n shop numbers");

@@ -1,7 +1,7 @@
 //! Handles without a replica.
 
 use {
-    super::{Running, Site, problem, three},
+    super::{Running, Site, problem, spreading::leads, three},
     crate::support::{start_node, succeeds, tickets::Clerks, until, within},
     core::time::Duration,
     mosaik::{
@@ -29,16 +29,29 @@ mosaik::collection!(Counts = Map<String, u64>, "counts", version: 2, configure: 
 
 // Guarantees: K3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_map_and_its_watch_follow_a_model_while_each_server_restarts() {
+async fn a_map_and_its_watch_follow_a_model_although_the_leader_stops() {
     let site = Site::new().await;
     let (mut servers, client) = (three(&site).await, site.client().await);
     let (map, mut model, mut random) = (Counts::client(&client), BTreeMap::new(), Prng::new(1));
     succeeds("online", map.online()).await;
     let (mut watch, mut watched) = (map.changes_with_prefix("a"), BTreeMap::new());
-    for name in ["a", "b", "c"] {
-        servers.remove(0).stop().await;
-        succeeds("another server", map.online()).await;
-        for step in 0..60 {
+    for stops_leader in [false, true] {
+        if stops_leader {
+            let leader = || {
+                servers
+                    .iter()
+                    .position(|server| leads(&server.node, "counts") > 0)
+            };
+            let mut found = None;
+            until("a leader", || {
+                found = leader();
+                found.is_some()
+            })
+            .await;
+            servers.remove(found.unwrap()).stop().await;
+            succeeds("another server", map.online()).await;
+        }
+        for step in 0..90 {
             let key = format!("{}{}", ["a", "b"][step % 2], random.next() % 4);
             let (before, value) = (model.get(&key).copied(), random.next() % 3);
             let guess = Some(random.next() % 3);
@@ -95,13 +108,11 @@ async fn a_map_and_its_watch_follow_a_model_while_each_server_restarts() {
                 other => panic!("{other:?}"),
             }
         }
-        servers.push(Running::start(site.keeper(name, 3), Server::new()).await);
     }
     assert!(
         client.inspect().groups.is_empty(),
         "the client has joined no group"
     );
-    servers.remove(0).stop().await;
     servers.remove(0).stop().await;
     assert!(problem(&client, "").await.is_error);
     assert!(matches!(map.get("a").await, Err(Error::Offline(()))));

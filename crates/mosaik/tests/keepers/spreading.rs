@@ -15,7 +15,7 @@ use {
     tokio::time::sleep,
 };
 
-fn leads(node: &Network, prefix: &str) -> usize {
+pub(super) fn leads(node: &Network, prefix: &str) -> usize {
     let groups = node.inspect().groups.into_iter();
     groups
         .filter(|group| group.group.name.starts_with(prefix) && group.role == "leader")

@@ -118,7 +118,13 @@ fn objects_and_a_split_name_are_upgraded_with_their_servers() {
     } else {
         &[new]
     };
-    for step in 0..3 * rounds.len() {
+    // Without a release, each step is the same restart.
+    let steps = if released == TOOL {
+        1
+    } else {
+        3 * rounds.len()
+    };
+    for step in 0..steps {
         let (next, at) = (rounds[step / 3], step % 3);
         let server = &mut servers[at];
         if step == 3 {

@@ -217,7 +217,14 @@ fn run_rows(shell: &Shell, service: &str, program: &str, proof: Proof) -> Vec<St
 
 fn run_table(shell: &Shell, program: &str, proof: Proof) {
     fs::write(shell.0.file("entries"), "c\t3\n").unwrap();
-    for service in SERVICES {
+    // The table with files already has every right for today's tool. These two services show that
+    // a ticket gets each command refused, and allowed.
+    let services: &[_] = if program == TOOL && proof == Proof::Ticket {
+        &["nothing", "manage"]
+    } else {
+        &SERVICES
+    };
+    for &service in services {
         save(
             shell,
             service,
@@ -261,11 +268,15 @@ fn run_table(shell: &Shell, program: &str, proof: Proof) {
     }
     shell.output(&format!("export {ADMIN} all.export"));
     let wrong = thread::scope(|scope| {
-        SERVICES
+        let threads: Vec<_> = services
+            .iter()
             .map(|service| scope.spawn(move || run_rows(shell, service, program, proof)))
-            .map(|it| it.join().unwrap())
-    })
-    .concat();
+            .collect();
+        let rows = threads
+            .into_iter()
+            .flat_map(|thread| thread.join().unwrap());
+        rows.collect::<Vec<_>>()
+    });
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
