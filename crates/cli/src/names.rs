@@ -83,6 +83,11 @@ pub(crate) fn shown(name: &str) -> Cow<'_, str> {
     }
 }
 
+/// Parses the id of a write, rejecting blank ones.
+pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
+    parse(text).map_err(|_| "an id cannot be blank; is a variable unset?")
+}
+
 /// Parses a name argument, rejecting blank ones.
 pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     if text.trim_matches(is_space).is_empty() {

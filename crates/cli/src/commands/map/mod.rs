@@ -95,8 +95,8 @@ pub(crate) enum MapCommand {
         /// If this creates the key, remove it after this time [default: never]
         #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
         ttl: Option<Duration>,
-        /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers, and a map of integers.
-        #[arg(long, conflicts_with = "ttl", value_parser = crate::names::parse)]
+        /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers, and a map of integers, as with --type i64.
+        #[arg(long, conflicts_with = "ttl", value_parser = crate::names::parse_id)]
         id: Option<String>,
     },
     /// Remove a key. Fails if it is not there.
@@ -118,7 +118,7 @@ pub(crate) enum MapCommand {
         )]
         if_value: Option<String>,
         /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers.
-        #[arg(long, conflicts_with_all = ["prefix", "if_value"], value_parser = crate::names::parse)]
+        #[arg(long, conflicts_with_all = ["prefix", "if_value"], value_parser = crate::names::parse_id)]
         id: Option<String>,
     },
     /// Print all entries, one per line, as a tab-separated key and value.
@@ -206,7 +206,7 @@ pub(crate) struct SetArgs {
     #[arg(long, conflicts_with = "if_value")]
     if_absent: bool,
     /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers.
-    #[arg(long, conflicts_with_all = ["if_value", "if_absent"], value_parser = crate::names::parse)]
+    #[arg(long, conflicts_with_all = ["if_value", "if_absent"], value_parser = crate::names::parse_id)]
     id: Option<String>,
 }
 
