@@ -135,8 +135,9 @@ fn only_a_wrong_secret_causes_a_warning_and_it_admits_nobody() {
         return;
     }
     let log = tempfile::NamedTempFile::new().unwrap();
+    // iroh-gossip warns if a peer closes while a message to it is queued. The tool hides that too.
     tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::WARN)
+        .with_env_filter("warn,iroh_gossip=error")
         .with_writer(std::sync::Arc::new(log.reopen().unwrap()))
         .init();
     let logged = || std::fs::read_to_string(log.path()).unwrap();
