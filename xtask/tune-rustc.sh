@@ -14,7 +14,7 @@ case "${CARGO_PKG_NAME:-}: $* " in
 # assertions off by default.
 mosaik:*" --crate-type lib "* | mosaik-primitives:*" --crate-type lib "* | mosaik-protocol:*" --crate-type lib "* | \
     mosaik-state:*" --crate-type lib "* | mosaik-storage:*" --crate-type lib "* | \
-    mosaik-image:*" --crate-type lib "* | mosaik-jwt:*" --crate-type lib "*)
+    mosaik-machines:*" --crate-type lib "* | mosaik-image:*" --crate-type lib "* | mosaik-jwt:*" --crate-type lib "*)
     case "$*" in
     *debug-assertions=*) set -- "$@" -C opt-level=z ;;
     *) set -- "$@" -C opt-level=z -C debug-assertions=on ;;

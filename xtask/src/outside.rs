@@ -15,8 +15,9 @@ use {
     },
 };
 
-const PACKAGES: [&str; 9] = [
+const PACKAGES: [&str; 10] = [
     "mosaik",
+    "mosaik-machines",
     "mosaik-state",
     "mosaik-storage",
     "mosaik-protocol",

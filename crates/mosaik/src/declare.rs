@@ -153,6 +153,76 @@ macro_rules! topic {
     ($($input:tt)*) => { $crate::__topic_impl! { $crate; $($input)* } };
 }
 
+/// Declares a [machine](crate::machines): a type with the functions `member`, `client` and `outputs`.
+///
+/// ```
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # pub struct Chain;
+/// # impl mosaik::machines::Machine for Chain {
+/// #     type Command = (); type Outcome = (); type Query = (); type Answer = (); type Output = ();
+/// #     fn apply(&mut self, (): (), _: &mut mosaik::machines::Context<'_, Self>) {}
+/// #     fn query(&self, (): ()) {}
+/// # }
+/// mosaik::machine! {
+///     /// Orders the transactions.
+///     pub L2 = Chain, "l2",
+///     election_timeout: std::time::Duration::from_millis(300),
+/// }
+/// ```
+///
+/// Grammar: `[#[attr]]* vis Name = Machine, name_expr [, key: expr]*`. The keys are `election_timeout`,
+/// `require_ticket` and `overruled_record`; see [`Config`](crate::machines::Config).
+#[macro_export]
+macro_rules! machine {
+    (@set $config:ident, election_timeout, $value:expr) => { $config.with_election_timeout($value) };
+    (@set $config:ident, require_ticket, $value:expr) => { $config.require_ticket($value) };
+    (@set $config:ident, overruled_record, $value:expr) => { $config.with_overruled_record($value) };
+    (@set $config:ident, $key:ident, $value:expr) => {
+        ::core::compile_error!(::core::concat!(
+            "unknown key `",
+            ::core::stringify!($key),
+            "`; a machine has `election_timeout`, `require_ticket` and `overruled_record`"
+        ))
+    };
+    ($(#[$attribute:meta])* $visibility:vis $name:ident = $machine:ty, $id:expr $(, $key:ident: $value:expr)* $(,)?) => {
+        $(#[$attribute])*
+        #[derive(Clone, Copy, Debug)]
+        $visibility struct $name;
+
+        #[allow(dead_code)]
+        impl $name {
+            /// Returns the machine's settings.
+            $visibility fn config() -> $crate::machines::Config {
+                let config = <$crate::machines::Config as ::core::default::Default>::default();
+                $(let config = $crate::machine!(@set config, $key, $value);)*
+                config
+            }
+
+            /// Starts a replica on this node, which runs until the result is dropped.
+            ///
+            /// # Errors
+            /// Fails if a setting is invalid, or this node cannot be a member.
+            $visibility fn member(
+                network: &$crate::Network,
+            ) -> ::core::result::Result<$crate::machines::Member<$machine>, $crate::machines::Error> {
+                $crate::machines::Member::with_config(network, &$id, &Self::config())
+            }
+
+            /// Opens a client, which holds no replica.
+            $visibility fn client(network: &$crate::Network) -> $crate::machines::ClientOf<$machine> {
+                $crate::machines::Client::with_config(network, &$id, &Self::config())
+            }
+
+            /// Opens a reader of the outputs, from the first one on.
+            $visibility fn outputs(
+                network: &$crate::Network,
+            ) -> $crate::machines::Outputs<<$machine as $crate::machines::Machine>::Output> {
+                $crate::machines::Outputs::with_config(network, &$id, &Self::config())
+            }
+        }
+    };
+}
+
 /// Declares the public surface of a service: a type that implements
 /// [`Deployment`](crate::deployments::Deployment), with typed handles for users and for operators.
 ///
@@ -208,4 +278,4 @@ macro_rules! deployment {
 }
 
 #[doc(inline)]
-pub use crate::{collection, deployment, function, stream, topic};
+pub use crate::{collection, deployment, function, machine, stream, topic};

@@ -2,8 +2,8 @@
 //!
 //! A [`Network`] is one node in a network. It gives access to the subsystems: [`discovery`] finds
 //! the other nodes, [`streams`] carry typed data between them, [`functions`] are calls that other nodes
-//! answer, [`collections`] are maps, vectors and the like that all nodes share, and [`groups`] replicate
-//! state machines of your own by agreeing on one order of commands. [`tickets`] control who may take part.
+//! answer, [`collections`] are maps, vectors and the like that all nodes share, and [`machines`] replicate
+//! state of your own, on [`groups`] that agree on one order of commands. [`tickets`] control who may take part.
 //! [`topics`] are streams that servers keep on disk, and [`channels`] carry protocols of your own.
 //! [`deployments`] combine these parts into a service that other programs use by its name, and
 //! [`inspect`] reports what a running node is doing.
@@ -57,6 +57,7 @@ pub mod fuzzing;
 pub mod gateway;
 pub mod groups;
 pub mod keepers;
+pub mod machines;
 pub mod network;
 mod peer;
 pub mod primitives;

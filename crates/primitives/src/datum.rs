@@ -113,6 +113,14 @@ pub trait Datum: Sized + Send + 'static {
         self.encode().map_err(ValueError::new)
     }
 
+    /// Encodes the value with names, but without the fields that `shape` lacks. Fails for types
+    /// without serde support.
+    #[doc(hidden)]
+    fn encode_pruned(&self, shape: &Shape) -> Result<Bytes, EncodeError> {
+        let _ = shape;
+        Err(EncodeError::WontImplement)
+    }
+
     /// Like `decode_from`, into the shape `reader` that was chosen at run time.
     #[doc(hidden)]
     fn decode_as(reader: &Shape, writer: &Shape, bytes: &[u8]) -> Result<Self, Unreadable> {
@@ -191,6 +199,10 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     fn decode_from(writer: Option<&Shape>, bytes: &[u8]) -> Result<Self, Unreadable> {
         encoding::decode_from(writer, bytes)
+    }
+
+    fn encode_pruned(&self, shape: &Shape) -> Result<Bytes, EncodeError> {
+        encoding::pruned(self, shape)
     }
 
     fn reads_back(bytes: &[u8]) -> Result<(), Unreadable> {

@@ -74,9 +74,10 @@ impl fmt::Display for Test {
 /// The option that selects the [`LIBRARY`].
 pub(super) const ONLY_LIBRARY: &str = "--library";
 /// The library and the crates below it that hold its logic.
-const LIBRARY: [&str; 7] = [
+const LIBRARY: [&str; 8] = [
     "mosaik",
     "mosaik-jwt",
+    "mosaik-machines",
     "mosaik-macros",
     "mosaik-primitives",
     "mosaik-protocol",

@@ -4,6 +4,7 @@ use {super::Violation, serde_json::Value, std::collections::BTreeSet};
 
 /// Packages that must stay deterministic, and so cannot depend on any [`IMPURE`] crate.
 pub(crate) const PURE: &[&str] = &[
+    "mosaik-machines",
     "mosaik-primitives",
     "mosaik-protocol",
     "mosaik-sim",
@@ -45,6 +46,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         &["mosaik-primitives", "mosaik-protocol", "mosaik-storage"],
     ),
     (
+        "mosaik-machines",
+        &["mosaik-primitives", "mosaik-protocol", "mosaik-state"],
+    ),
+    (
         "mosaik-sim",
         &[
             "mosaik-primitives",
@@ -60,6 +65,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "mosaik-attest",
             "mosaik-image",
             "mosaik-jwt",
+            "mosaik-machines",
             "mosaik-macros",
             "mosaik-protocol",
             "mosaik-state",

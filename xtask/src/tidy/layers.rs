@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["network"],
     &["collections"],
     &["topics"],
-    &["ext", "keepers"],
+    &["ext", "keepers", "machines"],
     &["deployments", "testing"],
     &["tee", "declare"],
     &["zones"],

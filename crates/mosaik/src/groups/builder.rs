@@ -29,6 +29,8 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     key: GroupKey,
     secret: GroupSecret,
     consensus: ConsensusConfig,
+    /// Replaces `consensus` once the id has been derived.
+    timings: Option<ConsensusConfig>,
     auth: Vec<Arc<dyn TicketValidator>>,
     writers: Vec<Arc<dyn TicketValidator>>,
     storage: S,
@@ -51,6 +53,7 @@ impl<'g> GroupBuilder<'g> {
             key,
             secret: GroupSecret::None,
             consensus: ConsensusConfig::default(),
+            timings: None,
             auth: Vec::new(),
             writers: Vec::new(),
             storage: (),
@@ -75,6 +78,7 @@ impl<'g> GroupBuilder<'g> {
             key: self.key,
             secret: self.secret,
             consensus: self.consensus,
+            timings: self.timings,
             auth: self.auth,
             writers: self.writers,
             storage: InMemoryLogStore::default(),
@@ -131,6 +135,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             key: self.key,
             secret: self.secret,
             consensus: self.consensus,
+            timings: self.timings,
             auth: self.auth,
             writers: self.writers,
             storage,
@@ -184,6 +189,12 @@ impl<S, M> GroupBuilder<'_, S, M> {
     /// and the promises of keepers do not apply. Set this on all members that have a role.
     pub fn without_keepers(self) -> Self {
         self.with_hosting_mode(HostingMode::Exempt)
+    }
+
+    /// Runs the group with other timings than those in its id.
+    pub(crate) const fn with_timings(mut self, timings: ConsensusConfig) -> Self {
+        self.timings = Some(timings);
+        self
     }
 
     pub(crate) fn with_naming(mut self, naming: Naming) -> Self {
@@ -246,7 +257,8 @@ where
             .with_secret(self.secret)
             .with_labels(self.name, self.kind)
             .with_types(self.types)
-            .with_gate(gate);
+            .with_gate(gate)
+            .with_timings(self.timings);
         config.hosting_mode = self.hosting_mode;
         config.naming = self.naming;
         self.groups

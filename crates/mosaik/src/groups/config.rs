@@ -243,6 +243,12 @@ impl GroupConfig {
         self
     }
 
+    /// Replaces the consensus settings, without changing the id.
+    pub(super) fn with_timings(mut self, timings: Option<ConsensusConfig>) -> Self {
+        self.consensus = timings.unwrap_or(self.consensus);
+        self
+    }
+
     pub(super) const fn has_secret(&self) -> bool {
         !matches!(self.secret, GroupSecret::None)
     }

@@ -87,6 +87,9 @@ pub enum Halted {
          new variant instead. If this is the type that wrote the log, delete the file `machines` in the data directory"
     )]
     OtherCommands(Arc<str>),
+    /// A member of a [machine](crate::machines) cannot give the commands the meaning that they have on the others.
+    #[error("{0}")]
+    Machine(mosaik_machines::Stopped),
 }
 
 /// An error from executing commands.

@@ -3,6 +3,7 @@
 use {
     super::{
         context::ApplyContext,
+        error::Halted,
         sync::{LogReplaySync, StateSync},
     },
     bytes::Bytes,
@@ -72,7 +73,8 @@ impl From<LeadershipPreference> for Preference {
     }
 }
 
-/// The application state that a group replicates.
+/// The application state that a group replicates. Most programs should implement
+/// [`machines::Machine`](crate::machines::Machine) instead, which adds versions, clients and outputs.
 ///
 /// Every member applies the same commands in the same order, so [`StateMachine::apply`] must be
 /// deterministic: it must not depend on the clock, on randomness, on the results of I/O, or on the
@@ -146,7 +148,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     ///    [`StateMachine::save`] wrote that state in at most 64 KiB.
     ///
     /// If neither works, this member executes no commands and answers no queries until its node is
-    /// restarted, see [`Halted::CannotStartOver`](super::Halted::CannotStartOver).
+    /// restarted, see [`Halted::CannotStartOver`].
     fn start_over(&mut self) -> bool {
         false
     }
@@ -165,7 +167,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// - for [`LogReplaySync`], when another member needs entries that have been compacted away.
     ///
     /// A member that keeps its log on disk and whose machine cannot be saved never compacts its
-    /// log. It stops with [`Halted::CannotSave`](super::Halted::CannotSave) if the others have
+    /// log. It stops with [`Halted::CannotSave`] if the others have
     /// compacted away entries that it still needs.
     ///
     /// The call at joining runs on the task that applies commands, and should be quick. Later calls
@@ -238,6 +240,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         bytes: &Bytes,
     ) -> Result<Self::Command, <Self::Command as Datum>::DecodeError> {
         Self::Command::decode(bytes)
+    }
+
+    /// Called whenever the group's task has done its queued work. An error stops the group on this node.
+    #[doc(hidden)]
+    fn review(&mut self) -> Result<(), Halted> {
+        Ok(())
     }
 }
 

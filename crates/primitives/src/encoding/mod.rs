@@ -36,6 +36,7 @@ pub use {
 };
 pub(crate) use {
     choice::{encode_into, is_same, positional_shape, shape, why_refused},
+    named::pruned,
     reader::MAX_DEPTH,
 };
 

@@ -7,11 +7,16 @@
 
 use {
     super::{
+        MARKER,
         compact::{put_bytes, zigzag, zigzag_wide},
         place::Place,
     },
-    crate::{codec::EncodeError, shape::Node, varint},
-    bytes::{BufMut, BytesMut},
+    crate::{
+        codec::EncodeError,
+        shape::{Node, Shape},
+        varint,
+    },
+    bytes::{BufMut, Bytes, BytesMut},
     core::{any::type_name, cell::Cell},
     serde::{
         Serialize,
@@ -100,6 +105,16 @@ pub(super) struct Named<'b> {
     has_text_forms: Cell<bool>,
     /// In the canonical form, where the entries of the unfinished maps and sets start.
     starts: Option<Vec<usize>>,
+    /// Whether to leave out the fields that the shape lacks.
+    is_pruning: bool,
+}
+
+/// Encodes `value` with names, but without the fields that `shape` lacks.
+pub(crate) fn pruned<T: Serialize>(value: &T, shape: &Shape) -> Result<Bytes> {
+    let mut bytes = BytesMut::from(&MARKER[..]);
+    let mut named = Named::with_text_forms(&mut bytes, shape.nodes());
+    named.is_pruning = true;
+    value.serialize(&mut named).map(|()| bytes.freeze())
 }
 
 /// Returns bytes that are equal for equal values, in whatever order their maps and hash sets iterate.
@@ -131,6 +146,7 @@ impl<'b> Named<'b> {
             place: Place::root(nodes),
             has_text_forms: Cell::new(false),
             starts: None,
+            is_pruning: false,
         }
     }
 
@@ -447,6 +463,9 @@ macro_rules! fields {
                 name: &'static str,
                 value: &T,
             ) -> Result<()> {
+                if self.is_pruning && self.place.lacks_field(name) {
+                    return Ok(());
+                }
                 self.name(name);
                 self.part(name, value)
             }

@@ -24,6 +24,11 @@ impl<'s> Place<'s> {
         matches!(self.node, Some(Node::Any))
     }
 
+    /// Returns whether this part is a struct that has no field with this name.
+    pub(super) fn lacks_field(&self, name: &str) -> bool {
+        matches!(self.node, Some(Node::Struct(record)) if record.field(name).is_none())
+    }
+
     /// Returns the next part. Only fields and variants need their `name`.
     pub(super) fn next(&mut self, name: &str) -> Self {
         let node = match self.node {

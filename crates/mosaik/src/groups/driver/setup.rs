@@ -178,7 +178,7 @@ pub(crate) struct Shared {
     pub(crate) other_machine: Mutex<Option<String>>,
     /// Decides whether the stored group may be erased when it stops. See `Group::dispose_if`.
     pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
-    /// Adds a collection's jobs or lock holders to its report.
+    /// Adds a collection's jobs or lock holders, or a machine's versions, to its report.
     pub(crate) describe: OnceLock<Box<Describe>>,
     pub(crate) topic: OnceLock<Box<dyn crate::groups::keeping::HeldTopic>>,
     pub(crate) writes: FailedWrites,

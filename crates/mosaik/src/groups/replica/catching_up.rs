@@ -198,6 +198,7 @@ impl<M: StateMachine> Replica<M> {
         if let Some(why) = self.parts.failed.take() {
             return Err(Halted::Other(why.into()));
         }
+        guarded("state machine", || self.parts.machine.review())??;
         let Poll::Ready(reached) = reached else {
             return Ok(None);
         };

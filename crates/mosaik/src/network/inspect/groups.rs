@@ -44,6 +44,11 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
             is_durable: group.config.durability() == Durability::Disk,
             ..describe(&overview, kind, &subject)
         };
+        if let Some(describe) = group.shared.describe.get()
+            && group.config.is_programs()
+        {
+            describe(&mut described);
+        }
         super::topics::diagnose(&mut described, &mut report.problems);
         report.groups.push(described);
         // The node's role has its own advice on missing keepers and on groups that do not form.

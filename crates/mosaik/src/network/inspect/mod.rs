@@ -31,8 +31,8 @@ pub(super) use inspector::Inspector;
 pub use {
     crate::util::inspection::report::{
         CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,
-        LocksReport, MemberReport, PeerReport, Problem, ProducerReport, QueueReport, RefusalReport,
-        Report, Subject, TicketReport, TopicReport, WaitReport,
+        LocksReport, MachineReport, MemberReport, PeerReport, Problem, ProducerReport, QueueReport,
+        RefusalReport, Report, Subject, TicketReport, TopicReport, WaitReport,
     },
     local::{LocalNode, local_nodes},
     remote::Remote,

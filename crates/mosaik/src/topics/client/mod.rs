@@ -131,6 +131,12 @@ impl<T> Topic<T> {
         self
     }
 
+    /// Declares this shape for items that are already encoded in it.
+    pub(crate) fn with_encoded_shape(mut self, shape: Arc<Shape>) -> Self {
+        self.0.shape = Some(shape);
+        self
+    }
+
     /// Like [`list`], for bindings that cannot borrow the network while they wait.
     #[doc(hidden)]
     pub async fn list_all(&self) -> Result<Vec<TopicReport>, Error> {

@@ -134,6 +134,13 @@ kinds! {
                 problem names the cause of the last failure.",
             remedy: "Look at the errors that the program receives.",
         }
+        UNSTORED_OUTPUTS = "unstored outputs" {
+            severity: "warning",
+            meaning: "A machine's leader cannot publish its [outputs](machines.md#outputs). The \
+                machine refuses commands once its outbox is full.",
+            remedy: "Run a `Server` in the members' program. If the topic is full or has other \
+                rules, the message says so.",
+        }
         OUTDATED_MEMBER = "outdated member" {
             severity: "warning",
             meaning: "A member must be [upgraded](upgrading.md). A member runs a version of mosaik \
@@ -250,7 +257,7 @@ kinds! {
             severity: "error",
             meaning: "Members have different states after the same commands. A member's state is \
                 damaged, or the state machine is not \
-                [deterministic](groups.md#a-state-machine).",
+                [deterministic](machines.md#digests).",
             remedy: "Follow the remedy in the message.",
         }
         FORKED_GROUP = "forked group" {

@@ -226,6 +226,22 @@ reports! {
         pub topic: Option<TopicReport>,
         /// Who may do what, in words, if the group is a topic.
         pub access: String,
+        /// The versions, if the group is a machine.
+        pub machine: Option<MachineReport>,
+    }
+
+    /// A member of a [machine](crate::machines).
+    pub struct MachineReport {
+        /// The active version, or 0 if this member has none yet.
+        pub active: u32,
+        /// The oldest version that this member's build can run.
+        pub oldest: u32,
+        /// The newest version that this member's build can run.
+        pub newest: u32,
+        /// The number of outputs so far.
+        pub outputs: u64,
+        /// The outputs that the machine's topic has yet to store.
+        pub unstored_outputs: u64,
     }
 
     /// A [topic](crate::topics).

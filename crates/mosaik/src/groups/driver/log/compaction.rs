@@ -84,7 +84,8 @@ pub(crate) struct Compaction {
     /// Set once the state machine turns out not to support `save`.
     cannot_save: bool,
     growth_reported: bool,
-    /// The entries up to here must go, without the usual tail, because they may have deleted values.
+    /// The entries up to here must go, without the usual tail, because they may have deleted values
+    /// or a machine's earlier version.
     unwanted: LogIndex,
     offered: Option<Instant>,
     /// The snapshot that the consensus core has asked the driver to fetch from another member.
@@ -277,8 +278,13 @@ impl Member {
             return;
         };
         let meta = Box::new(meta);
-        if self.log.compaction.base < self.log.compaction.unwanted && self.is_on_disk() {
-            return self.save(Stored::Own { meta, safe }, io);
+        if self.log.compaction.base < self.log.compaction.unwanted {
+            let upto = meta.last.index;
+            return if self.is_on_disk() {
+                self.save(Stored::Own { meta, safe }, io);
+            } else {
+                self.snapshot_taken(*meta, upto, io);
+            };
         }
         let cut = self
             .log

@@ -1,0 +1,166 @@
+//! [`Entry`]: the commands of a machine's group, and the [`Reply`] to each. Only members propose
+//! entries, so a client can neither name a sender nor act as the leader.
+
+#![allow(missing_docs, reason = "these items are hidden")]
+
+use {
+    crate::{Error, Types},
+    bytes::Bytes,
+    mosaik_primitives::Digest,
+    mosaik_state::topics::Turn,
+    serde::{Deserialize, Serialize},
+};
+
+/// The largest encoded size of a command or a query.
+pub const MAX_COMMAND_BYTES: usize = 1 << 20;
+
+/// The first byte of an entry. Another format needs another byte.
+const FORMAT: u8 = 1;
+
+/// An `era` identifies one term in one history. An entry that names another era than the one in
+/// which it is applied does nothing, as when a later leader appends it, or a merge submits it again.
+// These are stored, so add variants only at the end.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Entry {
+    /// Starts the machine at a version, unless it has started.
+    Found {
+        types: Types,
+        state: Bytes,
+    },
+    Statement(Statement),
+    /// Asks every member for a new statement, because an earlier one may be from another build.
+    RollCall,
+    /// Activates `version`, if all `voters` have stated since `roll` that they can run it.
+    Activate {
+        era: u64,
+        roll: u64,
+        version: u32,
+        voters: Vec<Digest>,
+    },
+    Execute(Batch),
+    /// Begins a leader's era.
+    Lead,
+    /// Asks the `voters` for their digests at this position.
+    Mark {
+        era: u64,
+        subject: Subject,
+        voters: Vec<Digest>,
+    },
+    Vote {
+        mark: u64,
+        member: Digest,
+        digest: u64,
+    },
+    /// Sets whether outputs wait for a topic.
+    Destination {
+        era: u64,
+        is_topic: bool,
+    },
+    /// Removes the first `count` outputs of all time, which the topic has stored.
+    Stored {
+        era: u64,
+        count: u64,
+    },
+}
+
+impl Entry {
+    pub fn encode(&self) -> Bytes {
+        let bytes = postcard::to_extend(self, vec![FORMAT]);
+        bytes.expect("an entry always encodes").into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
+    }
+}
+
+/// The versions that a member's process can run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Statement {
+    pub(crate) member: Digest,
+    /// Tells the member's processes apart.
+    pub(crate) process: u64,
+    pub(crate) name: String,
+    /// The latest roll call that the process has seen.
+    pub(crate) roll: u64,
+    pub(crate) oldest: u32,
+    pub(crate) newest: u32,
+    /// The types of `newest`, while that is above the active version.
+    pub(crate) types: Option<Types>,
+}
+
+/// What a digest covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// All outcomes and outputs so far.
+    Effects,
+    State,
+}
+
+/// Commands of one caller, which are applied in order.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Batch {
+    /// The id of the [`Types`] in which the commands are encoded.
+    pub types: u64,
+    pub origin: Origin,
+    /// `None` keeps the place of a command that was refused before it reached the log.
+    pub orders: Vec<Option<Order>>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Origin {
+    Client { turn: Turn, sender: Option<String> },
+    Leader { era: u64 },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Order {
+    /// The hash of the caller's id, and of its service.
+    pub id: Option<u128>,
+    pub command: Bytes,
+}
+
+/// A value, and the id of the [`Types`] in which it is encoded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Encoded {
+    pub types: u64,
+    pub bytes: Bytes,
+}
+
+/// Why one command of a batch was not applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refused {
+    Omitted,
+    OutboxFull,
+    IdInUse,
+}
+
+impl From<Refused> for Error {
+    fn from(refused: Refused) -> Self {
+        match refused {
+            Refused::Omitted => Self::WrongType("a member has refused the command".to_owned()),
+            Refused::OutboxFull => Self::OutboxFull,
+            Refused::IdInUse => Self::IdInUse,
+        }
+    }
+}
+
+pub type Outcomes = Vec<Result<Encoded, Refused>>;
+
+/// The result of an entry, for the member that proposed it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    Done,
+    /// The entry names another era.
+    Stale,
+    /// The number of a new roll call.
+    Roll(u64),
+    NotActivated(Error),
+    /// The batch's outcomes, and the number of entries so far.
+    Executed(Outcomes, u64),
+    /// The batch is not in the active version, and was not decoded.
+    OtherVersion,
+    /// The batch was skipped, because the state cannot tell whether it has run before. Has the
+    /// number of entries so far.
+    Forgotten(u64),
+}

@@ -1,0 +1,187 @@
+//! Why a request to a machine failed, and why a member has stopped.
+
+use {
+    mosaik_state::request::{Kind, ObjectError, Refusal},
+    serde::{Deserialize, Serialize},
+};
+
+/// Why an operation on a machine failed. [`has_run`](Self::has_run) tells whether a command took
+/// effect. Every handle remains usable after an error.
+// Members send these to clients, so add variants only at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No member could serve the request within the timeout, for this reason.
+    #[error("the machine is unavailable: {0}")]
+    Unavailable(String),
+    /// The command was sent but not confirmed, for this reason. It may have run.
+    #[error("the command was not confirmed, and may have run: {0}")]
+    Unknown(String),
+    /// The network has closed. A command that had been sent may have run.
+    #[error("the network is closed")]
+    Closed,
+    /// This node lacks a ticket or a grant.
+    #[error("access to the machine is refused: {0}")]
+    NotAllowed(String),
+    /// An argument or setting is invalid, or the machine has panicked at a query.
+    #[error("{0}")]
+    Invalid(String),
+    /// The handle's types, or a dynamic value, are incompatible with the machine's types.
+    #[error("wrong type: {0}")]
+    WrongType(String),
+    /// The value uses a variant or a field that the active version lacks.
+    #[error("version {active} of the machine is active, and cannot express this: {reason}")]
+    NotInVersion {
+        /// The active version.
+        active: u32,
+        /// What that version lacks.
+        reason: String,
+    },
+    /// The command or query is too large.
+    #[error("the request has {bytes} bytes, and the limit is {max}")]
+    TooLarge {
+        /// The encoded size.
+        bytes: u64,
+        /// The limit.
+        max: u64,
+    },
+    /// Too many commands are waiting in this handle.
+    #[error("too many commands are waiting; await earlier ones first")]
+    Overloaded,
+    /// The machine takes no commands until the servers have stored its outputs.
+    #[error("the machine's outputs are not being stored; `mosaik inspect` has the cause")]
+    OutboxFull,
+    /// The machine remembers the id from a command with other content.
+    #[error("the id has been used for another command")]
+    IdInUse,
+    /// The term in which this member led has ended, so the command had no effect.
+    #[error("the leader's term has ended")]
+    TermEnded,
+    /// The version was not activated, because these voters did not confirm that they can run it.
+    #[error("version {version} was not activated: {}", voters.join("; "))]
+    VotersLackVersion {
+        /// The version that was requested.
+        version: u32,
+        /// One text for each voter, with its name and its versions.
+        voters: Vec<String>,
+    },
+    /// The handle's type cannot decode an outcome, an answer or an output. A command **has run**.
+    /// A reader's next call continues after that output.
+    #[error("the machine's value cannot be decoded: {0}")]
+    Unreadable(String),
+    /// The next output does not follow the reader's position. Outputs were removed before the
+    /// reader got them, or the machine has gone back to an earlier state. The next call continues
+    /// after the gap.
+    #[error("outputs are missing, or the machine has been restored")]
+    Gap,
+}
+
+impl Error {
+    /// Returns whether a command has run, or `None` if that is unknown. After `Some(false)`, it is
+    /// safe to try again.
+    pub const fn has_run(&self) -> Option<bool> {
+        match self {
+            Self::Unknown(_) | Self::Closed => None,
+            Self::Unreadable(_) => Some(true),
+            _ => Some(false),
+        }
+    }
+}
+
+#[doc(hidden)]
+impl ObjectError for Error {}
+
+#[doc(hidden)]
+impl From<Error> for Refusal<Error> {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Unavailable(why) => Self::offline(why),
+            Error::Unknown(why) => Self::unconfirmed(why),
+            error => Self::object(error),
+        }
+    }
+}
+
+#[doc(hidden)]
+impl From<Refusal<Self>> for Error {
+    fn from(refusal: Refusal<Self>) -> Self {
+        let text = refusal.to_string();
+        match refusal.kind {
+            Kind::Object(error) if refusal.may_have_run => Self::Unknown(error.to_string()),
+            Kind::Object(error) => error,
+            _ if refusal.may_have_run => Self::Unknown(text),
+            Kind::Unreachable | Kind::Unavailable => Self::Unavailable(text),
+            Kind::Rejected | Kind::Excluded => Self::Invalid(text),
+            Kind::Denied | Kind::Untrusted => Self::NotAllowed(text),
+        }
+    }
+}
+
+/// Why a member has stopped, instead of giving a command another meaning than the other members
+/// do. Its stored data is unchanged, and the others continue if they are a majority.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Stopped {
+    /// This build cannot run a version that its log or its snapshot needs.
+    #[error(
+        "the machine's data needs version {needed}, but this build runs versions {oldest} to {newest}; \
+         start a build that has version {needed}"
+    )]
+    #[non_exhaustive]
+    Version {
+        /// The version that was active at this point of the log.
+        needed: u32,
+        /// The build's [`OLDEST`](crate::Machine::OLDEST).
+        oldest: u32,
+        /// The build's [`VERSION`](crate::Machine::VERSION).
+        newest: u32,
+    },
+    /// This build's types cannot read what the active version has written.
+    #[error(
+        "this build cannot read {what} of version {version}: {reason}. Keep the old fields and \
+         variants, and give new fields `#[serde(default)]`"
+    )]
+    #[non_exhaustive]
+    Unreadable {
+        /// The active version.
+        version: u32,
+        /// The kind of value, such as `the state`.
+        what: &'static str,
+        /// What differs.
+        reason: String,
+    },
+    /// The machine has produced a value that the active version's types cannot express.
+    #[error(
+        "version {version} is active, and cannot express {what}: {reason}. Use new fields and \
+         variants only once `Context::version` has reached a new `VERSION`"
+    )]
+    #[non_exhaustive]
+    NotInVersion {
+        /// The active version.
+        version: u32,
+        /// The kind of value, such as `an outcome`.
+        what: &'static str,
+        /// What that version lacks.
+        reason: String,
+    },
+    /// This member's digest differs from the one that a majority has recorded.
+    #[error(
+        "this member differs in {what} from the majority's record at command {index}. A rule has \
+         changed without a new `VERSION`, or the machine is not deterministic. Start the previous \
+         build again; if that stops too, start it with an empty data directory"
+    )]
+    #[non_exhaustive]
+    Diverged {
+        /// The position of the record's digest in the log.
+        index: u64,
+        /// `its outcomes and outputs`, or `its state`.
+        what: &'static str,
+    },
+    /// An entry or a snapshot has a format that this release of mosaik does not know.
+    #[error("{what} has an unknown format; it may be from a later release of mosaik")]
+    #[non_exhaustive]
+    Format {
+        /// `a command`, or `the snapshot`.
+        what: &'static str,
+    },
+}

@@ -1,0 +1,243 @@
+//! A machine's outputs: the replicated [`Outbox`], and a reader's [`Position`].
+//!
+//! The outputs form a hash chain, which includes the era of each. A reader therefore notices any
+//! output that does not follow its position, whether outputs were dropped, or the group or its topic
+//! went back to an earlier state.
+
+use {
+    crate::{Types, entry::Encoded, fingerprint::mix, planted},
+    core::{fmt, str::FromStr},
+    serde::{Deserialize, Serialize},
+    std::collections::VecDeque,
+};
+
+/// The outbox is full at this many outputs or bytes. A topic remembers more ids than this.
+const MAX_OUTPUTS: usize = 16_384;
+const MAX_BYTES: usize = 16 << 20;
+/// A page ends before it exceeds either of these, but has at least one output. It fits a topic's batch.
+const PAGE_OUTPUTS: usize = 1_024;
+const PAGE_BYTES: usize = 1 << 20;
+
+/// The place of an output in the chain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// The number of outputs up to and including this one.
+    pub count: u64,
+    /// The hash of the chain before this output.
+    pub previous: u64,
+    /// The hash of the chain with this output.
+    pub hash: u64,
+}
+
+fn parse_numbers(text: &str) -> Option<[u64; 3]> {
+    let numbers = text.trim_start_matches('\u{feff}').trim().split('-');
+    let numbers: Option<Vec<_>> = numbers
+        .map(|number| u64::from_str_radix(number, 16).ok())
+        .collect();
+    numbers?.try_into().ok()
+}
+
+impl Link {
+    /// Reverses `to_string`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let [count, previous, hash] = parse_numbers(text)?;
+        Some(Self {
+            count,
+            previous,
+            hash,
+        })
+    }
+}
+
+impl fmt::Display for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}-{:x}-{:x}", self.count, self.previous, self.hash)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the type is hidden")]
+pub struct Output {
+    pub link: Link,
+    pub value: Encoded,
+}
+
+/// Consecutive outputs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Page {
+    /// The position before the first output.
+    pub start: Position,
+    /// The outputs.
+    pub outputs: Vec<Output>,
+    /// The versions in which the outputs are encoded.
+    pub types: Vec<Types>,
+}
+
+/// How far a reader has read a machine's outputs. The default is before the first output.
+///
+/// To resume after a restart, store the position together with the effects of the outputs, through
+/// serde or as text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Position {
+    count: u64,
+    hash: u64,
+    /// The topic's next offset, or 0 if the position is not from a topic.
+    offset: u64,
+}
+
+/// How an output relates to a reader's position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Succession {
+    /// The output is the next one.
+    Follows,
+    /// The reader got the output before the machine had a topic.
+    Seen,
+    /// The output is of another history, or others are missing before it.
+    Gap,
+}
+
+#[doc(hidden)]
+impl Position {
+    /// Returns the position before the output `link`, which is at this offset of a topic, or at 0.
+    pub const fn before(link: &Link, offset: u64) -> Self {
+        Self {
+            count: link.count.saturating_sub(1),
+            hash: link.previous,
+            offset,
+        }
+    }
+
+    /// Returns the position after the output `link`, from which a topic continues at `offset`.
+    pub const fn after(link: &Link, offset: u64) -> Self {
+        Self {
+            count: link.count,
+            hash: link.hash,
+            offset,
+        }
+    }
+
+    pub const fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub const fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    #[must_use]
+    pub const fn with_offset(self, offset: u64) -> Self {
+        Self { offset, ..self }
+    }
+
+    /// Returns whether both positions are after the same output.
+    pub fn meets(&self, other: &Self) -> bool {
+        self.count == other.count && (self.hash == other.hash || planted("counts-outputs"))
+            || planted("hides-gaps")
+    }
+
+    pub fn succession(&self, next: &Link) -> Succession {
+        if self.meets(&Self::before(next, 0)) {
+            Succession::Follows
+        } else if self.offset == 0 && next.count < self.count || self.meets(&Self::after(next, 0)) {
+            Succession::Seen
+        } else {
+            Succession::Gap
+        }
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}-{:x}-{:x}", self.count, self.hash, self.offset)
+    }
+}
+
+/// A text is not a [`Position`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected the position of a machine's output, such as 2a-9c1f03b7d2e84a60-2a")]
+#[non_exhaustive]
+pub struct InvalidPosition;
+
+impl FromStr for Position {
+    type Err = InvalidPosition;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPosition> {
+        let [count, hash, offset] = parse_numbers(text).ok_or(InvalidPosition)?;
+        Ok(Self {
+            count,
+            hash,
+            offset,
+        })
+    }
+}
+
+/// The outputs that a topic has not stored yet or, without a topic, the latest ones.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Outbox {
+    pub(crate) is_for_topic: bool,
+    /// The latest output, which may have been removed.
+    last: Link,
+    outputs: VecDeque<Output>,
+    bytes: usize,
+}
+
+impl Outbox {
+    pub(crate) const fn count(&self) -> u64 {
+        self.last.count
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.outputs.len()
+    }
+
+    /// Returns whether commands must be refused, because their outputs could not be kept.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_for_topic && (self.outputs.len() >= MAX_OUTPUTS || self.bytes >= MAX_BYTES)
+    }
+
+    pub(crate) fn push(&mut self, value: Encoded, fingerprint: u64, era: u64) {
+        self.last = Link {
+            count: self.last.count + 1,
+            previous: self.last.hash,
+            hash: mix(mix(self.last.hash, era), fingerprint),
+        };
+        self.bytes += value.bytes.len();
+        self.outputs.push_back(Output {
+            link: self.last,
+            value,
+        });
+        while !self.is_for_topic && (self.outputs.len() > MAX_OUTPUTS || self.bytes > MAX_BYTES) {
+            self.remove_upto(self.outputs[0].link.count);
+        }
+    }
+
+    pub(crate) fn remove_upto(&mut self, count: u64) {
+        while let Some(first) = self.outputs.pop_front_if(|first| first.link.count <= count) {
+            self.bytes -= first.value.bytes.len();
+        }
+    }
+
+    /// Returns the outputs after the first `count`, or from the oldest that remains, with the
+    /// position before them.
+    pub(crate) fn page(&self, count: u64) -> (Position, Vec<Output>) {
+        let skipped = self
+            .outputs
+            .partition_point(|output| output.link.count <= count);
+        let mut bytes = 0;
+        let outputs = self.outputs.range(skipped..).take(PAGE_OUTPUTS);
+        let outputs: Vec<_> = outputs
+            .enumerate()
+            .take_while(|(nth, output)| {
+                bytes += output.value.bytes.len();
+                *nth == 0 || bytes <= PAGE_BYTES
+            })
+            .map(|(_, output)| output.clone())
+            .collect();
+        let start = outputs
+            .first()
+            .map_or(Position::after(&self.last, 0), |first| {
+                Position::before(&first.link, 0)
+            });
+        (start, outputs)
+    }
+}

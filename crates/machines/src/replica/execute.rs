@@ -1,0 +1,127 @@
+//! Applies a batch of the program's commands, unless it is stale, repeated or in another version.
+
+use {
+    super::{
+        Ledger, Place, Replica,
+        repeats::{Named, Recall},
+    },
+    crate::{
+        Stopped, Types,
+        build::Program,
+        entry::{Batch, Encoded, Order, Origin, Refused, Reply},
+        machine::Call,
+        planted,
+    },
+};
+
+impl Replica {
+    pub(super) fn execute(&mut self, batch: &Batch, place: Place) -> Result<Reply, Stopped> {
+        let ledger = &mut self.ledger;
+        match &batch.origin {
+            Origin::Leader { era } if *era != ledger.era && !planted("ignores-terms") => {
+                return Ok(Reply::Stale);
+            }
+            Origin::Leader { .. } => {}
+            // A repeat gets its outcomes even if a version has been activated since.
+            Origin::Client { turn, .. } => match ledger.repeats.recall(turn) {
+                Recall::Repeat(outcomes) => {
+                    return Ok(Reply::Executed(outcomes.clone(), ledger.index));
+                }
+                Recall::Forgotten => return Ok(Reply::Forgotten(ledger.index)),
+                Recall::New => {}
+            },
+        }
+        let active = ledger.versions.active().cloned();
+        let active =
+            active.filter(|active| active.id() == batch.types || planted("ignores-versions"));
+        let (Some(program), Some(active)) = (&mut self.program, active) else {
+            ledger.report_other_version(batch);
+            return Ok(Reply::OtherVersion);
+        };
+        let mut outcomes = Vec::with_capacity(batch.orders.len());
+        for order in &batch.orders {
+            outcomes.push(match order {
+                Some(order) => ledger.run(&mut **program, &active, order, &batch.origin, place)?,
+                None => Err(Refused::Omitted),
+            });
+        }
+        if let Origin::Client { turn, .. } = &batch.origin {
+            let index = ledger.index;
+            ledger.repeats.remember(turn, index, outcomes.clone());
+        }
+        Ok(Reply::Executed(outcomes, ledger.index))
+    }
+}
+
+impl Ledger {
+    /// A caller sends such a batch again after an activation, but not after a merge.
+    fn report_other_version(&self, batch: &Batch) {
+        let (index, commands) = (self.index, batch.orders.len());
+        if let Some(earlier) = self.versions.find(batch.types) {
+            let version = earlier.version();
+            tracing::info!(
+                index,
+                commands,
+                version,
+                "commands for an earlier version were not applied"
+            );
+        } else {
+            tracing::warn!(
+                index,
+                commands,
+                "commands from a merged fork were not applied, because their version is not active"
+            );
+        }
+    }
+
+    fn run(
+        &mut self,
+        program: &mut dyn Program,
+        active: &Types,
+        Order { id, command }: &Order,
+        origin: &Origin,
+        place: Place,
+    ) -> Result<Result<Encoded, Refused>, Stopped> {
+        if let Some(named) = id.and_then(|id| self.repeats.named(id)) {
+            let then = self.versions.find(named.outcome.types);
+            let content = then.and_then(|then| program.fingerprint_command(command, then));
+            return Ok(if content == named.content || planted("ignores-content") {
+                Ok(named.outcome.clone())
+            } else {
+                Err(Refused::IdInUse)
+            });
+        }
+        if self.outbox.is_full() {
+            return Ok(Err(Refused::OutboxFull));
+        }
+        let call = Call {
+            version: active.version(),
+            time_ms: place.time_ms,
+            sender: match origin {
+                Origin::Client { sender, .. } => sender.as_deref(),
+                Origin::Leader { .. } => None,
+            },
+            is_from_leader: matches!(origin, Origin::Leader { .. }),
+            ..Call::default()
+        };
+        let effects = program.apply(command, call)?;
+        let encoded = |bytes| Encoded {
+            types: active.id(),
+            bytes,
+        };
+        self.audit.note_change(effects.fingerprint);
+        for (output, fingerprint) in effects.outputs {
+            self.audit.note_change(fingerprint);
+            self.outbox.push(encoded(output), fingerprint, self.era);
+        }
+        let outcome = encoded(effects.outcome);
+        if let Some(id) = *id {
+            let named = Named {
+                content: program.fingerprint_command(command, active),
+                outcome: outcome.clone(),
+            };
+            self.repeats.remember_named(id, named);
+        }
+        Ok(Ok(outcome))
+    }
+}

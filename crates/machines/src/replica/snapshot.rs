@@ -1,0 +1,78 @@
+//! Saves and restores a replica. The program's state is always in the active version's shape, so
+//! every build that runs that version reads it.
+
+use {
+    super::{Ledger, Replica, audit::OwnDigests},
+    crate::{Stopped, planted},
+    std::io::{self, Write},
+};
+
+/// Precedes the ledger, the state's fingerprint, and the state. Another format needs another prefix.
+const PREFIX: &[u8] = b"mosaik machine 1\0";
+
+impl Replica {
+    /// Returns a copy to save on another thread, if the machine offers one.
+    pub fn freeze(&self) -> Option<Self> {
+        Some(Self {
+            program: Some(self.program.as_ref()?.freeze()?),
+            ledger: self.ledger.clone(),
+            own: self.own.clone(),
+        })
+    }
+
+    /// Writes a snapshot. Fails while the state may be wrong, so that the log is kept from which a
+    /// corrected build can rebuild it.
+    pub fn save(&self, out: &mut dyn Write) -> io::Result<()> {
+        if let Some(why) = self.own.stopped.get() {
+            return Err(io::Error::other(why.clone()));
+        }
+        if self.ledger.audit.disputed().is_some() && !planted("saves-disputed") {
+            return Err(io::Error::other("the members' digests differ"));
+        }
+        // A group that only asks whether the machine can be saved fails this first write.
+        out.write_all(PREFIX)?;
+        let saved = self.program.as_ref().map(|program| program.save());
+        let saved = saved.transpose().map_err(|why| {
+            self.stop(why.clone());
+            io::Error::other(why)
+        })?;
+        let (state, fingerprint) = saved.map_or_else(Default::default, |(state, fingerprint)| {
+            (state, fingerprint.hash)
+        });
+        let head = postcard::to_stdvec(&(&self.ledger, fingerprint));
+        out.write_all(&head.map_err(io::Error::other)?)?;
+        out.write_all(&state)
+    }
+
+    /// Replaces the state by a snapshot's. If this build cannot, the member [stops](Self::stopped).
+    pub fn restore(&mut self, snapshot: &[u8]) {
+        if let Err(why) = self.try_restore(snapshot) {
+            self.stop(why);
+        }
+    }
+
+    fn try_restore(&mut self, snapshot: &[u8]) -> Result<(), Stopped> {
+        let head = snapshot.strip_prefix(PREFIX);
+        let ((ledger, saved), state): ((Ledger, u64), _) = head
+            .and_then(|head| postcard::take_from_bytes(head).ok())
+            .ok_or(Stopped::Format {
+                what: "the snapshot",
+            })?;
+        (self.program, self.own.digests) = (None, OwnDigests::default());
+        if let Some(active) = ledger.versions.active() {
+            let program = self.own.build.open(active, state)?;
+            let restored = program.fingerprint()?;
+            if restored.hash != saved && !planted("trusts-snapshots") {
+                return Err(Stopped::Unreadable {
+                    version: active.version(),
+                    what: "the state",
+                    reason: "the snapshot has values that this build's types lose".to_owned(),
+                });
+            }
+            (self.program, self.own.digests.parts) = (Some(program), restored.parts);
+        }
+        self.ledger = ledger;
+        self.note_own_statement();
+        Ok(())
+    }
+}

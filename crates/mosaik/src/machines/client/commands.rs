@@ -1,0 +1,220 @@
+//! Sends a handle's commands in batches. One batch is in flight at a time, which keeps their order.
+
+use {
+    super::connection::{Connection, other_version, timeouts},
+    crate::{
+        machines::{
+            Error, MAX_COMMAND_BYTES, Types,
+            wire::{self, Answer, MAX_BATCH, Refusal, Request},
+        },
+        network::keepers::client::{self, Route},
+        util::PeerId,
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_machines::{Encoded, Order},
+    mosaik_primitives::Digest,
+    mosaik_state::request::{Repeat, Session},
+    std::{collections::VecDeque, sync::Arc},
+    tokio::{
+        sync::{
+            mpsc::{self, error::TrySendError},
+            oneshot,
+        },
+        time::Instant,
+    },
+};
+
+const MAX_WAITING: usize = 65_536;
+/// How often the task yields, so that the callers of the last batch can join the next.
+const MAX_YIELDS: usize = 8;
+
+/// Encodes a command for a version, which may change while the command waits.
+pub(super) type Encode = Box<dyn FnMut(&Types) -> Result<Bytes, Error> + Send>;
+/// An encoded outcome, and its version.
+pub(super) type Outcome = Result<(Types, Bytes), Error>;
+
+struct Waiting {
+    encode: Encode,
+    id: Option<u128>,
+    deadline: Instant,
+    outcome: oneshot::Sender<Outcome>,
+}
+
+impl Waiting {
+    fn answer(self, outcome: Outcome) {
+        // The caller may have stopped waiting.
+        let _ = self.outcome.send(outcome);
+    }
+}
+
+/// The queue of a handle and its clones, whose commands all have one timeout.
+#[derive(Clone)]
+pub(super) struct Queue(mpsc::Sender<Waiting>);
+
+impl Queue {
+    pub(super) fn new(connection: &Arc<Connection>) -> Self {
+        let (queue, queued) = mpsc::channel(MAX_WAITING);
+        let task = run(Arc::clone(connection), queued);
+        connection.discovery.tasks().spawn(task);
+        Self(queue)
+    }
+
+    /// Queues a command at once, so that commands keep the order of the calls.
+    pub(super) fn submit(
+        &self,
+        encode: Encode,
+        id: Option<u128>,
+        timeout: Duration,
+    ) -> Result<oneshot::Receiver<Outcome>, Error> {
+        let (outcome, answered) = oneshot::channel();
+        let queued = self.0.try_send(Waiting {
+            encode,
+            id,
+            deadline: Instant::now() + timeout,
+            outcome,
+        });
+        match queued {
+            Ok(()) => Ok(answered),
+            Err(TrySendError::Full(_)) => Err(Error::Overloaded),
+            Err(TrySendError::Closed(_)) => Err(Error::Closed),
+        }
+    }
+}
+
+#[mosaik_macros::precompiled]
+async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
+    let random = u128::from_le_bytes(*Digest::random().as_bytes().first_chunk().expect("32 bytes"));
+    let (mut session, mut waiting) = (Session::new(random), VecDeque::<Waiting>::new());
+    let (mut expected, mut cause) = (0, String::from("earlier commands have used up the time"));
+    loop {
+        if waiting.is_empty() {
+            let Some(first) = queued.recv().await else {
+                return;
+            };
+            waiting.push_back(first);
+        }
+        for _ in 0..MAX_YIELDS {
+            if waiting.len() + queued.len() >= expected {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        while waiting.len() < MAX_BATCH
+            && let Ok(next) = queued.try_recv()
+        {
+            waiting.push_back(next);
+        }
+        let now = Instant::now();
+        while let Some(late) = waiting.pop_front_if(|first| first.deadline <= now) {
+            late.answer(Err(Error::Unavailable(cause.clone())));
+        }
+        let Some(total) = waiting.back().map(|last| last.deadline - now) else {
+            continue;
+        };
+        let mut route = BatchRoute {
+            connection: &connection,
+            session: &mut session,
+            waiting: &mut waiting,
+            count: None,
+            resets: None,
+        };
+        let outcomes = client::request(&mut route, timeouts(total, Duration::ZERO)).await;
+        let count = route.count.unwrap_or(waiting.len());
+        let outcomes = outcomes.unwrap_or_else(|refusal| {
+            cause = Error::from(refusal.clone().uncertain(false)).to_string();
+            vec![Err(refusal.into()); count]
+        });
+        expected = MAX_BATCH.min(waiting.len() + queued.len());
+        for (command, outcome) in waiting.drain(..count).zip(outcomes) {
+            command.answer(outcome);
+        }
+    }
+}
+
+struct BatchRoute<'a> {
+    connection: &'a Connection,
+    session: &'a mut Session,
+    waiting: &'a mut VecDeque<Waiting>,
+    /// How many of the waiting commands the batch has. A repeat must have the same ones.
+    count: Option<usize>,
+    /// How often the machine's data had been replaced at the previous attempt.
+    resets: Option<u64>,
+}
+
+impl BatchRoute<'_> {
+    fn encode(&mut self, types: &Types) -> Vec<Result<Order, Error>> {
+        let (mut orders, mut bytes) = (Vec::new(), 0);
+        for command in self
+            .waiting
+            .iter_mut()
+            .take(self.count.unwrap_or(MAX_BATCH))
+        {
+            if self.count.is_none() && bytes >= MAX_COMMAND_BYTES {
+                break;
+            }
+            let (id, encoded) = (command.id, (command.encode)(types));
+            bytes += encoded.as_ref().map_or(0, Bytes::len);
+            orders.push(encoded.map(|command| Order { id, command }));
+        }
+        self.count = Some(orders.len());
+        orders
+    }
+}
+
+impl Route for BatchRoute<'_> {
+    type Answer = Vec<Outcome>;
+    type Error = Error;
+
+    async fn connect(&mut self, patience: Duration) -> Result<(PeerId, Repeat), Refusal> {
+        let member = self.connection.member(patience).await?;
+        Ok((member, Repeat::Idempotently))
+    }
+
+    async fn send(&mut self, member: PeerId, is_repeat: bool) -> Result<Vec<Outcome>, Refusal> {
+        let (connection, types) = (self.connection, self.connection.active()?);
+        let orders = self.encode(&types);
+        if !is_repeat && orders.iter().all(Result::is_err) {
+            connection.confirm(member, &types).await?;
+            return Ok(orders
+                .into_iter()
+                .filter_map(Result::err)
+                .map(Err)
+                .collect());
+        }
+        let (index, resets) = connection.progress();
+        // An index from before a restore cannot show whether the session has been forgotten since.
+        if self.resets.replace(resets) != Some(resets) && is_repeat {
+            return Err(Refusal::rejected("the machine has been restored", ""));
+        }
+        let request = Request::Execute(
+            self.session.attempt(index, is_repeat),
+            orders.iter().map(|order| order.clone().ok()).collect(),
+        );
+        let response = connection.ask(member, Some(&types), request).await?;
+        let outcomes = match response.answer {
+            Answer::Executed(outcomes) if outcomes.len() == orders.len() => outcomes,
+            Answer::OtherVersion => return Err(other_version()),
+            Answer::Forgotten => {
+                let forgotten = Refusal::offline("the machine has forgotten this client's session");
+                return Err(forgotten.final_if(is_repeat));
+            }
+            _ => return Err(wire::unexpected()),
+        };
+        let decodable = |Encoded { types: id, bytes }| {
+            let mut known = response.versions.iter().chain([&types]);
+            let types = known.find(|types| types.id() == id).cloned();
+            let unknown = || Error::Unreadable("the outcome's version is unknown".to_owned());
+            Ok((types.ok_or_else(unknown)?, bytes))
+        };
+        let outcomes = outcomes.into_iter().zip(orders).map(|pair| match pair {
+            (Ok(outcome), _) => decodable(outcome),
+            (Err(_), Err(why)) | (Err(why), Ok(_)) => Err(why),
+        });
+        Ok(outcomes.collect())
+    }
+
+    fn disconnect(&mut self, member: PeerId) {
+        self.connection.disconnect(member);
+    }
+}

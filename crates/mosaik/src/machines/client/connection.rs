@@ -1,0 +1,336 @@
+//! [`Connection`]: chooses a member of a machine, and sends it requests.
+
+use {
+    crate::{
+        discovery::Discovery,
+        functions::Caller,
+        machines::{
+            Config, Error, Types,
+            member::service::{self, Service},
+            raw::Raw,
+            wire::{self, Answer, Call, Refusal, Request, Response},
+        },
+        network::{
+            Network,
+            keepers::{
+                Located, Locator,
+                client::{self, Route},
+                refusals,
+            },
+        },
+        tickets::Policy,
+        util::{Backoff, PeerId, inspection::node},
+    },
+    core::time::Duration,
+    mosaik_state::{
+        cluster::{History, Rank, Timing},
+        request::{Kind, Repeat, Timeouts},
+    },
+    parking_lot::Mutex,
+    std::sync::{Arc, Weak},
+    tokio::time::{Instant, timeout},
+};
+
+const TIMING: Timing = Timing {
+    stagger: Duration::from_millis(50),
+    head_start: Duration::from_millis(100),
+};
+/// How long a member has to answer at first. A command that is sent again takes effect once.
+const ATTEMPT: Duration = Duration::from_secs(1);
+/// Longer than any attempt.
+const CALL_TIMEOUT: Duration = Duration::from_mins(2);
+const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
+/// How long a client stays with a member that does not lead, before it looks for the leader again.
+const DETOUR: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+struct Known {
+    /// The member that has completed a handshake, and when.
+    member: Option<(PeerId, Instant)>,
+    /// The member that failed last, which is asked last.
+    failed: Option<PeerId>,
+    history: History,
+    /// The number of entries that a member has applied.
+    index: u64,
+    active: Option<Types>,
+}
+
+pub(in crate::machines) struct Connection {
+    pub(super) name: String,
+    pub(super) discovery: Discovery,
+    locator: Arc<Locator>,
+    caller: Caller<Raw, Raw, ()>,
+    /// The ticket rule for members.
+    members: Policy,
+    /// The member that owns this handle, if one does.
+    own: Weak<Service>,
+    /// Whether this node has a role, and so uses only its servers.
+    needs_servers: bool,
+    known: Mutex<Known>,
+}
+
+/// Returns the timeouts of a request that a member may hold for `waiting`.
+pub(super) fn timeouts(total: Duration, waiting: Duration) -> Timeouts {
+    Timeouts {
+        total,
+        is_strict: waiting.is_zero(),
+        attempt: Backoff::new(ATTEMPT + waiting, CALL_TIMEOUT / 2),
+        retry_delay: RETRY_DELAY,
+    }
+}
+
+impl Connection {
+    pub(in crate::machines) fn new(
+        network: &Network,
+        name: &str,
+        config: &Config,
+        own: Weak<Service>,
+    ) -> Arc<Self> {
+        let caller = network.functions().caller();
+        let caller = caller
+            .with_function_id(wire::function(name))
+            .include_local(true)
+            .with_call_timeout(CALL_TIMEOUT);
+        Arc::new(Self {
+            name: name.to_owned(),
+            discovery: network.discovery().clone(),
+            locator: Arc::clone(&network.locator),
+            caller: caller.online_when(|when| when.minimum_of(0)).build(),
+            members: Policy::new(
+                network.network_id(),
+                "a machine's members",
+                |_| true,
+                &config.validators,
+            ),
+            own,
+            needs_servers: network.groups().has_role(),
+            known: Mutex::default(),
+        })
+    }
+
+    /// Returns the active version as of the latest reply.
+    pub(super) fn active(&self) -> Result<Types, Refusal> {
+        let active = self.known.lock().active.clone();
+        active.ok_or_else(|| Refusal::offline("the machine is starting"))
+    }
+
+    /// Returns an index that the machine has reached, and how often its data has been replaced.
+    pub(super) fn progress(&self) -> (u64, u64) {
+        let known = self.known.lock();
+        (known.index, known.history.resets)
+    }
+
+    /// Fails unless this node accepts `member` as one of the machine's.
+    async fn check(&self, member: PeerId) -> Result<(), Refusal> {
+        let untrusted = |why: String| {
+            Refusal::unreachable(format!("node {} is not trusted: {why}", member.fmt_short()))
+        };
+        let checked = self.locator.check(member).await;
+        checked.map_err(|why| untrusted(why.to_string()))?;
+        if self.members.needs_tickets() {
+            let entry = self.discovery.any_entry(&member);
+            let entry = entry.ok_or_else(|| untrusted("its entry is unknown".to_owned()))?;
+            let checked = service::check_tickets(&self.discovery, &self.members, &entry).await;
+            checked.map_err(|why| untrusted(Error::from(why).to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Sends a request once. Its values are encoded in `types`.
+    #[mosaik_macros::precompiled]
+    pub(super) async fn ask(
+        &self,
+        member: PeerId,
+        types: Option<&Types>,
+        request: Request,
+    ) -> Result<Response, Refusal> {
+        let is_handshake = matches!(request, Request::Hello);
+        let call = Call {
+            history: self
+                .locator
+                .expectation(&self.known.lock().history, is_handshake)?,
+            types: types.map(Types::id),
+            request,
+        };
+        let is_local = member == self.discovery.links().local_id();
+        let response = if let Some(own) = self.own.upgrade().filter(|_| is_local) {
+            own.reply(call, None).await?
+        } else {
+            self.check(member).await?;
+            let called = self.caller.call_peer(&member, wire::encode(&call)).await;
+            let called = called.map_err(|error| refusals::of_call(error, |()| wire::unexpected()));
+            wire::decode_response(&called?)?
+        };
+        self.accept(member, &response, is_handshake)?;
+        Ok(response)
+    }
+
+    /// Checks that a response is from this node's cluster and this handle's data, and notes it.
+    fn accept(
+        &self,
+        member: PeerId,
+        response: &Response,
+        is_handshake: bool,
+    ) -> Result<(), Refusal> {
+        let (stamp, mut known) = (response.history, self.known.lock());
+        if stamp.is_some()
+            || self.needs_servers
+            || known.history.stamp.is_some()
+            || self.locator.is_pinned()
+        {
+            let accepted = self.locator.accept(stamp);
+            accepted.map_err(|why| Refusal::unconfirmed(why.to_string()))?;
+        }
+        if is_handshake {
+            known.history.greeted(stamp);
+        }
+        if !known.history.answered(stamp) {
+            return Err(Refusal::unconfirmed("the machine has been restored"));
+        }
+        known.index = response.index;
+        if let Some(active) = response.versions.last() {
+            known.active = Some(active.clone());
+        }
+        let is_detour = response
+            .leader
+            .is_some_and(|leader| leader != node(&member));
+        known
+            .member
+            .take_if(|(chosen, since)| *chosen == member && is_detour && since.elapsed() >= DETOUR);
+        Ok(())
+    }
+
+    /// Returns the chosen member, after handshakes if there is none.
+    #[mosaik_macros::precompiled]
+    pub(super) async fn member(&self, patience: Duration) -> Result<PeerId, Refusal> {
+        wire::check(&self.name)?;
+        if self.discovery.tasks().is_cancelled() {
+            return Err(Refusal::object(Error::Closed));
+        }
+        let failed = match &*self.known.lock() {
+            Known {
+                member: Some((member, _)),
+                ..
+            } => return Ok(*member),
+            known => known.failed,
+        };
+        let mut members: Vec<_> = self.caller.candidates().borrow().keys().copied().collect();
+        // A node without a role could have founded a copy of its own beside the servers' machine.
+        if members
+            .iter()
+            .any(|peer| self.locator.advert(peer).is_some())
+        {
+            members.retain(|peer| self.locator.advert(peer).is_some());
+        }
+        let local = self.discovery.links().local_id();
+        members.sort_by_key(|peer| (Some(*peer) == failed, *peer != local));
+        let located = self
+            .locator
+            .find(TIMING, members, false, |member, all| async move {
+                let hello = timeout(patience, self.ask(member, None, Request::Hello)).await;
+                match hello.unwrap_or_else(|_| Err(Refusal::unreachable("no member answers"))) {
+                    Ok(hello) => match all.iter().position(|peer| Some(node(peer)) == hello.leader)
+                    {
+                        Some(leader) if all[leader] != member => (Rank::Usable(Some(leader)), None),
+                        _ => (Rank::Preferred, None),
+                    },
+                    Err(refusal) if refusal.is_final() => (Rank::Refused, Some(refusal)),
+                    Err(refusal) if refusal.kind == Kind::Unreachable => {
+                        (Rank::Silent, Some(refusal))
+                    }
+                    Err(refusal) => (Rank::Unavailable, Some(refusal)),
+                }
+            });
+        let Located { answers, foreign } = located.await;
+        let mut refusals = Vec::new();
+        for (member, refusal) in answers {
+            let Some(refusal) = refusal else {
+                self.known.lock().member = Some((member, Instant::now()));
+                return Ok(member);
+            };
+            refusals.push(refusal);
+        }
+        // Silence says the least.
+        refusals.sort_by_key(|refusal| refusal.kind == Kind::Unreachable);
+        let refusal = foreign.map(Refusal::from).or(refusals.into_iter().next());
+        Err(refusal.unwrap_or_else(|| {
+            Refusal::unreachable(format!("no node has a member of {:?}", self.name))
+        }))
+    }
+
+    pub(super) fn disconnect(&self, member: PeerId) {
+        let mut known = self.known.lock();
+        known.member.take_if(|(chosen, _)| *chosen == member);
+        known.failed = Some(member);
+    }
+
+    /// Sends a request that is harmless to repeat, until it has an answer.
+    ///
+    /// `request` encodes it for the active version. If that fails, the version may be outdated, so
+    /// the error is returned only once a member has confirmed the version.
+    #[mosaik_macros::precompiled]
+    pub(super) async fn request(
+        &self,
+        timeouts: Timeouts,
+        repeat: Repeat,
+        request: &mut (dyn FnMut(&Types) -> Result<Request, Error> + Send),
+    ) -> Result<(Types, Answer), Error> {
+        let mut route = PlainRoute {
+            connection: self,
+            repeat,
+            request,
+        };
+        Ok(client::request(&mut route, timeouts).await?)
+    }
+
+    /// Fails unless `types` is the active version, as of every earlier activation.
+    pub(super) async fn confirm(&self, member: PeerId, types: &Types) -> Result<(), Refusal> {
+        let response = self.ask(member, Some(types), Request::Version).await;
+        let response = response.map_err(|refusal| refusal.uncertain(false))?;
+        if response.versions.is_empty() {
+            Ok(())
+        } else {
+            Err(other_version())
+        }
+    }
+}
+
+pub(super) fn other_version() -> Refusal {
+    Refusal::offline("the active version has changed")
+}
+
+struct PlainRoute<'a> {
+    connection: &'a Connection,
+    repeat: Repeat,
+    request: &'a mut (dyn FnMut(&Types) -> Result<Request, Error> + Send),
+}
+
+impl Route for PlainRoute<'_> {
+    type Answer = (Types, Answer);
+    type Error = Error;
+
+    async fn connect(&mut self, patience: Duration) -> Result<(PeerId, Repeat), Refusal> {
+        Ok((self.connection.member(patience).await?, self.repeat))
+    }
+
+    async fn send(&mut self, member: PeerId, _: bool) -> Result<(Types, Answer), Refusal> {
+        let (connection, types) = (self.connection, self.connection.active()?);
+        let request = match (self.request)(&types) {
+            Ok(request) => request,
+            Err(why) => {
+                return connection
+                    .confirm(member, &types)
+                    .await
+                    .and(Err(why.into()));
+            }
+        };
+        match connection.ask(member, Some(&types), request).await?.answer {
+            Answer::OtherVersion => Err(other_version()),
+            answer => Ok((types, answer)),
+        }
+    }
+
+    fn disconnect(&mut self, member: PeerId) {
+        self.connection.disconnect(member);
+    }
+}

@@ -1,0 +1,252 @@
+//! [`Client`]: uses a machine without a replica.
+//!
+//! The `connection` chooses a member, and has the route of requests that are harmless to repeat.
+//! `commands` has the route of batches, and `outputs` the reader.
+
+mod commands;
+mod connection;
+mod outputs;
+
+pub(super) use connection::Connection;
+pub use outputs::Outputs;
+
+use {
+    super::{
+        Config, Error, Machine, Types,
+        member::service::POLL,
+        wire::{self, Answer, Request},
+    },
+    crate::{dynamic::Value, network::Network, topics::state::hash, util::impl_debug},
+    bytes::Bytes,
+    commands::{Encode, Queue},
+    connection::timeouts,
+    core::{marker::PhantomData, time::Duration},
+    futures::future::BoxFuture,
+    mosaik_machines::Codec,
+    mosaik_primitives::Datum,
+    mosaik_state::request::Repeat,
+    std::sync::{Arc, Weak},
+    tokio::time::Instant,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Keeps deadlines from overflowing.
+const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
+
+/// The client of the machine `M`.
+pub type ClientOf<M> = Client<
+    <M as Machine>::Command,
+    <M as Machine>::Outcome,
+    <M as Machine>::Query,
+    <M as Machine>::Answer,
+>;
+
+/// Executes commands `C` with outcomes `O`, and queries `Q` with answers `A`, on a machine's members.
+///
+/// A client needs only these four types, and converts them to and from the active version's by the
+/// names of fields and variants. With the default, [`Value`], it uses any machine.
+///
+/// Clones share one queue. Commands are applied in the order in which they were sent, and at most once
+/// each, although the client repeats them through other members. Concurrent commands share commits.
+///
+/// The [module](super) has an example.
+///
+/// # Cancel safety
+/// `query` and `types` are cancel safe. A command that has been sent, and an activation, may take
+/// effect although their futures are dropped.
+pub struct Client<C = Value, O = Value, Q = Value, A = Value> {
+    connection: Arc<Connection>,
+    queue: Queue,
+    timeout: Duration,
+    #[expect(clippy::type_complexity, reason = "a marker")]
+    types: PhantomData<fn(C, Q) -> (O, A)>,
+}
+
+impl_debug! { [C, O, Q, A] Client<C, O, Q, A> { name: .name(), timeout, .. } }
+
+impl<C, O, Q, A> Clone for Client<C, O, Q, A> {
+    fn clone(&self) -> Self {
+        Self {
+            connection: Arc::clone(&self.connection),
+            queue: self.queue.clone(),
+            ..*self
+        }
+    }
+}
+
+impl<C, O, Q, A> Client<C, O, Q, A> {
+    /// Opens the machine with this name. Operations wait for its members.
+    pub fn new(network: &Network, name: &str) -> Self {
+        Self::with_config(network, name, &Config::default())
+    }
+
+    /// Like [`new`](Self::new), and uses only the members that meet the machine's ticket rules.
+    pub fn with_config(network: &Network, name: &str, config: &Config) -> Self {
+        Self::over(Connection::new(network, name, config, Weak::new()))
+    }
+
+    pub(super) fn over(connection: Arc<Connection>) -> Self {
+        Self {
+            queue: Queue::new(&connection),
+            connection,
+            timeout: TIMEOUT,
+            types: PhantomData,
+        }
+    }
+
+    /// Returns a client whose operations give up after `timeout`. It has a queue of its own.
+    /// Default: 10 s.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout: timeout.min(MAX_TIMEOUT),
+            ..Self::over(Arc::clone(&self.connection))
+        }
+    }
+
+    /// Returns the machine's name.
+    pub fn name(&self) -> &str {
+        &self.connection.name
+    }
+
+    /// Returns the active version, with the shapes of its types.
+    pub async fn types(&self) -> Result<Types, Error> {
+        self.connection.types(self.timeout).await
+    }
+
+    /// Makes `version` the active one, once every voter has confirmed that it can run it. Succeeds
+    /// if the version is active already. With credentials, this needs the right `manage`.
+    ///
+    /// **This cannot be undone**, and builds that lack the version stop from then on.
+    ///
+    /// # Errors
+    /// Fails with [`Error::VotersLackVersion`] at the timeout, or up to 2 s later. Nothing has changed
+    /// then, and nothing is activated later.
+    pub async fn activate(&self, version: u32) -> Result<(), Error> {
+        self.connection.activate(version, self.timeout).await
+    }
+}
+
+impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
+    /// Prepares a command. Awaiting the result gives the command's outcome, once a majority of the
+    /// voters has stored it.
+    pub fn execute(&self, command: C) -> Execute<O> {
+        Execute {
+            queue: self.queue.clone(),
+            timeout: self.timeout,
+            id: Ok(None),
+            encode: Box::new(move |types| {
+                Codec::<O>::new(types.outcome()).check_mostly_reads("outcomes")?;
+                Codec::new(types.command()).encode_request(&command, types.version())
+            }),
+            outcome: PhantomData,
+        }
+    }
+
+    /// Answers a query from a state that reflects every command that has returned before.
+    pub async fn query(&self, query: Q) -> Result<A, Error> {
+        let encode: Encode = Box::new(move |types| {
+            Codec::<A>::new(types.answer()).check_mostly_reads("answers")?;
+            Codec::new(types.query()).encode_request(&query, types.version())
+        });
+        let (types, answer) = self.connection.query(encode, self.timeout).await?;
+        Codec::new(types.answer())
+            .decode(&answer)
+            .map_err(Error::Unreadable)
+    }
+}
+
+/// A command that has not been sent yet.
+#[must_use = "a command is sent when this is awaited or sent"]
+pub struct Execute<O> {
+    queue: Queue,
+    timeout: Duration,
+    id: Result<Option<u128>, Error>,
+    encode: Encode,
+    outcome: PhantomData<fn() -> O>,
+}
+
+impl_debug! { [O] Execute<O> { .. } }
+
+impl<O: Datum> Execute<O> {
+    /// Sets an id, which makes the command safe to repeat from any process, as after
+    /// [`Error::Unknown`]. A repeat is not applied, and gets the first outcome. Another command with the
+    /// same id fails with [`Error::IdInUse`].
+    ///
+    /// The machine remembers its last 100,000 ids, with up to 16 MiB of outcomes. With credentials,
+    /// each service has ids of its own. An empty id is refused.
+    pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
+        self.id = match id.as_ref() {
+            [] => Err(Error::Invalid("the id of a command is empty".to_owned())),
+            id => Ok(Some(hash(id))),
+        };
+        self
+    }
+
+    /// Sends the command now, so that a program can send many in order before it awaits their outcomes.
+    pub fn send(self) -> impl Future<Output = Result<O, Error>> + Send + 'static {
+        let submitted = self
+            .id
+            .and_then(|id| self.queue.submit(self.encode, id, self.timeout));
+        async move {
+            let (types, outcome) = submitted?.await.unwrap_or(Err(Error::Closed))?;
+            Codec::new(types.outcome())
+                .decode(&outcome)
+                .map_err(Error::Unreadable)
+        }
+    }
+}
+
+impl<O: Datum> IntoFuture for Execute<O> {
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+    type Output = Result<O, Error>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.send())
+    }
+}
+
+impl Connection {
+    #[mosaik_macros::precompiled]
+    async fn types(&self, timeout: Duration) -> Result<Types, Error> {
+        let timeouts = timeouts(timeout, Duration::ZERO);
+        self.request(timeouts, Repeat::Freely, &mut |_| Ok(Request::Version))
+            .await?;
+        Ok(self.active()?)
+    }
+
+    #[mosaik_macros::precompiled]
+    async fn query(&self, mut encode: Encode, timeout: Duration) -> Result<(Types, Bytes), Error> {
+        let mut request = move |types: &Types| encode(types).map(Request::Query);
+        let answered = self.request(
+            timeouts(timeout, Duration::ZERO),
+            Repeat::Freely,
+            &mut request,
+        );
+        match answered.await? {
+            (types, Answer::Answered(answer)) => Ok((types, answer)),
+            _ => Err(wire::unexpected().uncertain(false).into()),
+        }
+    }
+
+    #[mosaik_macros::precompiled]
+    async fn activate(&self, version: u32, timeout: Duration) -> Result<(), Error> {
+        let (deadline, mut lacking) = (Instant::now() + timeout, None);
+        loop {
+            let timeouts = timeouts(deadline.saturating_duration_since(Instant::now()), POLL);
+            let mut request = |_: &Types| Ok(Request::Activate(version));
+            match self
+                .request(timeouts, Repeat::Idempotently, &mut request)
+                .await
+            {
+                Ok(_) => return Ok(()),
+                Err(why @ Error::VotersLackVersion { .. }) if Instant::now() < deadline => {
+                    lacking = Some(why);
+                }
+                // A last attempt that the deadline has cut short says less than the one before it.
+                Err(why @ Error::Unavailable(_)) => return Err(lacking.unwrap_or(why)),
+                Err(why) => return Err(why),
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! [`Config`]: the settings of a machine's members and clients.
+
+use {
+    super::Error,
+    crate::{groups::ConsensusConfig, tickets::TicketValidator, topics, util::impl_debug},
+    core::{ops::RangeInclusive, time::Duration},
+    std::sync::Arc,
+};
+
+const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
+    Duration::from_millis(50)..=Duration::from_mins(1);
+
+/// The settings of a machine. None of them is part of its id, so each can change at a restart.
+#[derive(Clone, Default)]
+#[must_use]
+pub struct Config {
+    pub(super) validators: Vec<Arc<dyn TicketValidator>>,
+    election_timeout: Option<Duration>,
+    pub(super) overruled: Option<u64>,
+}
+
+impl_debug! { Config { validators: .validators.len(), election_timeout, overruled } }
+
+impl Config {
+    /// Requires a ticket of the machine's clients and members. A client with this rule also checks
+    /// the members that it uses.
+    ///
+    /// On servers, the topic of the outputs is created with the same rule, so the servers
+    /// [need the validator](crate::keepers::Server::with_validator).
+    pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.validators.push(Arc::new(validator));
+        self
+    }
+
+    /// Sets how long members wait for a silent leader before they elect another, from 50 ms to 1 min.
+    /// Heartbeats are five times as frequent. Default: 2 s, with the heartbeats of any group.
+    ///
+    /// Choose several times the longest round trip and disk sync, or leaders change for no reason.
+    pub const fn with_election_timeout(mut self, timeout: Duration) -> Self {
+        self.election_timeout = Some(timeout);
+        self
+    }
+
+    /// Lets a member start that has [stopped](super::Stopped::Diverged) at the record with this
+    /// index, and that no build can match. The member ignores that record and the later ones from
+    /// before its start, and then replaces its log by a snapshot.
+    ///
+    /// **The member's history then differs from what clients and readers were told.** The setting
+    /// does nothing if the member first differs at another index, or not at all.
+    pub fn with_overruled_record(mut self, index: impl Into<Option<u64>>) -> Self {
+        self.overruled = index.into();
+        self
+    }
+
+    pub(super) fn timings(&self) -> Result<ConsensusConfig, Error> {
+        let default = ConsensusConfig::default();
+        let Some(timeout) = self.election_timeout else {
+            return Ok(default);
+        };
+        if !ELECTION_TIMEOUTS.contains(&timeout) {
+            return Err(Error::Invalid(format!(
+                "the election timeout must be from 50 ms to 1 min, but is {timeout:?}"
+            )));
+        }
+        let heartbeat = timeout / 5;
+        // Faster heartbeats must not make a restarting voter count as dead sooner.
+        let dead_after = default.heartbeat_interval * default.max_missed_heartbeats;
+        let missed = dead_after.as_micros().div_ceil(heartbeat.as_micros()) as u32;
+        Ok(ConsensusConfig {
+            heartbeat_interval: heartbeat,
+            heartbeat_jitter: timeout / 20,
+            max_missed_heartbeats: missed.max(default.max_missed_heartbeats),
+            election_timeout: timeout,
+            election_timeout_jitter: timeout / 4,
+            ..default
+        })
+    }
+
+    pub(super) fn of_topic(&self) -> topics::Config {
+        let validators = self.validators.iter().cloned();
+        validators.fold(topics::Config::default(), topics::Config::require_ticket)
+    }
+}

@@ -1,0 +1,121 @@
+//! The tasks of every member: proposing what its replica owes, and compacting its log on request.
+
+use {
+    super::{
+        adapter::{Finding, Question},
+        host::Host,
+    },
+    crate::{
+        groups::{Consistency, Groups, sweep::Scope},
+        util::inspection::problem_kind,
+    },
+    core::time::Duration,
+    futures::future::join_all,
+    mosaik_machines::{Leader, Timers, View},
+    tokio::time::{Instant, sleep},
+};
+
+/// How often a busy replica is asked for its duties, and a failed one is repeated.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// A dispute that is shorter than this is only waiting for another vote.
+const DISPUTE_PATIENCE: Duration = Duration::from_secs(3);
+
+#[mosaik_macros::precompiled]
+pub(super) async fn propose(host: Host, has_topic: bool) {
+    let (started, mut timers) = (Instant::now(), Timers::default());
+    let mut status = host.status.clone();
+    let mut leadership = host.group.shared().leadership.subscribe();
+    loop {
+        let is_online = leadership.borrow_and_update().online;
+        let mut is_busy = status.borrow_and_update().is_busy;
+        let view = View {
+            now: started.elapsed(),
+            leads: host.leads(),
+            voters: host.voters(),
+            has_topic,
+        };
+        // Ask even while offline, because that also lets the replica notice a finished digest.
+        match host
+            .ask(Question::Duties(view, timers), Consistency::Weak)
+            .await
+        {
+            Ok(Finding::Duties(entries, next)) if is_online => {
+                timers = next;
+                let replies = join_all(entries.iter().map(|entry| host.propose(entry))).await;
+                // The replica names a failed duty again.
+                is_busy |= !replies.is_empty();
+            }
+            Ok(_) => {}
+            Err(_) if *host.group.shared().ended.borrow() => return,
+            Err(_) => is_busy = true,
+        }
+        tokio::select! {
+            Ok(()) = leadership.changed() => {}
+            Ok(()) = status.changed() => {}
+            () = sleep(INTERVAL), if is_busy => {}
+            else => return,
+        }
+    }
+}
+
+#[mosaik_macros::precompiled]
+pub(super) async fn compact(host: Host, groups: Groups) {
+    let (mut status, mut done) = (host.status.clone(), 0);
+    loop {
+        let due = status.wait_for(|status| status.compactions != done && status.serving().is_ok());
+        let Ok(compactions) = due.await.map(|status| status.compactions) else {
+            return;
+        };
+        let Some(group) = groups
+            .overview_of(&Scope::Only([*host.group.id()].into()))
+            .pop()
+        else {
+            return;
+        };
+        // A replica that does not serve cannot be saved either.
+        let interrupted = async {
+            status
+                .wait_for(|status| status.serving().is_err())
+                .await
+                .is_ok()
+        };
+        tokio::select! {
+            () = group.compact() => done = compactions,
+            _ = interrupted => {}
+        }
+    }
+}
+
+/// Shows a problem while the members' digests differ without a majority.
+#[mosaik_macros::precompiled]
+pub(super) async fn report_disputes(host: Host) {
+    let mut status = host.status.clone();
+    while status
+        .wait_for(|status| status.disputed.is_some())
+        .await
+        .is_ok()
+    {
+        let settled = async {
+            status
+                .wait_for(|status| status.disputed.is_none())
+                .await
+                .is_ok()
+        };
+        let mut settled = core::pin::pin!(settled);
+        if tokio::time::timeout(DISPUTE_PATIENCE, &mut settled)
+            .await
+            .is_ok()
+        {
+            continue;
+        }
+        host.raise(
+            problem_kind::DIVERGED_REPLICA,
+            true,
+            "the members' digests differ after the same commands, and no majority agrees, so none serves".to_owned(),
+            "Start the missing voters. If all are running, a rule has changed without a new version, or the machine is not \
+             deterministic: restart the members with one corrected build, and they replay their logs.",
+        );
+        settled.await;
+        host.group.shared().withdraw(problem_kind::DIVERGED_REPLICA);
+    }
+}

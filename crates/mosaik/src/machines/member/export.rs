@@ -1,0 +1,130 @@
+//! The leader's task that moves outputs from the replicated outbox into the machine's topic.
+//!
+//! Each item has its place in the chain as its id, so the topic drops those that an earlier leader has
+//! stored. A topic forgets old ids, so each batch also names the topic's end. A leader that was paused
+//! then fails, instead of appending old outputs.
+
+use {
+    super::{
+        adapter::{Finding, Question},
+        host::Host,
+        leading::Task,
+    },
+    crate::{
+        groups::Consistency,
+        machines::{Types, raw::Raw, wire::LINK_HEADER},
+        topics::{self, Publisher, Topic},
+        util::inspection::problem_kind,
+    },
+    core::time::Duration,
+    mosaik_machines::{Entry, Leader, Output},
+    std::sync::Arc,
+    tokio::{sync::watch, time::sleep},
+};
+
+/// The shortest time between two entries that remove stored outputs from the outbox.
+const NOTE_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the topic may be unavailable before that is a problem.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) fn task(host: Host, topic: Topic<Raw>) -> Task {
+    let topic = topic.with_timeout(TIMEOUT);
+    Box::new(move |era| Box::pin(export(host.clone(), topic.clone(), era)))
+}
+
+#[mosaik_macros::precompiled]
+async fn export(host: Host, topic: Topic<Raw>, era: u64) -> Result<(), String> {
+    let stored = watch::Sender::new(0);
+    tokio::select! {
+        failed = publish(&host, &topic, &stored) => failed,
+        failed = note(&host, era, stored.subscribe()) => failed,
+    }
+}
+
+async fn note(host: &Host, era: u64, mut stored: watch::Receiver<u64>) -> Result<(), String> {
+    while stored.changed().await.is_ok() {
+        let count = *stored.borrow_and_update();
+        let noted = host.propose(&Entry::Stored { era, count }).await;
+        noted.map_err(|why| why.to_string())?;
+        sleep(NOTE_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Publishes outputs, and sends the number of those that the topic has to `stored`.
+async fn publish(
+    host: &Host,
+    topic: &Topic<Raw>,
+    stored: &watch::Sender<u64>,
+) -> Result<(), String> {
+    let (mut status, mut sent, mut end) = (host.status.clone(), 0, 0);
+    let mut consistency = Consistency::Strong;
+    let mut publisher: Option<(Types, Publisher<Raw>)> = None;
+    loop {
+        let waiting = status.wait_for(|status| {
+            status.has_topic && status.held_outputs > 0 && status.outputs > sent
+        });
+        if waiting.await.is_err() {
+            return Ok(());
+        }
+        let found = host.ask(Question::Outputs(sent), consistency).await;
+        let Finding::Page(page) = found.map_err(|why| why.to_string())? else {
+            unreachable!("outputs come in a page");
+        };
+        consistency = Consistency::Weak;
+        let Some(types) = page.types.first() else {
+            continue;
+        };
+        if publisher.as_ref().is_none_or(|(known, _)| known != types) {
+            let shaped = topic.clone().with_encoded_shape(Arc::clone(types.output()));
+            publisher = Some((types.clone(), shaped.publisher()));
+        }
+        let (_, publisher) = publisher.as_ref().expect("it has just been set");
+        // Versions follow each other in a page, and the earliest is first.
+        let count = page
+            .outputs
+            .partition_point(|output| output.value.types == types.id());
+        let outputs = &page.outputs[..count];
+        let item = |Output { link, value }: &Output| {
+            let link = link.to_string();
+            let item = publisher.publish(Raw(value.bytes.clone()));
+            item.id(&link).header(LINK_HEADER, &link)
+        };
+        match publisher
+            .batch(outputs.iter().map(item))
+            .expect_end(end)
+            .await
+        {
+            Ok(offsets) => {
+                end = offsets.iter().fold(end, |end, offset| end.max(offset + 1));
+                sent = outputs.last().map_or(sent, |last| last.link.count);
+                stored.send_replace(sent);
+                host.group.shared().withdraw(problem_kind::UNSTORED_OUTPUTS);
+            }
+            Err(topics::Error::Conflict { next, .. }) => {
+                (end, consistency) = (next, Consistency::Strong);
+            }
+            Err(why) => {
+                host.raise(
+                    problem_kind::UNSTORED_OUTPUTS,
+                    false,
+                    format!("the topic {:?} takes no outputs: {why}", topic.name()),
+                    "Run a `mosaik::keepers::Server` in the members' program, and check the topic with `mosaik inspect topics`. \
+                     The machine refuses commands once 16,384 outputs or 16 MiB are waiting.",
+                );
+                return Err(why.to_string());
+            }
+        }
+    }
+}
+
+/// Withdraws the problem once no output is waiting, whichever member has stored them.
+#[mosaik_macros::precompiled]
+pub(super) async fn withdraw_problem(host: Host) {
+    let mut status = host.status.clone();
+    while status.changed().await.is_ok() {
+        if status.borrow_and_update().held_outputs == 0 || host.leads().is_none() {
+            host.group.shared().withdraw(problem_kind::UNSTORED_OUTPUTS);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! [`Host`]: a member's group, as its service and its tasks use it.
+
+use {
+    super::adapter::{Adapter, Finding, Local, Question},
+    crate::{
+        groups::{CommandError, Consistency, Group, QueryError},
+        machines::{Error, Types, raw::Raw},
+        util::inspection::{node, report::Problem},
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    futures::FutureExt,
+    mosaik_machines::{Boxed, Encoded, Entry, Leader, Reply, Status},
+    mosaik_primitives::Digest,
+    tokio::{sync::watch, time::sleep},
+};
+
+#[derive(Clone)]
+pub(super) struct Host {
+    pub(super) group: Group<Adapter>,
+    pub(super) status: watch::Receiver<Status>,
+}
+
+impl Host {
+    /// Says why the group cannot serve, or else repeats `error`.
+    fn obstacle(&self, error: &dyn core::fmt::Display) -> String {
+        let obstacle = self.group.status().obstacle();
+        obstacle.unwrap_or_else(|| error.to_string())
+    }
+
+    /// Returns the term in which this member leads, if it does.
+    pub(super) fn leads(&self) -> Option<u64> {
+        let leadership = *self.group.shared().leadership.borrow();
+        (leadership.leader == Some(self.group.local_id())).then(|| leadership.term.as_u64())
+    }
+
+    pub(super) fn voters(&self) -> Vec<Digest> {
+        let status = self.group.status();
+        status.voters().map(|voter| node(&voter.peer)).collect()
+    }
+
+    /// Returns the active version, if this member can execute commands.
+    pub(super) fn online(&self) -> Result<Types, Error> {
+        let types = self.types()?;
+        if !self.group.shared().leadership.borrow().online {
+            return Err(Error::Unavailable(
+                self.obstacle(&"the member has no leader"),
+            ));
+        }
+        Ok(types)
+    }
+
+    pub(super) fn ask(
+        &self,
+        question: Question,
+        consistency: Consistency,
+    ) -> Boxed<Result<Finding, Error>> {
+        let (asked, host) = (self.group.query(Local(question), consistency), self.clone());
+        Box::pin(asked.map(move |asked| match asked {
+            Ok(at) => at.result.0,
+            Err(error @ QueryError::Panicked(_)) => Err(Error::Invalid(error.to_string())),
+            Err(error) => Err(Error::Unavailable(host.obstacle(&error))),
+        }))
+    }
+
+    pub(super) fn raise(&self, kind: &str, is_error: bool, detail: String, remedy: &str) {
+        self.group.shared().raise(Problem {
+            is_error,
+            kind: kind.to_owned(),
+            subject: self.group.config().subject(),
+            peers: Vec::new(),
+            detail,
+            remedy: remedy.to_owned(),
+        });
+    }
+
+    pub(super) async fn answer(
+        self,
+        query: Encoded,
+        consistency: Consistency,
+    ) -> Result<Option<Bytes>, Error> {
+        match self.ask(Question::Query(query), consistency).await? {
+            Finding::Answer(answer) => Ok(answer),
+            _ => unreachable!("a query gets an answer"),
+        }
+    }
+}
+
+impl Leader for Host {
+    fn types(&self) -> Result<Types, Error> {
+        let types = self.status.borrow().serving().cloned();
+        match types {
+            Ok(types) if !*self.group.shared().ended.borrow() => Ok(types),
+            Ok(_) => Err(Error::Unavailable(self.obstacle(&"the member has left"))),
+            Err(Error::Unavailable(why)) => Err(Error::Unavailable(self.obstacle(&why))),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn propose(&self, entry: &Entry) -> Boxed<Result<Reply, Error>> {
+        let (executed, host) = (
+            self.group.execute_with_result(Raw(entry.encode())),
+            self.clone(),
+        );
+        Box::pin(executed.map(move |executed| match executed {
+            Ok(Some(Local(Ok(Finding::Reply(reply))))) => Ok(reply),
+            Ok(_) | Err(CommandError::NoResult(_)) => Err(Error::Unknown(
+                host.obstacle(&"the member has not applied the command itself"),
+            )),
+            Err(error) if error.is_surely_not_done() => {
+                Err(Error::Unavailable(host.obstacle(&error)))
+            }
+            Err(error) => Err(Error::Unknown(host.obstacle(&error))),
+        }))
+    }
+
+    fn query(&self, query: Encoded) -> Boxed<Result<Option<Bytes>, Error>> {
+        Box::pin(self.clone().answer(query, Consistency::Weak))
+    }
+
+    fn sleep(&self, duration: Duration) -> Boxed<()> {
+        Box::pin(sleep(duration))
+    }
+}

@@ -1,0 +1,73 @@
+//! Runs a task in each term in which this member leads.
+
+use {
+    super::host::Host,
+    core::{panic::AssertUnwindSafe, time::Duration},
+    futures::FutureExt,
+    mosaik_machines::Boxed,
+    tokio::time::{Instant, sleep},
+};
+
+/// How long after a failure a task starts again.
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+/// A task's failures are logged at most this often.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Starts a task in an era. The task's error is for the log.
+pub(super) type Task = Box<dyn FnMut(u64) -> Boxed<Result<(), String>> + Send>;
+
+impl Host {
+    /// Returns the era in which this member leads and has applied all earlier commands.
+    fn era(&self) -> Option<u64> {
+        let term = self.leads()?;
+        self.status.borrow().era_of(term)
+    }
+
+    async fn wait_for_era(&self, is_wanted: impl Fn(Option<u64>) -> bool) -> Option<u64> {
+        let mut status = self.status.clone();
+        let mut leadership = self.group.shared().leadership.subscribe();
+        loop {
+            status.mark_unchanged();
+            leadership.mark_unchanged();
+            let era = self.era();
+            if is_wanted(era) {
+                return era;
+            }
+            // The group keeps its leadership's channel open.
+            tokio::select! {
+                _ = leadership.changed() => {}
+                Ok(()) = status.changed() => {}
+            }
+        }
+    }
+}
+
+#[mosaik_macros::precompiled]
+pub(super) async fn run(host: Host, mut task: Task) {
+    let mut logged_at = None::<Instant>;
+    while let Some(era) = host.wait_for_era(|era| era.is_some()).await {
+        let attempts = async {
+            loop {
+                // The task's own state is dropped with a panic.
+                let attempt = AssertUnwindSafe(async { task(era).await }).catch_unwind();
+                let why = match attempt.await {
+                    Ok(Ok(())) => return core::future::pending::<()>().await,
+                    Ok(Err(why)) => why,
+                    Err(_) => "the task has panicked".to_owned(),
+                };
+                // A failure that the end of the term has caused needs no warning.
+                sleep(RESTART_DELAY).await;
+                if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                    logged_at = Some(Instant::now());
+                    let machine = host.group.config().subject().name;
+                    tracing::warn!(?machine, "the leader's task starts again: {why}");
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = host.wait_for_era(|now| now != Some(era)) => {}
+            () = attempts => {}
+        }
+    }
+}

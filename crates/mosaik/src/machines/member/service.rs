@@ -1,0 +1,330 @@
+//! [`Service`]: admits and answers the requests of a machine's clients.
+
+use {
+    super::{
+        adapter::{Finding, Question},
+        host::Host,
+    },
+    crate::{
+        credentials::Holder,
+        discovery::Discovery,
+        functions::Functions,
+        groups::Consistency,
+        machines::{
+            Error, Types,
+            wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
+        },
+        network::keepers::Keeper,
+        peer::PeerInfo,
+        tickets::{Denial, Policy},
+        util::inspection::node,
+    },
+    core::time::Duration,
+    mosaik_machines::{Batch, Build, Encoded, Entry, Leader, Order, Origin, Refused, Reply},
+    mosaik_primitives::Digest,
+    mosaik_state::{
+        cluster::{
+            Stamp,
+            grants::{Kind, Need, Target},
+        },
+        request::{self, Class, admit},
+        topics::Turn,
+    },
+    std::sync::{Arc, Weak},
+    tokio::time::{Instant, sleep, timeout},
+};
+
+/// How long a request waits for outputs, or for the voters' statements.
+pub(in crate::machines) const POLL: Duration = Duration::from_secs(2);
+const ACTIVATION_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(in crate::machines) struct Service {
+    pub(super) host: Host,
+    pub(super) build: Build,
+    pub(super) discovery: Discovery,
+    pub(super) functions: Functions,
+    /// Set if the node is a server.
+    pub(super) keeper: Option<Weak<Keeper>>,
+    pub(super) target: Target,
+    pub(super) clients: Policy,
+}
+
+/// Returns what grants call the machine `name`. Its rights are those of a map.
+pub(super) fn target(name: &str) -> Target {
+    let mut target = Target::collection(&Digest::hash(name.as_bytes()), name);
+    target.kind = Kind::Other;
+    target
+}
+
+/// Checks the current tickets of a client or a member.
+pub(in crate::machines) async fn check_tickets(
+    discovery: &Discovery,
+    policy: &Policy,
+    peer: &PeerInfo,
+) -> Result<(), Refusal> {
+    if !policy.needs_tickets() {
+        return Ok(());
+    }
+    let current = discovery.entry(peer.id());
+    let decided =
+        policy.admit_when_decided(current.as_ref().unwrap_or(peer), discovery.links().limits());
+    decided.await.map(drop).map_err(|why| {
+        if why == Denial::UNDECIDED || why == Denial::PENDING {
+            Refusal::offline("a ticket is being checked")
+        } else {
+            Error::NotAllowed(format!("the machine requires a ticket ({why})")).into()
+        }
+    })
+}
+
+/// Derives a session or an id that only its `owner` can use.
+fn owned(owner: &[u8], number: u128) -> u128 {
+    let digest = Digest::hash(owner).derive(number.to_le_bytes());
+    u128::from_le_bytes(*digest.as_bytes().first_chunk().expect("32 bytes"))
+}
+
+/// One request, as admission sees it.
+struct Incoming<'a> {
+    service: &'a Service,
+    keeper: Option<Arc<Keeper>>,
+    /// `None` for the member's own handle, which has all rights.
+    client: Option<&'a PeerInfo>,
+    class: Class,
+    need: Need,
+    types: Option<u64>,
+    /// `None` once the request has been executed.
+    request: Option<Request>,
+}
+
+impl request::Request for Incoming<'_> {
+    type Answer = Answer;
+    type Error = Error;
+
+    fn class(&self) -> Class {
+        self.class
+    }
+
+    fn stamp(&self, expected: Option<Stamp>, is_handshake: bool) -> Result<Option<Stamp>, Refusal> {
+        let Some(keeper) = &self.keeper else {
+            return Ok(None);
+        };
+        let stamp = keeper.stamp(None, expected, is_handshake);
+        Ok(stamp.map_err(|refusal| refusal.final_if(false))?)
+    }
+
+    async fn check_grants(&mut self) -> Result<(), Refusal> {
+        let (Some(keeper), Some(client)) = (&self.keeper, self.client) else {
+            return Ok(());
+        };
+        Ok(keeper
+            .permit(client, self.need, &self.service.target)
+            .await?)
+    }
+
+    async fn check_tickets(&mut self) -> Result<(), Refusal> {
+        let Some(client) = self.client else {
+            return Ok(());
+        };
+        check_tickets(&self.service.discovery, &self.service.clients, client).await
+    }
+
+    async fn execute(&mut self, _: Option<Stamp>) -> Result<Answer, Refusal> {
+        let request = self.request.take().expect("a request is executed once");
+        Ok(self
+            .service
+            .answer(request, self.types, self.client)
+            .await?)
+    }
+}
+
+impl Service {
+    #[mosaik_macros::precompiled]
+    pub(in crate::machines) async fn reply(
+        &self,
+        call: Call,
+        client: Option<&PeerInfo>,
+    ) -> Result<Response, Refusal> {
+        let keeper = self.keeper.as_ref().map(|keeper| {
+            keeper
+                .upgrade()
+                .ok_or_else(|| Refusal::offline("the server is stopping"))
+        });
+        let mut incoming = Incoming {
+            service: self,
+            keeper: keeper.transpose()?,
+            client,
+            class: call.request.class(),
+            need: call.request.need(),
+            types: call.types,
+            request: Some(call.request),
+        };
+        let (history, answer) = admit(&mut incoming, call.history).await?;
+        let group = &self.host.group;
+        let (leader, index) = (group.leader(), group.committed().as_u64());
+        let status = self.host.status.borrow();
+        let is_other = |encoded: &Encoded| Some(encoded.types) != call.types;
+        let has_other_versions = status.versions.last().map(Types::id) != call.types
+            || matches!(&answer, Answer::Executed(all) if all.iter().flatten().any(is_other));
+        Ok(Response {
+            history,
+            leader: leader.as_ref().map(node),
+            index,
+            versions: if has_other_versions {
+                status.versions.clone()
+            } else {
+                Vec::new()
+            },
+            answer,
+        })
+    }
+
+    async fn answer(
+        &self,
+        request: Request,
+        types: Option<u64>,
+        client: Option<&PeerInfo>,
+    ) -> Result<Answer, Error> {
+        let host = &self.host;
+        let active = host.online()?;
+        Ok(match request {
+            Request::Hello => Answer::Done,
+            Request::Version => {
+                host.ask(Question::Nothing, Consistency::Strong).await?;
+                Answer::Done
+            }
+            Request::Execute(..) | Request::Query(_) if types != Some(active.id()) => {
+                Answer::OtherVersion
+            }
+            Request::Execute(turn, orders) => self.execute(&active, turn, orders, client).await?,
+            Request::Query(bytes) => {
+                let types = active.id();
+                let answer = host
+                    .clone()
+                    .answer(Encoded { types, bytes }, Consistency::Strong);
+                answer.await?.map_or(Answer::OtherVersion, Answer::Answered)
+            }
+            Request::Outputs(_) if self.keeper.is_some() => Answer::InTopic,
+            Request::Outputs(count) => self.outputs(count).await?,
+            Request::Activate(version) => {
+                self.activate(version).await?;
+                if let Some((keeper, client)) =
+                    self.keeper.as_ref().and_then(Weak::upgrade).zip(client)
+                {
+                    let name = self.target.label();
+                    keeper.audit(
+                        client,
+                        format_args!("activated version {version} of the machine {name:?}"),
+                    );
+                }
+                Answer::Done
+            }
+        })
+    }
+
+    async fn execute(
+        &self,
+        active: &Types,
+        turn: Turn,
+        orders: Vec<Option<Order>>,
+        client: Option<&PeerInfo>,
+    ) -> Result<Answer, Error> {
+        if orders.len() > MAX_BATCH {
+            return Err(Error::Invalid("the batch has too many commands".to_owned()));
+        }
+        let holder = self.discovery.access().zip(client);
+        let holder = holder.and_then(|(access, client)| Some(access.holder(client)?.0));
+        // Ids belong to a service, and sessions to a node, so that nobody gets another's outcomes.
+        let (owner, sender) = match holder {
+            Some(Holder::Service(name)) => (format!("service {name}"), Some(name)),
+            Some(Holder::Admin(name)) => (format!("admin {name}"), None),
+            Some(Holder::Server) | None => (String::new(), None),
+        };
+        let peer = client.map_or_else(|| self.discovery.links().local_id(), |client| *client.id());
+        let turn = Turn {
+            session: owned(peer.as_bytes(), turn.session),
+            ..turn
+        };
+
+        let (ids, mut commands): (Vec<_>, Vec<_>) = orders
+            .into_iter()
+            .map(|order| match order {
+                Some(Order { id, command }) => (id, Ok(command)),
+                None => (None, Err(Refused::Omitted.into())),
+            })
+            .unzip();
+        self.build.check_commands(active, &mut commands);
+        let orders = ids.iter().zip(&commands).map(|(id, command)| {
+            Some(Order {
+                id: id.map(|id| owned(owner.as_bytes(), id)),
+                command: command.as_ref().ok()?.clone(),
+            })
+        });
+        let entry = Entry::Execute(Batch {
+            types: active.id(),
+            origin: Origin::Client { turn, sender },
+            orders: orders.collect(),
+        });
+        Ok(match self.host.propose(&entry).await? {
+            Reply::Executed(outcomes, _) => {
+                let outcomes = outcomes.into_iter().zip(commands);
+                let outcomes = outcomes.map(|pair| match pair {
+                    (Err(Refused::Omitted), Err(why)) => Err(why),
+                    (outcome, _) => Ok(outcome?),
+                });
+                Answer::Executed(outcomes.collect())
+            }
+            Reply::Forgotten(_) => Answer::Forgotten,
+            _ => Answer::OtherVersion,
+        })
+    }
+
+    async fn outputs(&self, count: u64) -> Result<Answer, Error> {
+        let mut status = self.host.status.clone();
+        let changed = async {
+            status
+                .wait_for(|status| status.outputs != count)
+                .await
+                .is_ok()
+        };
+        tokio::select! {
+            _ = timeout(POLL, changed) => {}
+            () = self.functions.closing() => {}
+        }
+        // A replica that lags would take the reader's position for one of another history.
+        match self
+            .host
+            .ask(Question::Outputs(count), Consistency::Strong)
+            .await?
+        {
+            Finding::Page(page) => Ok(Answer::Page(page)),
+            _ => unreachable!("outputs come in a page"),
+        }
+    }
+
+    async fn activate(&self, version: u32) -> Result<(), Error> {
+        let (host, deadline) = (&self.host, Instant::now() + POLL);
+        let Ok(Reply::Roll(roll)) = host.propose(&Entry::RollCall).await else {
+            return Err(Error::Unavailable("the machine has no majority".to_owned()));
+        };
+        loop {
+            let question = Question::Activation {
+                version,
+                roll,
+                voters: host.voters(),
+            };
+            let why = match host.ask(question, Consistency::Weak).await {
+                Ok(Finding::Activation(Some(entry))) => match host.propose(&entry).await? {
+                    Reply::Done => return Ok(()),
+                    Reply::NotActivated(why) => why,
+                    _ => Error::Unavailable("the leader has changed".to_owned()),
+                },
+                Ok(_) => return Ok(()),
+                Err(why) => why,
+            };
+            if !matches!(why, Error::VotersLackVersion { .. }) || Instant::now() >= deadline {
+                return Err(why);
+            }
+            sleep(ACTIVATION_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The messages between a machine's clients and its members, and the names by which they meet.
+//!
+//! The messages travel as plain bytes, so a later release can add variants at the end.
+
+use {
+    super::{Error, Types, raw::Raw},
+    crate::{topics::state::check_name, util::FunctionId},
+    bytes::Bytes,
+    mosaik_machines::{Encoded, MAX_COMMAND_BYTES, Order, Page},
+    mosaik_primitives::{Digest, codec},
+    mosaik_state::{
+        cluster::{Stamp, grants::Need},
+        request::{self, Class},
+        topics::Turn,
+    },
+    serde::{Deserialize, Serialize},
+};
+
+/// The most commands in a batch. A batch also ends once it has [`MAX_COMMAND_BYTES`].
+pub(super) const MAX_BATCH: usize = 256;
+const MAX_CALL_BYTES: usize = 3 * MAX_COMMAND_BYTES;
+/// The header of an item in the outputs' topic that has the output's place in the chain.
+pub(super) const LINK_HEADER: &str = "mosaik-link";
+
+pub(super) type Refusal = request::Refusal<Error>;
+
+/// Returns the function through which the members of the machine `name` serve its clients.
+pub(super) fn function(name: &str) -> FunctionId {
+    FunctionId::from(format!("mosaik.machines.{name}").as_str())
+}
+
+/// Returns the topic of the outputs. It has another name than the machine, so that the right to
+/// execute commands is not the right to publish outputs.
+pub(super) fn topic(name: &str) -> String {
+    format!("{name}.outputs")
+}
+
+pub(super) fn check(name: &str) -> Result<(), Error> {
+    check_name(name).and(check_name(&topic(name))).map_err(|_| {
+        let rule = "1 to 120 bytes, without control characters or spaces at its ends";
+        Error::Invalid(format!("the name of a machine must have {rule}"))
+    })
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Call {
+    pub(super) history: Option<Stamp>,
+    /// The id of the version that the client takes to be active, and has encoded its values in.
+    pub(super) types: Option<u64>,
+    pub(super) request: Request,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    Hello,
+    /// Asks for the active version, as of every earlier activation.
+    Version,
+    Execute(Turn, Vec<Option<Order>>),
+    Query(Bytes),
+    /// Waits a moment for the outputs after this many.
+    Outputs(u64),
+    /// Waits a moment for the voters, and activates this version.
+    Activate(u32),
+}
+
+impl Request {
+    pub(super) const fn class(&self) -> Class {
+        match self {
+            Self::Hello => Class::Handshake,
+            Self::Version | Self::Query(_) => Class::Read,
+            Self::Outputs(_) => Class::Poll,
+            Self::Execute(..) | Self::Activate(_) => Class::Write,
+        }
+    }
+
+    pub(super) const fn need(&self) -> Need {
+        match self {
+            Self::Hello | Self::Version | Self::Query(_) | Self::Outputs(_) => Need::Read,
+            Self::Execute(..) => Need::Write,
+            Self::Activate(_) => Need::Manage,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Response {
+    pub(super) history: Option<Stamp>,
+    pub(super) leader: Option<Digest>,
+    /// The number of entries that the member has applied.
+    pub(super) index: u64,
+    /// All versions, the active one last. Empty if the call's version is the only one that matters.
+    pub(super) versions: Vec<Types>,
+    pub(super) answer: Answer,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Answer {
+    Done,
+    /// The request is not in the active version, and has not run.
+    OtherVersion,
+    Executed(Vec<Result<Encoded, Error>>),
+    /// The batch has not run now, and the machine cannot tell whether an earlier attempt has.
+    Forgotten,
+    Answered(Bytes),
+    Page(Page),
+    /// The outputs are in the topic.
+    InTopic,
+}
+
+pub(super) fn encode(message: &impl Serialize) -> Raw {
+    Raw(codec::try_serialize(message).expect("a message always encodes"))
+}
+
+pub(super) fn decode_call(Raw(bytes): &Raw) -> Result<Call, Error> {
+    codec::decode_bounded(bytes, MAX_CALL_BYTES)
+        .map_err(|why| Error::Invalid(format!("the member does not know this request: {why}")))
+}
+
+pub(super) fn decode_response(Raw(bytes): &Raw) -> Result<Response, Refusal> {
+    let decoded = codec::decode_bounded::<Result<Response, Error>>(bytes, usize::MAX);
+    Ok(decoded.map_err(|_| unexpected())??)
+}
+
+pub(super) fn unexpected() -> Refusal {
+    Refusal::rejected(
+        "the member's answer is not known to this release",
+        "Upgrade the client.",
+    )
+    .uncertain(true)
+}
+
+crate::util::pinned::shapes!("machines' calls": Call);
+crate::util::pinned::shapes!("machines' answers": Result<Response, Error>);
