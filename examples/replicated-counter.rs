@@ -3,96 +3,63 @@
 
 use {
     mosaik::{
-        Group, GroupKey, Network, Strong, UniqueId, Weak,
-        groups::{ApplyContext, ConsensusConfig, LogReplaySync, StateMachine},
-        network::{NetworkError, Preset},
+        Network,
+        groups::Role,
+        machines::{Context, Machine, Member},
+        network::Preset,
     },
-    std::{
-        error::Error,
-        io::{self, Read, Write},
-    },
+    serde::{Deserialize, Serialize},
+    std::error::Error,
 };
 
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 struct Counter(i64);
 
-impl StateMachine for Counter {
+impl Machine for Counter {
     type Command = i64;
+    type Outcome = i64;
     type Query = ();
-    type QueryResult = i64;
-    type StateSync = LogReplaySync<Self>;
+    type Answer = i64;
+    type Output = ();
 
-    fn signature(&self) -> UniqueId {
-        UniqueId::from("example.counter")
-    }
-
-    fn apply(&mut self, amount: i64, _: &dyn ApplyContext) {
-        self.0 += amount;
+    fn apply(&mut self, amount: i64, _: &mut Context<'_, Self>) -> i64 {
+        self.0 = self.0.saturating_add(amount);
+        self.0
     }
 
     fn query(&self, (): ()) -> i64 {
         self.0
     }
-
-    // `save` and `restore` enable snapshots, so members can compact their logs and send a new
-    // member the current state.
-    fn save(&self, out: &mut dyn Write) -> io::Result<bool> {
-        out.write_all(&self.0.to_le_bytes())?;
-        Ok(true)
-    }
-
-    fn restore(&mut self, from: &mut dyn Read) -> io::Result<bool> {
-        let mut sum = [0; 8];
-        from.read_exact(&mut sum)?;
-        self.0 = i64::from_le_bytes(sum);
-        Ok(true)
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
 }
 
-async fn join(name: &str) -> Result<Network, NetworkError> {
-    let builder = Network::builder(name).with_preset(Preset::Local);
-    builder.build().await
-}
+mosaik::machine!(Total = Counter, "total");
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let name = format!("counter-{}", std::process::id());
-    let key = GroupKey::random();
-    // Require three voters, so that the nodes cannot each bootstrap a separate group.
-    let consensus = ConsensusConfig::builder().with_min_voters(3).build()?;
-    let mut nodes: Vec<(Network, Group<Counter>)> = Vec::new();
+    let mut nodes: Vec<(Network, Member<Counter>)> = Vec::new();
     for _ in 0..3 {
-        let network = join(&name).await?;
-        let builder = network.groups().with_key(key);
-        let builder = builder.with_consensus_config(consensus.clone());
-        let group = builder.with_state_machine(Counter::default()).join();
-        nodes.push((network, group));
+        let builder = Network::builder(name.as_str()).with_preset(Preset::Local);
+        let network = builder.build().await?;
+        let counter = Total::member(&network)?;
+        nodes.push((network, counter));
     }
-    for ((_, group), amount) in nodes.iter().zip([1, 10, 100]) {
-        group.when().online().await;
-        // Returns once the command is committed and applied on this node.
-        let index = group.execute(amount).await?;
-        let value = group.query((), Weak).await?;
-        println!("added {amount} as command {index}: {value}");
+    for ((_, counter), amount) in nodes.iter().zip([1, 10, 100]) {
+        // Waits until all three vote, so that the counter survives the loss of one.
+        counter.when().resilient(1).await;
+        println!("added {amount}: {}", counter.execute(amount).await?);
     }
 
-    // A strong query sees all previously committed commands, whichever member submitted them.
-    let (_, group) = &nodes[0];
-    assert_eq!(group.query((), Strong).await?, 111);
+    // A query sees all commands that have returned, whichever member sent them.
+    assert_eq!(nodes[0].1.query(()).await?, 111);
 
-    let leads = |(_, group): &(Network, Group<Counter>)| group.is_leader();
+    let leads = |(_, counter): &(Network, Member<Counter>)| counter.status().role == Role::Leader;
     let leader = nodes.iter().position(leads).ok_or("no leader")?;
-    let (network, group) = nodes.swap_remove(leader);
-    drop(group);
+    let (network, counter) = nodes.swap_remove(leader);
+    drop(counter);
     network.close().await;
-    let (_, group) = &nodes[0];
-    group.execute(1_000).await?;
-    let answer = group.query((), Strong).await?;
-    println!("without its first leader: {answer}");
-    assert_eq!(answer, 1_111);
+    let total = nodes[0].1.execute(1_000).await?;
+    println!("without its first leader: {total}");
+    assert_eq!(total, 1_111);
     Ok(())
 }

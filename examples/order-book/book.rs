@@ -2,16 +2,9 @@
 //! tie.
 
 use {
-    mosaik::{
-        UniqueId,
-        groups::{ApplyContext, LogReplaySync, StateMachine},
-        primitives::encoding::{deserialize, try_serialize_to_writer},
-    },
+    mosaik::machines::{Context, Machine},
     serde::{Deserialize, Serialize},
-    std::{
-        collections::BTreeMap,
-        io::{self, Read, Write},
-    },
+    std::collections::BTreeMap,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +16,7 @@ pub(crate) enum Side {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Instruction {
     /// Places an order: matches it against resting orders at `price` or better, and adds any
-    /// remainder to the book. This command's log index becomes the order's number.
+    /// remainder to the book. The outcome is the order's number.
     Place {
         trader: String,
         side: Side,
@@ -48,6 +41,7 @@ pub(crate) struct View {
     pub(crate) best_ask: Option<u64>,
     /// The number of orders that are still in the book, waiting for a match.
     pub(crate) open: usize,
+    pub(crate) instructions: u64,
     pub(crate) trades: Vec<Trade>,
 }
 
@@ -63,6 +57,7 @@ struct Open {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Book {
+    instructions: u64,
     bids: BTreeMap<Place, Open>,
     asks: BTreeMap<Place, Open>,
     trades: Vec<Trade>,
@@ -133,29 +128,26 @@ impl Book {
     }
 }
 
-impl StateMachine for Book {
+impl Machine for Book {
     type Command = Instruction;
+    /// The instruction's number.
+    type Outcome = u64;
     type Query = ();
-    type QueryResult = View;
-    type StateSync = LogReplaySync<Self>;
+    type Answer = View;
+    type Output = ();
 
-    fn signature(&self) -> UniqueId {
-        UniqueId::from("example.order-book")
-    }
-
-    fn apply(&mut self, instruction: Instruction, ctx: &dyn ApplyContext) {
+    fn apply(&mut self, instruction: Instruction, _: &mut Context<'_, Self>) -> u64 {
+        self.instructions += 1;
         match instruction {
             Instruction::Place {
                 trader,
                 side,
                 price,
                 quantity,
-            } => {
-                let number = ctx.committed().index().as_u64();
-                self.place(number, side, price, Open { trader, quantity });
-            }
+            } => self.place(self.instructions, side, price, Open { trader, quantity }),
             Instruction::Cancel { trader, order } => self.cancel(&trader, order),
         }
+        self.instructions
     }
 
     fn query(&self, (): ()) -> View {
@@ -166,24 +158,9 @@ impl StateMachine for Book {
             best_bid: best(&self.bids, Side::Buy),
             best_ask: best(&self.asks, Side::Sell),
             open: self.bids.len() + self.asks.len(),
+            instructions: self.instructions,
             trades: self.trades.clone(),
         }
-    }
-
-    fn save(&self, mut out: &mut dyn Write) -> io::Result<bool> {
-        try_serialize_to_writer(self, &mut out).map_err(io::Error::other)?;
-        Ok(true)
-    }
-
-    fn restore(&mut self, from: &mut dyn Read) -> io::Result<bool> {
-        let mut bytes = Vec::new();
-        from.read_to_end(&mut bytes)?;
-        *self = deserialize(bytes).map_err(io::Error::other)?;
-        Ok(true)
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
     }
 }
 

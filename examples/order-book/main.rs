@@ -1,5 +1,4 @@
-//! An order book replicated across three processes. Each places orders through its own replica, and
-//! all see the same trades in the same order.
+//! An order book replicated across three processes. Each places orders, and all see the same trades in the same order.
 //!
 //! Without arguments, the program starts three trader processes and compares their reports.
 
@@ -7,20 +6,19 @@ mod book;
 
 use {
     book::{Book, Instruction, Side},
-    mosaik::{
-        Group, GroupKey, Network, Strong,
-        groups::{ConsensusConfig, Index},
-        network::Preset,
-    },
+    mosaik::{Network, machines::Member, network::Preset},
     std::{
         error::Error,
         io::{BufRead, BufReader, Read},
         process::{Child, Command, Stdio},
+        time::Duration,
     },
 };
 
 const TRADERS: [&str; 3] = ["ann", "bob", "cy"];
 const ORDERS: u64 = 200;
+
+mosaik::machine!(Orders = Book, "orders");
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -72,28 +70,26 @@ fn oversee() -> Result<(), Box<dyn Error>> {
 async fn trade(name: &str, trader: &str) -> Result<(), Box<dyn Error>> {
     let builder = Network::builder(name).with_preset(Preset::Local);
     let network = builder.build().await?;
-    // Require all traders as voters, so that they cannot each bootstrap a separate group.
-    let voters = TRADERS.len() as u32;
-    let consensus = ConsensusConfig::builder().with_min_voters(voters).build()?;
-    let builder = network.groups().with_key(GroupKey::from_secret(name));
-    let builder = builder.with_consensus_config(consensus);
-    let group = builder.with_state_machine(Book::default()).join();
-    group.when().online().await;
+    let book = Orders::member(&network)?;
+    // Wait until all traders vote, so that none trades on a book of its own.
+    book.when().resilient(1).await;
 
     let mut placed = Vec::new();
     for n in 0..ORDERS {
-        placed.push(place(&group, trader, n).await?);
+        placed.push(place(&book, trader, n).await?);
     }
     // Cancel every tenth order. Trades that it has already made are unaffected.
     for order in placed.into_iter().step_by(10) {
         let trader = trader.to_owned();
-        let order = order.as_u64();
-        group.execute(Instruction::Cancel { trader, order }).await?;
+        book.execute(Instruction::Cancel { trader, order }).await?;
     }
 
     let all = (ORDERS + ORDERS.div_ceil(10)) * TRADERS.len() as u64;
-    group.when().committed().reaches(all).await;
-    let view = group.query((), Strong).await?;
+    let mut view = book.query(()).await?;
+    while view.instructions < all {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        view = book.query(()).await?;
+    }
     let volume: u64 = view.trades.iter().map(|trade| trade.quantity).sum();
     println!(
         "{} trades, volume {volume}, last {:?}; bid {:?}, ask {:?}, {} open",
@@ -111,7 +107,7 @@ async fn trade(name: &str, trader: &str) -> Result<(), Box<dyn Error>> {
 }
 
 /// Places the `n`th order of a trader around a price of 1,000.
-async fn place(group: &Group<Book>, trader: &str, n: u64) -> Result<Index, Box<dyn Error>> {
+async fn place(book: &Member<Book>, trader: &str, n: u64) -> Result<u64, Box<dyn Error>> {
     let seed: u64 = trader.bytes().map(u64::from).sum();
     let noise = (n + 1_000 * seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     let order = Instruction::Place {
@@ -124,5 +120,5 @@ async fn place(group: &Group<Book>, trader: &str, n: u64) -> Result<Index, Box<d
         price: 990 + noise % 21,
         quantity: 1 + noise % 5,
     };
-    Ok(group.execute(order).await?)
+    Ok(book.execute(order).await?)
 }

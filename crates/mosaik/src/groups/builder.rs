@@ -15,11 +15,14 @@ use {
         secrets::GroupSecret,
     },
     crate::{tickets::TicketValidator, util::impl_debug},
+    mosaik_primitives::shape::Shape,
     std::sync::Arc,
 };
 
 /// State that a collection shares with its handles, and with the driver during a merge.
 pub(crate) type View = Arc<dyn Carrier>;
+
+type ShapeOf = fn() -> Option<Arc<Shape>>;
 
 /// Configures a group. Settings that members must agree on are part of the group's id, see
 /// [`GroupConfig`].
@@ -31,6 +34,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     consensus: ConsensusConfig,
     /// Replaces `consensus` once the id has been derived.
     timings: Option<ConsensusConfig>,
+    commands: Option<ShapeOf>,
     auth: Vec<Arc<dyn TicketValidator>>,
     writers: Vec<Arc<dyn TicketValidator>>,
     storage: S,
@@ -54,6 +58,7 @@ impl<'g> GroupBuilder<'g> {
             secret: GroupSecret::None,
             consensus: ConsensusConfig::default(),
             timings: None,
+            commands: None,
             auth: Vec::new(),
             writers: Vec::new(),
             storage: (),
@@ -79,6 +84,7 @@ impl<'g> GroupBuilder<'g> {
             secret: self.secret,
             consensus: self.consensus,
             timings: self.timings,
+            commands: self.commands,
             auth: self.auth,
             writers: self.writers,
             storage: InMemoryLogStore::default(),
@@ -136,6 +142,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             secret: self.secret,
             consensus: self.consensus,
             timings: self.timings,
+            commands: self.commands,
             auth: self.auth,
             writers: self.writers,
             storage,
@@ -195,6 +202,16 @@ impl<S, M> GroupBuilder<'_, S, M> {
     pub(crate) const fn with_timings(mut self, timings: ConsensusConfig) -> Self {
         self.timings = Some(timings);
         self
+    }
+
+    /// Compares the commands of members and of the stored log by this shape, instead of the machine's.
+    pub(crate) const fn with_commands(mut self, shape: ShapeOf) -> Self {
+        self.commands = Some(shape);
+        self
+    }
+
+    pub(crate) fn consensus(&self) -> ConsensusConfig {
+        self.consensus.clone()
     }
 
     pub(crate) fn with_naming(mut self, naming: Naming) -> Self {
@@ -261,6 +278,7 @@ where
             .with_timings(self.timings);
         config.hosting_mode = self.hosting_mode;
         config.naming = self.naming;
+        config.commands = self.commands.unwrap_or(config.commands);
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)
     }

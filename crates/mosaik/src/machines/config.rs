@@ -52,8 +52,8 @@ impl Config {
         self
     }
 
-    pub(super) fn timings(&self) -> Result<ConsensusConfig, Error> {
-        let default = ConsensusConfig::default();
+    /// Returns the settings `default` with this machine's timings.
+    pub(super) fn timings(&self, default: ConsensusConfig) -> Result<ConsensusConfig, Error> {
         let Some(timeout) = self.election_timeout else {
             return Ok(default);
         };

@@ -43,6 +43,9 @@ const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::f
 /// How long a client stays with a member that does not lead, before it looks for the leader again.
 const DETOUR: Duration = Duration::from_secs(1);
 
+/// Encodes a request for a version.
+pub(super) type Prepare = Box<dyn FnMut(&Types) -> Result<Request, Error> + Send>;
+
 #[derive(Default)]
 struct Known {
     /// The member that has completed a handshake, and when.
@@ -266,14 +269,14 @@ impl Connection {
 
     /// Sends a request that is harmless to repeat, until it has an answer.
     ///
-    /// `request` encodes it for the active version. If that fails, the version may be outdated, so
+    /// If the request cannot be encoded, the version may be outdated, so
     /// the error is returned only once a member has confirmed the version.
     #[mosaik_macros::precompiled]
     pub(super) async fn request(
         &self,
         timeouts: Timeouts,
         repeat: Repeat,
-        request: &mut (dyn FnMut(&Types) -> Result<Request, Error> + Send),
+        request: Prepare,
     ) -> Result<(Types, Answer), Error> {
         let mut route = PlainRoute {
             connection: self,
@@ -302,7 +305,7 @@ pub(super) fn other_version() -> Refusal {
 struct PlainRoute<'a> {
     connection: &'a Connection,
     repeat: Repeat,
-    request: &'a mut (dyn FnMut(&Types) -> Result<Request, Error> + Send),
+    request: Prepare,
 }
 
 impl Route for PlainRoute<'_> {

@@ -210,19 +210,15 @@ impl Connection {
     #[mosaik_macros::precompiled]
     async fn types(&self, timeout: Duration) -> Result<Types, Error> {
         let timeouts = timeouts(timeout, Duration::ZERO);
-        self.request(timeouts, Repeat::Freely, &mut |_| Ok(Request::Version))
+        self.request(timeouts, Repeat::Freely, Box::new(|_| Ok(Request::Version)))
             .await?;
         Ok(self.active()?)
     }
 
     #[mosaik_macros::precompiled]
     async fn query(&self, mut encode: Encode, timeout: Duration) -> Result<(Types, Bytes), Error> {
-        let mut request = move |types: &Types| encode(types).map(Request::Query);
-        let answered = self.request(
-            timeouts(timeout, Duration::ZERO),
-            Repeat::Freely,
-            &mut request,
-        );
+        let request = Box::new(move |types: &Types| encode(types).map(Request::Query));
+        let answered = self.request(timeouts(timeout, Duration::ZERO), Repeat::Freely, request);
         match answered.await? {
             (types, Answer::Answered(answer)) => Ok((types, answer)),
             _ => Err(wire::unexpected().uncertain(false).into()),
@@ -234,11 +230,8 @@ impl Connection {
         let (deadline, mut lacking) = (Instant::now() + timeout, None);
         loop {
             let timeouts = timeouts(deadline.saturating_duration_since(Instant::now()), POLL);
-            let mut request = |_: &Types| Ok(Request::Activate(version));
-            match self
-                .request(timeouts, Repeat::Idempotently, &mut request)
-                .await
-            {
+            let request = Box::new(move |_: &Types| Ok(Request::Activate(version)));
+            match self.request(timeouts, Repeat::Idempotently, request).await {
                 Ok(_) => return Ok(()),
                 Err(why @ Error::VotersLackVersion { .. }) if Instant::now() < deadline => {
                     lacking = Some(why);

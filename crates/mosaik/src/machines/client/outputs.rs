@@ -180,8 +180,8 @@ impl Connection {
     /// Returns the outputs after the first `count`, or `None` if the machine has a topic.
     #[mosaik_macros::precompiled]
     async fn outputs(&self, count: u64) -> Result<Option<Page>, Error> {
-        let mut request = |_: &Types| Ok(Request::Outputs(count));
-        let answered = self.request(timeouts(TIMEOUT, POLL), Repeat::Freely, &mut request);
+        let request = Box::new(move |_: &Types| Ok(Request::Outputs(count)));
+        let answered = self.request(timeouts(TIMEOUT, POLL), Repeat::Freely, request);
         match answered.await?.1 {
             Answer::Page(page) => Ok(Some(page)),
             Answer::InTopic => Ok(None),

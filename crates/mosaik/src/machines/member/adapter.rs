@@ -1,16 +1,20 @@
 //! [`Adapter`]: the [`StateMachine`] that runs a machine's [`Replica`] in an ordinary group.
 
 use {
+    super::predecessor::{self, MARKER, Predecessor},
     crate::{
         groups::{ApplyContext, Halted, LogReplaySync, StateMachine},
-        machines::{Error, raw::Raw},
+        machines::{Error, Types, raw::Raw},
         util::{inspection::millis, spawn_blocking},
     },
     bytes::Bytes,
-    core::convert::Infallible,
+    core::{
+        convert::Infallible,
+        sync::atomic::{AtomicU64, Ordering},
+    },
     mosaik_machines::{Encoded, Entry, Page, Place, Replica, Reply, Status, Timers, View},
     mosaik_primitives::{Datum, Digest, UniqueId},
-    std::{io, time::SystemTime},
+    std::{io, sync::Arc, time::SystemTime},
     tokio::sync::watch,
 };
 
@@ -56,19 +60,89 @@ impl<T: Send + 'static> Datum for Local<T> {
     }
 }
 
-pub(super) struct Adapter {
-    pub(super) replica: Replica,
+/// What the member's tasks see of its replica without asking.
+#[derive(Clone, Default)]
+pub(super) struct Published {
     pub(super) status: watch::Sender<Status>,
+    /// The number of entries that have been applied. It changes too often for `status`.
+    pub(super) index: Arc<AtomicU64>,
+}
+
+pub(super) struct Adapter {
+    replica: Replica,
+    published: Published,
+    signature: UniqueId,
+    /// What precedes every entry and snapshot. Empty unless the group has had a predecessor.
+    marker: &'static [u8],
+    /// Holds the state until the group is converted, with the types that it is converted to.
+    predecessor: Option<(Box<dyn Predecessor>, Types)>,
+    /// Whether this process has converted the group, whose log must then be compacted.
+    has_converted: bool,
+    failure: Option<Halted>,
 }
 
 impl Adapter {
+    pub(super) fn new(
+        replica: Replica,
+        published: Published,
+        predecessor: Option<(Box<dyn Predecessor>, Types)>,
+    ) -> Self {
+        let (signature, marker) = match &predecessor {
+            Some((predecessor, _)) => (predecessor.signature(), MARKER),
+            None => (UniqueId::from("mosaik.machines"), &[][..]),
+        };
+        Self {
+            replica,
+            published,
+            signature,
+            marker,
+            predecessor,
+            has_converted: false,
+            failure: None,
+        }
+    }
+
     fn publish(&self) {
-        let status = self.replica.status();
-        self.status.send_if_modified(|shown| {
+        let mut status = self.replica.status();
+        status.compactions += u64::from(self.has_converted);
+        status.is_busy &= self.predecessor.is_none();
+        let Published {
+            status: shown,
+            index,
+        } = &self.published;
+        index.store(self.replica.index(), Ordering::Relaxed);
+        shown.send_if_modified(|shown| {
             let has_changed = *shown != status;
             *shown = status;
             has_changed
         });
+    }
+
+    fn run(
+        &mut self,
+        command: &Bytes,
+        context: &dyn ApplyContext,
+    ) -> Result<Option<Reply>, Halted> {
+        let time = context.committed_time();
+        let place = Place {
+            term: context.committed().term().as_u64(),
+            time_ms: time
+                .duration_since(SystemTime::UNIX_EPOCH)
+                .map_or(0, millis),
+        };
+        let Some(entry) = command.strip_prefix(self.marker) else {
+            let Some((predecessor, _)) = &mut self.predecessor else {
+                tracing::warn!("a command from before the group became a machine was not applied");
+                return Ok(None);
+            };
+            return predecessor.apply(command, context).map(|()| None);
+        };
+        let Some((predecessor, types)) = self.predecessor.take() else {
+            return Ok(self.replica.apply(entry, place));
+        };
+        let founding = predecessor::founding(predecessor, command, &types)?;
+        self.has_converted = true;
+        Ok(self.replica.apply(&founding, place))
     }
 }
 
@@ -79,24 +153,22 @@ impl StateMachine for Adapter {
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
-        UniqueId::from("mosaik.machines")
+        self.signature
     }
 
-    fn apply(&mut self, entry: Raw, context: &dyn ApplyContext) {
-        self.apply_batch([entry], context);
+    fn apply(&mut self, command: Raw, context: &dyn ApplyContext) {
+        self.apply_batch([command], context);
     }
 
-    fn apply_batch(&mut self, entries: impl IntoIterator<Item = Raw>, context: &dyn ApplyContext) {
-        for Raw(entry) in entries {
-            let time = context
-                .committed_time()
-                .duration_since(SystemTime::UNIX_EPOCH);
-            let place = Place {
-                term: context.committed().term().as_u64(),
-                time_ms: time.map_or(0, millis),
-            };
-            if let Some(reply) = self.replica.apply(&entry, place) {
-                context.set_result(Local(Ok::<_, Error>(Finding::Reply(reply))));
+    fn apply_batch(&mut self, commands: impl IntoIterator<Item = Raw>, context: &dyn ApplyContext) {
+        for Raw(command) in commands {
+            if self.failure.is_some() {
+                break;
+            }
+            match self.run(&command, context) {
+                Ok(Some(reply)) => context.set_result(Local(Ok::<_, Error>(Finding::Reply(reply)))),
+                Ok(None) => {}
+                Err(why) => self.failure = Some(why),
             }
         }
         // Callers look at the status as soon as they have their results.
@@ -107,6 +179,8 @@ impl StateMachine for Adapter {
         let replica = &self.replica;
         Local(match question {
             Question::Nothing => Ok(Finding::Nothing),
+            // Earlier builds are still members, and could not decode an entry.
+            Question::Duties(..) if self.predecessor.is_some() => Ok(Finding::Nothing),
             Question::Query(query) => replica.query(&query).map(Finding::Answer),
             Question::Outputs(count) => replica.outputs(count).map(Finding::Page),
             Question::Duties(view, mut timers) => {
@@ -124,20 +198,39 @@ impl StateMachine for Adapter {
     }
 
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool> {
+        if let Some(why) = &self.failure {
+            return Err(io::Error::other(why.clone()));
+        }
+        if let Some((predecessor, _)) = &self.predecessor {
+            // The group asks only once whether it can be saved, and the machine can.
+            let cannot = || io::Error::other("the state can be saved once the group is a machine");
+            return predecessor.save(out)?.then_some(true).ok_or_else(cannot);
+        }
+        out.write_all(self.marker)?;
         self.replica.save(out).map(|()| true)
     }
 
     fn freeze(&self) -> Option<Self> {
         Some(Self {
             replica: self.replica.freeze()?,
-            status: self.status.clone(),
+            published: Published::default(),
+            predecessor: None,
+            failure: self.failure.clone(),
+            ..*self
         })
     }
 
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
         let mut snapshot = Vec::new();
         from.read_to_end(&mut snapshot)?;
-        self.replica.restore(&snapshot);
+        match (snapshot.strip_prefix(self.marker), &mut self.predecessor) {
+            (Some(snapshot), _) => {
+                self.predecessor = None;
+                self.replica.restore(snapshot);
+            }
+            (None, Some((predecessor, _))) => return predecessor.restore(&mut &snapshot[..]),
+            (None, None) => return Ok(false),
+        }
         self.publish();
         Ok(true)
     }
@@ -155,8 +248,8 @@ impl StateMachine for Adapter {
             // The job leaves its result in the replica, which the duties keep asking meanwhile.
             drop(spawn_blocking(job));
         }
-        let stopped = self.replica.stopped().cloned();
+        let stopped = self.replica.stopped().cloned().map(Halted::Machine);
         self.publish();
-        stopped.map_or(Ok(()), |why| Err(Halted::Machine(why)))
+        self.failure.clone().or(stopped).map_or(Ok(()), Err)
     }
 }

@@ -8,10 +8,11 @@ use {
         util::inspection::{node, report::Problem},
     },
     bytes::Bytes,
-    core::time::Duration,
+    core::{sync::atomic::AtomicU64, time::Duration},
     futures::FutureExt,
     mosaik_machines::{Boxed, Encoded, Entry, Leader, Reply, Status},
     mosaik_primitives::Digest,
+    std::sync::Arc,
     tokio::{sync::watch, time::sleep},
 };
 
@@ -19,6 +20,10 @@ use {
 pub(super) struct Host {
     pub(super) group: Group<Adapter>,
     pub(super) status: watch::Receiver<Status>,
+    /// The number of entries that the replica has applied.
+    pub(super) index: Arc<AtomicU64>,
+    /// What precedes every entry.
+    pub(super) marker: &'static [u8],
 }
 
 impl Host {
@@ -63,6 +68,21 @@ impl Host {
         }))
     }
 
+    /// Proposes a command of the group at once.
+    pub(super) fn execute(&self, command: Bytes) -> Boxed<Result<Reply, Error>> {
+        let (executed, host) = (self.group.execute_with_result(Raw(command)), self.clone());
+        Box::pin(executed.map(move |executed| match executed {
+            Ok(Some(Local(Ok(Finding::Reply(reply))))) => Ok(reply),
+            Ok(_) | Err(CommandError::NoResult(_)) => Err(Error::Unknown(
+                host.obstacle(&"the member has not applied the command itself"),
+            )),
+            Err(error) if error.is_surely_not_done() => {
+                Err(Error::Unavailable(host.obstacle(&error)))
+            }
+            Err(error) => Err(Error::Unknown(host.obstacle(&error))),
+        }))
+    }
+
     pub(super) fn raise(&self, kind: &str, is_error: bool, detail: String, remedy: &str) {
         self.group.shared().raise(Problem {
             is_error,
@@ -98,20 +118,10 @@ impl Leader for Host {
     }
 
     fn propose(&self, entry: &Entry) -> Boxed<Result<Reply, Error>> {
-        let (executed, host) = (
-            self.group.execute_with_result(Raw(entry.encode())),
-            self.clone(),
-        );
-        Box::pin(executed.map(move |executed| match executed {
-            Ok(Some(Local(Ok(Finding::Reply(reply))))) => Ok(reply),
-            Ok(_) | Err(CommandError::NoResult(_)) => Err(Error::Unknown(
-                host.obstacle(&"the member has not applied the command itself"),
-            )),
-            Err(error) if error.is_surely_not_done() => {
-                Err(Error::Unavailable(host.obstacle(&error)))
-            }
-            Err(error) => Err(Error::Unknown(host.obstacle(&error))),
-        }))
+        self.execute(match self.marker {
+            [] => entry.encode(),
+            marker => [marker, &entry.encode()].concat().into(),
+        })
     }
 
     fn query(&self, query: Encoded) -> Boxed<Result<Option<Bytes>, Error>> {

@@ -2,42 +2,33 @@
 //!
 //! The `adapter` is the group's state machine, and the `host` the handle through which everything
 //! else uses it. `service` answers clients. `duties` and `export` are the library's own tasks, and
-//! `leading` runs both `export` and the program's tasks while this member leads.
+//! `leading` runs both `export` and the program's tasks while this member leads. `running` starts all
+//! of them. A `predecessor` is the plain state machine that a group had before it became a machine.
 
 mod adapter;
 mod duties;
 mod export;
 mod host;
 mod leading;
+mod predecessor;
+mod running;
 pub(super) mod service;
 
 use {
-    super::{ClientOf, Config, Error, Machine, Term, client::Connection, raw::Raw, wire},
+    super::{ClientOf, Config, Error, Machine, Term, client::Connection},
     crate::{
-        functions::Handler,
-        groups::{GroupStatus, Halted, When},
+        groups::{GroupBuilder, GroupStatus, Halted, LogReplaySync, StateMachine, When},
         network::Network,
-        tickets::Policy,
-        topics::Topic,
-        util::{
-            impl_debug,
-            inspection::{node, report::MachineReport},
-        },
+        util::impl_debug,
     },
-    adapter::Adapter,
     core::{fmt::Display, ops::Deref},
     futures::TryFutureExt,
-    host::Host,
-    mosaik_machines::{Build, Leader, Replica, Status},
-    mosaik_primitives::{Digest, UniqueId},
-    parking_lot::Mutex,
-    service::Service,
+    mosaik_machines::{Build, Leader},
+    mosaik_primitives::{Datum, UniqueId},
+    predecessor::{Plain, Predecessor},
+    running::Running,
     std::sync::Arc,
-    tokio::sync::watch,
-    tokio_util::task::AbortOnDropHandle,
 };
-
-const MAX_CALLS: usize = 65_536;
 
 /// A replica of a machine on this node, which also serves the machine's clients. It dereferences to
 /// a [`Client`](super::Client), for this node's own commands and queries.
@@ -57,13 +48,6 @@ pub struct Member<M: Machine> {
 }
 
 impl_debug! { [M: Machine] Member<M> { name: .client.name(), .. } }
-
-/// The part of a member that does not depend on the machine's types.
-struct Running {
-    service: Arc<Service>,
-    tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
-    _handler: Handler<Raw, Raw, ()>,
-}
 
 impl<M: Machine> Deref for Member<M> {
     type Target = ClientOf<M>;
@@ -85,7 +69,55 @@ impl<M: Machine> Member<M> {
 
     /// Like [`new`](Self::new), with settings.
     pub fn with_config(network: &Network, name: &str, config: &Config) -> Result<Self, Error> {
-        let running = Running::start(network, name, config, Build::of::<M>()?)?;
+        let key = UniqueId::hash(b"mosaik.machines").derive(name);
+        Self::start(network, name, config, network.groups().with_key(key), None)
+    }
+
+    /// Opens an existing group of the state machine `S`, which is to become this machine in place.
+    ///
+    /// `group` must have the group's key, settings and ticket rules, so that its id stays. The member
+    /// replicates `S`, which `make` creates, and serves nothing until [`convert`](Self::convert) has been
+    /// called. Until then, members with the earlier program keep working, and each node can go back to
+    /// it. Later builds must open the machine in the same way.
+    ///
+    /// # Errors
+    /// Fails as [`new`](Self::new) does.
+    pub fn continuing<S: StateMachine<StateSync = LogReplaySync<S>>>(
+        network: &Network,
+        name: &str,
+        config: &Config,
+        group: GroupBuilder<'_>,
+        make: impl Fn() -> S + Send + Sync + 'static,
+        convert: fn(S) -> M,
+    ) -> Result<Self, Error> {
+        let make = move || -> Box<dyn Predecessor> {
+            let machine = make();
+            Box::new(Plain { machine, convert })
+        };
+        let group = group.with_commands(S::Command::positional_shape);
+        Self::start(network, name, config, group, Some(Box::new(make)))
+    }
+
+    /// Makes the group of a [`continuing`](Self::continuing) member a machine, whose state every member
+    /// converts from its own at one position of the log. Succeeds if the group is a machine already.
+    ///
+    /// **This cannot be undone**, and the earlier program stops from then on.
+    ///
+    /// # Errors
+    /// Fails at once with [`Error::VotersLackVersion`] unless every voter is connected and has opened
+    /// the machine, and with [`Error::Invalid`] on servers below feature level 2.
+    pub async fn convert(&self) -> Result<(), Error> {
+        self.running.convert().await
+    }
+
+    fn start(
+        network: &Network,
+        name: &str,
+        config: &Config,
+        group: GroupBuilder<'_>,
+        predecessor: Option<predecessor::Make>,
+    ) -> Result<Self, Error> {
+        let running = Running::start(network, name, config, Build::of::<M>()?, group, predecessor)?;
         let connection = Connection::new(network, name, config, Arc::downgrade(&running.service));
         Ok(Self {
             client: ClientOf::<M>::over(connection),
@@ -149,154 +181,4 @@ impl<M: Machine> Member<M> {
     pub fn when(&self) -> &When {
         self.running.service.host.group.when()
     }
-}
-
-impl Running {
-    fn start(network: &Network, name: &str, config: &Config, build: Build) -> Result<Self, Error> {
-        wire::check(name)?;
-        let (discovery, keeper) = (network.discovery(), network.keeper());
-        if keeper.is_none() && (network.groups().has_role() || discovery.access().is_some()) {
-            return Err(Error::Invalid(
-                "a client of servers cannot be a member of a machine; give the node a server's role, or open a client".to_owned(),
-            ));
-        }
-        let timings = config.timings()?;
-        // The handler comes first, so that a second member of this name never joins the group.
-        let serving = Arc::new(std::sync::OnceLock::new());
-        let handler = serve(network, name, Arc::clone(&serving))?;
-
-        let (sender, status) = watch::channel(Status::default());
-        let (member, label) = (
-            node(&discovery.links().local_id()),
-            discovery.links().probes().name().to_owned(),
-        );
-        let (own, overruled) = (build.clone(), config.overruled);
-        let adapter = move || {
-            let process =
-                u64::from_le_bytes(*Digest::random().as_bytes().first_chunk().expect("32 bytes"));
-            Adapter {
-                replica: Replica::new(own.clone(), member, process, &label).overruling(overruled),
-                status: sender.clone(),
-            }
-        };
-        // Only servers may be members of their machines, because a member can propose any entry.
-        let mut gate = config.validators.clone();
-        gate.extend(keeper.iter().flat_map(|keeper| keeper.rules.clone()));
-        let group = network
-            .groups()
-            .with_key(UniqueId::hash(b"mosaik.machines").derive(name))
-            .with_name(name)
-            .with_timings(timings)
-            .with_state_machine_fn(adapter)
-            .join_gated(&gate);
-        let (shown, oldest, newest) = (status.clone(), build.oldest, build.types.version());
-        group.describe_with(move |report| {
-            let status = shown.borrow();
-            report.machine = Some(MachineReport {
-                active: status.versions.last().map_or(0, super::Types::version),
-                oldest,
-                newest,
-                outputs: status.outputs,
-                unstored_outputs: if status.has_topic {
-                    status.held_outputs
-                } else {
-                    0
-                },
-            });
-        });
-
-        let host = Host { group, status };
-        let service = Arc::new(Service {
-            host: host.clone(),
-            build,
-            discovery: discovery.clone(),
-            functions: network.functions().clone(),
-            keeper: keeper.map(Arc::downgrade),
-            target: service::target(name),
-            clients: Policy::new(
-                network.network_id(),
-                "a machine's clients",
-                |_| true,
-                &config.validators,
-            ),
-        });
-        serving.get_or_init(|| Arc::downgrade(&service));
-        let running = Self {
-            service,
-            tasks: Mutex::default(),
-            _handler: handler,
-        };
-        running.spawn(duties::propose(host.clone(), keeper.is_some()));
-        running.spawn(duties::compact(host.clone(), network.groups().clone()));
-        running.spawn(duties::report_disputes(host.clone()));
-        if keeper.is_some() {
-            let topic = Topic::with_config(network, &wire::topic(name), config.of_topic());
-            running.lead(export::task(host.clone(), topic));
-            running.spawn(export::withdraw_problem(host));
-        }
-        Ok(running)
-    }
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let task = self.service.discovery.tasks().spawn_owned(task);
-        self.tasks.lock().push(task);
-    }
-
-    fn lead(&self, task: leading::Task) {
-        self.spawn(leading::run(self.service.host.clone(), task));
-    }
-
-    #[mosaik_macros::precompiled]
-    async fn online(&self) -> Result<(), Halted> {
-        let host = &self.service.host;
-        let mut status = host.status.clone();
-        let serving = async {
-            if status
-                .wait_for(|status| status.serving().is_ok())
-                .await
-                .is_err()
-            {
-                core::future::pending::<()>().await;
-            }
-            host.group.when().online().await;
-        };
-        tokio::select! {
-            biased;
-            why = self.stopped() => Err(why),
-            () = serving => Ok(()),
-        }
-    }
-
-    #[mosaik_macros::precompiled]
-    async fn stopped(&self) -> Halted {
-        let group = &self.service.host.group;
-        group.ended().await;
-        let closed = || Halted::Other("the network is closed".into());
-        group.status().halted.unwrap_or_else(closed)
-    }
-}
-
-fn serve(
-    network: &Network,
-    name: &str,
-    service: Arc<std::sync::OnceLock<std::sync::Weak<Service>>>,
-) -> Result<Handler<Raw, Raw, ()>, Error> {
-    let handler = network.functions().handler();
-    let handler = handler
-        .with_function_id(wire::function(name))
-        .with_max_concurrent(MAX_CALLS);
-    let served = handler.serve(move |call: Raw, context| {
-        let service = service.get().and_then(std::sync::Weak::upgrade);
-        async move {
-            let response = async {
-                let service = service
-                    .ok_or_else(|| Error::Unavailable("the member is not running".to_owned()))?;
-                let response =
-                    service.reply(wire::decode_call(&call)?, Some(context.caller_info()));
-                Ok::<_, Error>(response.await?)
-            };
-            Ok(wire::encode(&response.await))
-        }
-    });
-    served.map_err(|_| Error::Invalid(format!("this node already has a member of {name:?}")))
 }

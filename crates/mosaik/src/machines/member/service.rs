@@ -19,7 +19,7 @@ use {
         tickets::{Denial, Policy},
         util::inspection::node,
     },
-    core::time::Duration,
+    core::{sync::atomic::Ordering, time::Duration},
     mosaik_machines::{Batch, Build, Encoded, Entry, Leader, Order, Origin, Refused, Reply},
     mosaik_primitives::Digest,
     mosaik_state::{
@@ -159,8 +159,10 @@ impl Service {
             request: Some(call.request),
         };
         let (history, answer) = admit(&mut incoming, call.history).await?;
-        let group = &self.host.group;
-        let (leader, index) = (group.leader(), group.committed().as_u64());
+        let (leader, index) = (
+            self.host.group.leader(),
+            self.host.index.load(Ordering::Relaxed),
+        );
         let status = self.host.status.borrow();
         let is_other = |encoded: &Encoded| Some(encoded.types) != call.types;
         let has_other_versions = status.versions.last().map(Types::id) != call.types

@@ -116,6 +116,7 @@ pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> 
         is_missing: is_missing(member) && (member.standing == "voter" || group.role == "leader"),
     });
     GroupReport {
+        machine: None,
         group: subject.clone(),
         kind: kind.to_owned(),
         key_type: String::new(),

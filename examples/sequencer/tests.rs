@@ -1,0 +1,1 @@
+//! Runs the chain under faults, in virtual time.
