@@ -39,12 +39,15 @@ async fn node<const VERSION: u32>(network: &Network) -> Outcome {
     let member = Member::<Chain<VERSION>>::with_config(network, "l2", &L2::config())?;
     member.while_leading(seal);
     let is_server = std::env::var_os("MOSAIK_ROLE").is_some();
+    let stopping = async {
+        mosaik::shutdown_signal().await;
+        Server::hand_over(network).await;
+    };
     tokio::select! {
-        why = member.stopped() => return Err(why.into()),
-        Err(error) = Server::new().run(network), if is_server => return Err(error.into()),
-        _ = mosaik::shutdown_signal() => Server::hand_over(network).await,
+        why = member.stopped() => Err(why.into()),
+        Err(error) = Server::new().run(network), if is_server => Err(error.into()),
+        () = stopping => Ok(()),
     }
-    Ok(())
 }
 
 async fn send(network: &Network, from: &str, to: &str, amount: u64) -> Outcome {

@@ -25,6 +25,7 @@ mod has_run;
 mod inspection;
 mod keepers;
 mod locations;
+mod machines;
 mod networks;
 mod node;
 #[cfg(target_os = "linux")]

@@ -95,7 +95,7 @@ impl<O: Datum> Outputs<O> {
                         return output.map_err(Error::Unreadable);
                     }
                     let Some(page) = self.connection.outputs(self.position.count()).await? else {
-                        self.source = self.open_topic(None);
+                        self.source = self.open_topic();
                         continue;
                     };
                     // A type that can decode none of the outputs must not skip them one by one.
@@ -121,11 +121,11 @@ impl<O: Datum> Outputs<O> {
         }
     }
 
-    fn open_topic(&self, start: Option<Start>) -> Source<O> {
-        let start = start.unwrap_or(match self.position.offset() {
+    fn open_topic(&self) -> Source<O> {
+        let start = match self.position.offset() {
             0 => Start::First,
             offset => Start::Offset(offset),
-        });
+        };
         Source::Topic(Box::new(self.topic.reader(start)), None)
     }
 
@@ -138,7 +138,7 @@ impl<O: Datum> Outputs<O> {
             // The topic has gone back, and so may the machine have.
             Err(topics::Error::Gap { first: next, .. } | topics::Error::Ahead { next, .. }) => {
                 self.position = Position::default().with_offset(next);
-                self.source = self.open_topic(None);
+                self.source = self.open_topic();
                 return Err(Error::Gap);
             }
             Err(error) => return Err(from_topic(error)),
@@ -148,18 +148,20 @@ impl<O: Datum> Outputs<O> {
             return Ok(None);
         };
         let after = Position::after(&link, item.offset() + 1);
+        // After the topic has gone back, the position has only an offset, and its gap has been reported.
+        let is_unchained = self.position.count() == 0 && self.position.offset() > 0;
         match self.position.succession(&link) {
             Succession::Seen => Ok(None),
-            Succession::Follows => {
-                self.position = after;
-                Ok(Some(item.into_value()))
-            }
-            Succession::Gap => {
+            Succession::Gap if !is_unchained => {
                 self.position = Position::before(&link, item.offset());
                 if let Source::Topic(_, held) = &mut self.source {
                     *held = Some((after, item.into_value()));
                 }
                 Err(Error::Gap)
+            }
+            Succession::Follows | Succession::Gap => {
+                self.position = after;
+                Ok(Some(item.into_value()))
             }
         }
     }

@@ -19,7 +19,7 @@ use {
     crate::{
         groups::{GroupBuilder, GroupStatus, Halted, LogReplaySync, StateMachine, When},
         network::Network,
-        util::impl_debug,
+        util::{PeerId, impl_debug},
     },
     core::{fmt::Display, ops::Deref},
     futures::TryFutureExt,
@@ -175,6 +175,11 @@ impl<M: Machine> Member<M> {
     /// Returns this member's view of the machine's group.
     pub fn status(&self) -> GroupStatus {
         self.running.service.host.group.status()
+    }
+
+    /// Hands leadership over, as [`Group::transfer_leadership`](crate::Group::transfer_leadership) does.
+    pub fn transfer_leadership(&self, peer: Option<PeerId>) {
+        self.running.service.host.group.transfer_leadership(peer);
     }
 
     /// Returns futures that wait for a condition of the machine's group.

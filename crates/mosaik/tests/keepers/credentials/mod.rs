@@ -1,6 +1,7 @@
 //! Credentials and grants. `rights` has the table of all operations.
 
 mod files;
+mod machines;
 mod names;
 mod rights;
 mod tenants;
