@@ -47,7 +47,7 @@ pub(crate) struct PubArgs {
     #[arg(long, value_name = "PATH")]
     key_field: Option<String>,
     /// The id of the one ITEM. An item whose id is among the topic's last 100,000 is not stored again.
-    #[arg(long, conflicts_with = "id_field", value_parser = crate::names::parse)]
+    #[arg(long, conflicts_with = "id_field", value_parser = crate::names::parse_id)]
     id: Option<String>,
     /// Take each item's id from this field, or with `.`, from the whole item.
     #[arg(long, value_name = "PATH")]

@@ -59,7 +59,7 @@ pub(crate) struct CancelArgs {
     #[command(flatten)]
     target: Target,
     /// The ids with which the items were published.
-    #[arg(value_name = "ID", required = true, value_parser = names::parse)]
+    #[arg(value_name = "ID", required = true, value_parser = names::parse_id)]
     ids: Vec<String>,
 }
 
