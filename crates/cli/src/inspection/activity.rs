@@ -2,7 +2,7 @@
 
 use {
     super::{
-        overview::{Flow, Function, Group, Locks, Member, Stream},
+        overview::{Flow, Function, Group, Locks, Member, Stream, Versions},
         roster::{Roster, clean_name, natural},
     },
     mosaik::{
@@ -271,11 +271,13 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
         let lag = |own: &GroupReport| view.committed.saturating_sub(own.applied);
         let mut members = Vec::new();
         for member in &view.members {
+            let own = applied.remove(&member.node);
             members.push(Member {
                 node: roster.node(&member.node),
                 standing: clean_name(&member.standing),
                 is_missing: member.is_missing,
-                lag: applied.remove(&member.node).map(lag),
+                lag: own.map(lag),
+                versions: own.and_then(versions),
             });
         }
         members.extend(applied.into_iter().map(|(node, own)| {
@@ -289,6 +291,7 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
                 .to_owned(),
                 is_missing: false,
                 lag: Some(lag(own)),
+                versions: versions(own),
             }
         }));
         members.sort_by_cached_key(|it| (it.standing != "voter", natural(&it.node)));
@@ -298,11 +301,17 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
             .filter(|it| it.queue.is_some() || it.locks.is_some())
             .max_by_key(|it| rank(it));
         let kinds = parts.iter().map(|part| &part.now[0].kind);
+        let machines = parts.iter().filter_map(|it| it.now[0].machine.as_ref());
+        let version = machines.map(|it| it.active).max();
         Some(Group {
             name: roster.subject(&view.group),
             id: view.group.id.to_string(),
             network: roster.subject(&part.report.network),
-            kind: clean_name(kinds.max_by_key(|kind| kind.len())?),
+            kind: match version {
+                Some(_) => "machine".to_owned(),
+                None => clean_name(kinds.max_by_key(|kind| kind.len())?),
+            },
+            version: version.filter(|it| *it > 0),
             leader: view.leader.as_ref().map(|leader| roster.node(leader)),
             voters: members.iter().filter(|it| it.standing == "voter").count(),
             can_lose: view.can_lose.filter(|_| view.leader.is_some()),
@@ -338,6 +347,13 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
     }
     groups.sort_by(|a, b| (&a.network, &a.name).cmp(&(&b.network, &b.name)));
     groups
+}
+
+fn versions(own: &GroupReport) -> Option<Versions> {
+    own.machine.as_ref().map(|it| Versions {
+        oldest: it.oldest,
+        newest: it.newest,
+    })
 }
 
 /// Quotes a name for a POSIX shell, unless it needs no quotes.

@@ -209,8 +209,11 @@ pub(crate) struct Group {
     /// The id that `mosaik group` takes.
     pub(crate) id: String,
     pub(crate) network: String,
-    /// `group`, or the kind of collection, such as `map`.
+    /// `group`, `machine`, or the kind of collection, such as `map`.
     pub(crate) kind: String,
+    /// A machine's active version, once it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) version: Option<u32>,
     pub(crate) leader: Option<String>,
     pub(crate) voters: usize,
     /// How many more voters may fail. `None` without a leader.
@@ -246,6 +249,16 @@ pub(crate) struct Member {
     pub(crate) is_missing: bool,
     /// The committed commands that the member has not applied. `None` if it is not inspected.
     pub(crate) lag: Option<u64>,
+    /// `None` unless this is an inspected member of a machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) versions: Option<Versions>,
+}
+
+/// The versions of a machine that a member's build can run.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(crate) struct Versions {
+    pub(crate) oldest: u32,
+    pub(crate) newest: u32,
 }
 
 /// A ticket that a node presents.

@@ -75,6 +75,7 @@ pub(crate) fn overview(count: usize) -> Overview {
         standing: "voter".into(),
         is_missing: at > 1,
         lag: (at == 1).then_some(0),
+        versions: None,
     };
     Overview {
         time_ms: 45_296_000,
@@ -117,6 +118,7 @@ pub(crate) fn overview(count: usize) -> Overview {
             id: "ab".repeat(32),
             network: "plant".into(),
             kind: "map".into(),
+            version: None,
             leader: None,
             voters: 3,
             can_lose: None,

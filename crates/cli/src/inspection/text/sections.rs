@@ -200,6 +200,10 @@ fn groups(overview: &Overview) -> Table {
         .text("GROUP", |g| subject(overview, &g.name))
         .text("NETWORK", |g| network(overview, &g.network))
         .text("KIND", |g| &g.kind)
+        .number("VERSION", |g| {
+            g.version.map(|it| it.to_string()).unwrap_or_default()
+        })
+        .prose("UPGRADE", |g| upgrade(g).unwrap_or_default())
         .text("LEADER", |g| {
             g.leader.as_ref().map_or_else(|| "none".red(), Span::raw)
         })
@@ -240,6 +244,16 @@ fn groups(overview: &Overview) -> Table {
         .detail("FULL ID", |g| &g.id)
         .detail("SEE", |g| g.pending.get("").map_or("", String::as_str))
         .build()
+}
+
+/// Says how many voters can run a machine's newest version, unless that is active.
+fn upgrade(group: &Group) -> Option<String> {
+    let builds = group.members.iter().filter_map(|it| it.versions);
+    let newest = builds.map(|it| it.newest).max()?;
+    let voters = group.members.iter().filter(|it| it.standing == "voter");
+    let ready = voters.filter(|it| it.versions.is_some_and(|it| it.newest == newest));
+    (newest > group.version?)
+        .then(|| format!("{} of {} can run {newest}", ready.count(), group.voters))
 }
 
 /// Returns an empty cell for other groups, so that the column is omitted if there is no queue.
@@ -386,6 +400,11 @@ pub(crate) fn members(groups: &[Group]) -> Table {
             _ => "present".into(),
         })
         .number("LAG", |(_, m)| known(m.lag, units::count))
+        .text("VERSIONS", |(group, m)| match m.versions {
+            Some(it) => format!("{}-{}", it.oldest, it.newest),
+            None if group.version.is_some() => UNKNOWN.to_owned(),
+            None => String::new(),
+        })
         .build()
 }
 

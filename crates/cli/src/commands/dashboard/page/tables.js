@@ -193,21 +193,24 @@ function groups(view) {
   const leader = ({ leader }) =>
     leader === null ? badge("error", "none") : nodeButton(view, leader);
   /** @param {Member} member */
-  const member = ({ node, standing, is_missing, lag }) => {
+  const member = ({ node, standing, is_missing, lag, versions }) => {
     const notes = [
       standing === "voter" ? "" : standing,
       is_missing ? "missing" : lag ? `${count(lag)} behind` : "",
+      versions ? `versions ${versions.oldest}-${versions.newest}` : "",
     ].filter(Boolean);
     const button = nodeButton(view, node, is_missing ? "error" : "");
     return h("span", { key: node }, button, notes.length > 0 ? small(notes.join(", ")) : null);
   };
+  /** @param {Group} group */
+  const kind = ({ kind, version }) => (version ? `${kind}, version ${version}` : kind);
   return table(view, {
     title: "Groups",
     rows: view.overview.groups,
     key: (group) => `${group.network} ${group.id}`,
     nodes: (group) => group.members.map(({ node }) => node),
     columns: [
-      ["Group", (group) => subject(view, group, `${group.kind} · ${group.id.slice(0, 10)}`)],
+      ["Group", (group) => subject(view, group, `${kind(group)} · ${group.id.slice(0, 10)}`)],
       ["Leader", leader],
       ["Members", (group, key) => list(view, key, group.members, member)],
       ["Voters", (group) => count(group.voters), "number"],

@@ -110,6 +110,7 @@ export interface Group {
   id: string;
   network: string;
   kind: string;
+  version?: number;
   leader: string | null;
   voters: number;
   can_lose: number | null;
@@ -151,6 +152,7 @@ export interface Member {
   standing: string;
   is_missing: boolean;
   lag: number | null;
+  versions?: { oldest: number; newest: number };
 }
 
 export interface Ticket {
