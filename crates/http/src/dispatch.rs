@@ -219,7 +219,7 @@ async fn answer(
         outcome = (route.handler)(&request).await;
     }
     let json = |text: String| {
-        let has_run = Some(route.method != Method::GET);
+        let has_run = Some(!route.is_read());
         let held = caller
             .share()
             .hold(text)

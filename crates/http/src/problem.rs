@@ -8,7 +8,7 @@ use {
         dynamic::Value,
         functions::CallError,
         gateway::{Rejection, is_denial},
-        keepers, topics,
+        keepers, machines, topics,
     },
 };
 
@@ -98,6 +98,11 @@ impl Problem {
         }
     }
 
+    /// Converts the error of a request that changes no machine.
+    pub(crate) fn of_read(error: machines::Error) -> Self {
+        Self::from(error).after_running(Some(false))
+    }
+
     pub(crate) fn with(mut self, name: &'static str, value: Value) -> Self {
         self.extension = Some((name, Box::new(value)));
         self
@@ -165,6 +170,25 @@ impl From<topics::Error> for Problem {
             Error::Unreadable { .. } => Kind::Unreadable,
             Error::Gap { .. } => Kind::Gap,
             Error::Stale => Kind::Lost,
+            _ => Kind::Conflict,
+        };
+        kind.because(&error).after_running(error.has_run())
+    }
+}
+
+impl From<machines::Error> for Problem {
+    fn from(error: machines::Error) -> Self {
+        use machines::Error;
+        let kind = match &error {
+            Error::Unavailable(_) => Kind::Unavailable,
+            Error::Unknown(_) | Error::Closed => Kind::Unknown,
+            Error::NotAllowed(_) => Kind::Denied,
+            Error::WrongType(_) | Error::NotInVersion { .. } => Kind::Misfit,
+            Error::TooLarge { .. } => Kind::TooLarge,
+            Error::Overloaded => Kind::TooMany,
+            Error::OutboxFull => Kind::Full,
+            Error::IdInUse => Kind::KeyReused,
+            Error::Unreadable(_) => Kind::Unreadable,
             _ => Kind::Conflict,
         };
         kind.because(&error).after_running(error.has_run())

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        api::{functions, leases, locks, maps, queues, topics},
+        api::{functions, leases, locks, machines, maps, queues, topics},
         dispatch::Reply,
         json::MAX_SAFE,
         openapi,
@@ -193,6 +193,9 @@ pub(crate) enum Body {
     QueueJob,
     Lock,
     Answer,
+    Outcome,
+    Query,
+    Version,
     Lease,
     Failure,
     Rejection,
@@ -217,9 +220,13 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// A function without arguments takes `null`, which a caller should not have to send.
+    /// A function or a query without arguments takes `null`, which a caller should not have to send.
     pub(crate) fn may_lack_body(&self) -> bool {
         self.success.0 == Some(Body::Answer)
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        self.method == Method::GET || self.body == Some(Body::Query)
     }
 }
 
@@ -295,6 +302,13 @@ pub(crate) static ROUTES: &[Route] = routes! {
 
     POST "/functions/{name}/calls" "call" "Calls a function."
         [TIMEOUT, REQUIRE_SERVICE, IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Answer), functions::call;
+
+    GET "/machines/{name}" "getMachine" "Returns a machine's active version, with its types as text."
+        [] None => json(Body::Version), machines::describe;
+    POST "/machines/{name}/commands" "execute" "Executes a command, and returns its outcome."
+        [IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Outcome), machines::execute;
+    POST "/machines/{name}/queries" "query" "Answers a query."
+        [] Some(Body::Query) => json(Body::Answer), machines::query;
 
     GET "/openapi.json" "describe" "Describes the routes, and the caller's objects with their types."
         [NAMES] None => json(Body::Document), openapi::document;

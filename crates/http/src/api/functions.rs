@@ -30,6 +30,18 @@ pub(crate) struct Function {
     pub(crate) shapes: Shapes,
     /// The name that the handler was given, or the id in hex.
     pub(crate) name: String,
+    is_internal: bool,
+}
+
+impl Function {
+    pub(crate) fn callable(self) -> Result<Self, Problem> {
+        if self.shapes.is_streaming || self.is_internal {
+            return Err(Kind::Conflict.because(
+                "the HTTP API calls no function that is internal, or that answers with a stream",
+            ));
+        }
+        Ok(self)
+    }
 }
 
 /// Returns the ids of the functions that other nodes of these services serve.
@@ -41,6 +53,12 @@ pub(crate) fn offered(context: &Context, services: &Services) -> BTreeSet<Digest
         .flat_map(PeerEntry::functions)
         .copied()
         .collect()
+}
+
+/// Returns whether any other node serves a function with this name and without ticket rules.
+pub(crate) fn is_offered(context: &Context, name: &str) -> bool {
+    let caller = builder(context, name.into(), &Services::Any, 0).build();
+    offered(context, &Services::Any).contains(caller.function_id())
 }
 
 /// Ticket rules are part of a function's id. The first variant has none. The others have one of the gateway's
@@ -86,11 +104,6 @@ pub(crate) async fn open(
         )));
     };
     let (shapes, name) = asking.describe(DESCRIBE_TIMEOUT).await?.unwrap_or_default();
-    if shapes.is_streaming || name.starts_with(INTERNAL) {
-        return Err(Kind::Conflict.because(
-            "the HTTP API calls no function that is internal, or that answers with a stream",
-        ));
-    }
     // Without their shapes, answers and errors keep the fields that a newer handler has added.
     let mut sent = Shapes::default();
     sent.request.clone_from(&shapes.request);
@@ -99,6 +112,7 @@ pub(crate) async fn open(
             .with_shapes(sent)
             .build(),
         shapes,
+        is_internal: name.starts_with(INTERNAL),
         name: if Digest::from(&*name) == id {
             name
         } else {
@@ -118,7 +132,9 @@ pub(crate) async fn call(request: &Request) -> Result<Reply, Problem> {
     names.push(name);
     let opening = async {
         Ok((
-            Box::pin(open(context, name.as_str().into(), &services)).await?,
+            Box::pin(open(context, name.as_str().into(), &services))
+                .await?
+                .callable()?,
             false,
         ))
     };

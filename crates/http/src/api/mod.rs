@@ -3,6 +3,7 @@
 pub(crate) mod functions;
 pub(crate) mod leases;
 pub(crate) mod locks;
+pub(crate) mod machines;
 pub(crate) mod maps;
 pub(crate) mod queues;
 pub(crate) mod topics;

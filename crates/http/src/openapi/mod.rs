@@ -5,7 +5,11 @@ mod schemas;
 
 use {
     crate::{
-        api::{functions, maps, queues, topics},
+        api::{
+            functions,
+            machines::{FUNCTION_PREFIX, Machine},
+            maps, queues, topics,
+        },
         caller::Context,
         dispatch::Reply,
         objects::{self, Shapes},
@@ -37,7 +41,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 /// A document takes far more memory than its text, so only a few are built at a time.
 static TURNS: Semaphore = Semaphore::const_new(2);
 
-const ABOUT: &str = "Maps, topics, queues, locks and functions of a mosaik network. \
+const ABOUT: &str = "Maps, topics, queues, locks, functions and machines of a mosaik network. \
     Percent-encode names and keys, and put `;` before one that is empty, `.` or `..`. \
     Tickets for an object's own rules go into the header `Mosaik-Ticket`.";
 
@@ -51,6 +55,8 @@ struct Described {
     value: Option<Arc<Shape>>,
     answer: Option<Arc<Shape>>,
     error: Option<Arc<Shape>>,
+    outcome: Option<Arc<Shape>>,
+    query: Option<Arc<Shape>>,
 }
 
 fn root(kind: &str) -> Option<&'static str> {
@@ -96,11 +102,29 @@ async fn stored(context: &Context, namesakes: &[Object]) -> Result<Described, Pr
     })
 }
 
+async fn machine(context: &Context, name: &str) -> Result<Described, Problem> {
+    let types = Machine::open(context, name).await?.known();
+    Ok(Described {
+        root: "machines",
+        name: name.to_owned(),
+        value: Some(Arc::clone(types.command())),
+        outcome: Some(Arc::clone(types.outcome())),
+        query: Some(Arc::clone(types.query())),
+        answer: Some(Arc::clone(types.answer())),
+        ..Described::default()
+    })
+}
+
+/// Describes a function, or the machine that it serves.
 async fn function(context: &Context, id: Digest) -> Result<Described, Problem> {
     // A handler that has just stopped is still in the catalog.
     let function = functions::open(context, id, &Services::of_gateway(context))
         .await
         .map_err(|it| Kind::NotFound.because(it.detail))?;
+    if let Some(name) = function.name.strip_prefix(FUNCTION_PREFIX) {
+        return machine(context, name).await;
+    }
+    let function = function.callable()?;
     Ok(Described {
         root: "functions",
         name: function.name,
@@ -206,6 +230,8 @@ impl Described {
             value: schema(&self.value, "Value"),
             answer: schema(&self.answer, "Answer"),
             error: schema(&self.error, "Error"),
+            outcome: schema(&self.outcome, "Outcome"),
+            query: schema(&self.query, "Query"),
         }
     }
 

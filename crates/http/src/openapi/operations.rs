@@ -17,10 +17,12 @@ pub(super) struct Types {
     pub(super) key_text: Value,
     pub(super) has_text_keys: bool,
     pub(super) priority: Value,
-    /// A value, an item, or a function's argument.
+    /// A value, an item, a command, or a function's argument.
     pub(super) value: Value,
     pub(super) answer: Value,
     pub(super) error: Value,
+    pub(super) outcome: Value,
+    pub(super) query: Value,
 }
 
 impl Default for Types {
@@ -33,6 +35,8 @@ impl Default for Types {
             value: json!({}),
             answer: json!({}),
             error: json!({}),
+            outcome: json!({}),
+            query: json!({}),
         }
     }
 }
@@ -178,6 +182,13 @@ impl Types {
         match body {
             Body::Value => value.1,
             Body::Answer => self.answer.clone(),
+            Body::Outcome => self.outcome.clone(),
+            Body::Query => self.query.clone(),
+            Body::Version => {
+                let shapes = ["command", "outcome", "query", "answer", "output"];
+                let shapes = shapes.map(|role| (role, simple("string")));
+                record([("version", simple("integer"))].into_iter().chain(shapes))
+            }
             Body::Entries => record([
                 self.entries(),
                 ("next", json!({ "type": ["string", "null"] })),
@@ -328,8 +339,9 @@ impl Types {
             "responses": responses,
         });
         if let Some(body) = route.body {
+            let schema = self.body(body);
             let is_required =
-                !route.may_lack_body() || self.value != json!({}) && self.value != simple("null");
+                !route.may_lack_body() || schema != json!({}) && schema != simple("null");
             operation["requestBody"] = json!({ "required": is_required, "content": json(body) });
         }
         operation
