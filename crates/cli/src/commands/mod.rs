@@ -19,6 +19,7 @@ pub(crate) mod id;
 pub(crate) mod inspect;
 pub(crate) mod keeper;
 pub(crate) mod lock;
+pub(crate) mod machine;
 pub(crate) mod map;
 pub(crate) mod objects;
 pub(crate) mod peers;
@@ -118,10 +119,13 @@ pub(crate) enum Command {
     /// Publish, replay and work on durable streams that the servers keep.
     #[command(subcommand, after_help = topic::HELP)]
     Topic(topic::TopicCommand),
+    /// Execute commands and queries on a program's machine, and activate its versions.
+    #[command(subcommand, after_help = machine::HELP)]
+    Machine(machine::MachineCommand),
     /// Keep every collection, lock and topic that clients open, until interrupted.
     #[command(after_help = server::HELP)]
     Server(server::ServerArgs),
-    /// Serve maps, topics, queues, locks and functions over HTTP, until interrupted.
+    /// Serve maps, topics, queues, locks, functions and machines over HTTP, until interrupted.
     #[command(after_help = gateway::HELP)]
     Gateway(gateway::GatewayArgs),
     /// List, add, replace and retire the keepers of all groups.
@@ -233,6 +237,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Lock(args) => Box::pin(lock::run(args)).await,
         Command::Queue(args) => Box::pin(queue::run(args)).await,
         Command::Topic(command) => Box::pin(topic::run(command)).await,
+        Command::Machine(command) => Box::pin(machine::run(command)).await,
         Command::Server(args) => Box::pin(server::run(args)).await,
         Command::Gateway(args) => Box::pin(gateway::run(args)).await,
         Command::Keeper(args) => Box::pin(keeper::run(args)).await,

@@ -73,17 +73,17 @@ pub(crate) enum TopicCommand {
 }
 
 #[derive(Debug, Args)]
-struct Client {
+pub(super) struct Client {
     #[command(flatten)]
     network: NetworkArgs,
     #[command(flatten)]
-    timeout: TimeoutArgs,
+    pub(super) timeout: TimeoutArgs,
     #[command(flatten)]
     role: RoleArgs,
 }
 
 impl Client {
-    async fn run(
+    pub(super) async fn run(
         &self,
         work: impl AsyncFnOnce(&Network) -> Result<(), Failure>,
     ) -> Result<(), Failure> {

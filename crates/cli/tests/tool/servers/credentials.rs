@@ -71,10 +71,11 @@ const ROWS: [(&str, &str, &str); 47] = [
     ("credentials revoke", "ffffffffffffffff", ""),
 ];
 
-/// The commands that use no object of the servers, and the listings, which are checked by their output.
+/// The commands that use no object of the servers, and the listings, which are checked by their output. A machine needs a
+/// server that has its member, so `http/machines.rs` has those rows.
 const OTHERS: &str = "demo, pub, sub, call, serve, inspect, top, dashboard, peers, deployments, doctor, dht, beacon, relay, server, gateway, keeper, group, \
     attest, backup, zone, id, ticket, completions, map keep, map leave, queue keep, queue leave, credentials init, credentials issue, \
-    credentials inspect, credentials rotate, credentials ticket, credentials token, grants, topic list";
+    credentials inspect, credentials rotate, credentials ticket, credentials token, grants, topic list, machine";
 
 /// The commands that need a replica, which a node without the file does not get.
 const REPLICATING: [&str; 10] = [

@@ -16,6 +16,8 @@ use {
 
 const WORK: &str = "work manage";
 const CALLERS: &str = "write";
+/// The document, which is checked by its content, and the routes whose rows are in `machines.rs`.
+const OTHERS: [&str; 4] = ["describe", "getMachine", "execute", "query"];
 
 /// Each route as the document has it, a request in which `@` is the service's name, and the services that may send it.
 /// A body that is itself a request stands for the lease that an admin gets with it.
@@ -152,7 +154,7 @@ fn every_route_takes_the_callers_right_and_none_of_its_gateways() {
     {
         let id = operation["operationId"].as_str().unwrap();
         assert!(
-            id == "describe" || ROWS.iter().any(|it| it.0 == id),
+            OTHERS.contains(&id) || ROWS.iter().any(|it| it.0 == id),
             "`{id}` has no row"
         );
     }

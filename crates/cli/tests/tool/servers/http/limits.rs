@@ -27,6 +27,8 @@ fn bad_input_is_refused_with_its_status_and_cause_on_every_route_with_a_body() {
         "POST /topics/t/items",
         "POST /functions/f/calls",
         "POST /leases/done",
+        "POST /machines/m/commands",
+        "POST /machines/m/queries",
     ];
     for line in lines {
         for (body, status, text) in &cases {

@@ -5,6 +5,7 @@ mod clients;
 mod clusters;
 mod events;
 mod limits;
+mod machines;
 mod objects;
 mod oversight;
 mod released;

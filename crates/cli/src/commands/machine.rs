@@ -1,0 +1,289 @@
+//! `mosaik machine`: a client of any program's machine, through the shapes of its active version.
+
+use {
+    super::topic::Client,
+    crate::{
+        failure::Failure,
+        io::{confirm::confirm, input, json, shown::escape_controls},
+        names,
+        session::{self, interrupted, meanwhile, say, unless_interrupted},
+        terminal::text::safe,
+    },
+    clap::{Args, Subcommand},
+    core::time::Duration,
+    mosaik::{
+        dynamic::{Shape, Value},
+        machines::{Client as Machine, Error, Execute, Types},
+        primitives::text,
+    },
+    std::io::{self, IsTerminal, Write},
+};
+
+pub(crate) const HELP: &str = "\
+A program runs the machine's members. Commands and queries are JSON that fits the types of the active version,
+and a string or the name of a variant needs no quotes:
+
+  mosaik machine show -n shop ledger
+  mosaik machine execute -n shop ledger '{\"Deposit\": {\"to\": \"ada\", \"cents\": 250}}' --id order-17
+  mosaik machine query -n shop ledger ada
+
+Outcomes and answers are printed as JSON. The exit code is 0 for every outcome, including one with which the machine
+refuses a command, such as {\"Err\": ...}.";
+
+/// JSON can be far longer than its encoding, which the library checks.
+const MAX_INPUT_MEBIBYTES: u64 = 16;
+const STANDARD_INPUT: &str = "-";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MachineCommand {
+    /// Execute a command, and print its outcome.
+    #[command(after_help = HELP)]
+    Execute {
+        #[command(flatten)]
+        target: Target,
+        /// The command, or `-` for all of standard input.
+        #[arg(default_value = STANDARD_INPUT, allow_negative_numbers = true)]
+        command: String,
+        /// The command's id. A repeat with an id that is among the machine's last 100,000 is not applied, and prints the first outcome.
+        #[arg(long, value_parser = names::parse_id)]
+        id: Option<String>,
+        /// Accept only JSON, and no string without its quotes.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print the answer to a query.
+    #[command(after_help = HELP)]
+    Query {
+        #[command(flatten)]
+        target: Target,
+        /// The query, or `-` for all of standard input [default: null]
+        #[arg(allow_negative_numbers = true)]
+        query: Option<String>,
+        /// Accept only JSON, and no string without its quotes.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Make a version the active one, once every voter can run it. This cannot be undone.
+    #[command(mut_arg("timeout", |it| it.default_value("10s").help("How long to wait for the voters")))]
+    Activate {
+        #[command(flatten)]
+        target: Target,
+        /// The version. Builds that lack it stop from then on.
+        #[arg(value_name = "VERSION", value_parser = parse_version)]
+        number: u32,
+        /// Do not ask for confirmation on a terminal.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Print the active version and its types.
+    Show {
+        #[command(flatten)]
+        target: Target,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+fn parse_version(text: &str) -> Result<u32, &'static str> {
+    let number = text.trim().parse().ok().filter(|it| *it > 0);
+    number.ok_or("a version is a whole number from 1, such as 2")
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    #[command(flatten)]
+    client: Client,
+    /// The machine's name.
+    #[arg(value_parser = names::parse)]
+    machine: String,
+}
+
+impl Target {
+    /// Runs `work`, which handles signals itself.
+    async fn open(
+        &self,
+        work: impl AsyncFnOnce(Machine) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        session::warn_odd_names([self.machine.as_str()]);
+        let timeout = self.client.timeout.timeout.unwrap_or(Duration::MAX);
+        self.client
+            .run(async |network| {
+                work(Machine::new(network, &self.machine).with_timeout(timeout)).await
+            })
+            .await
+    }
+
+    async fn run(
+        &self,
+        work: impl AsyncFnOnce(Machine) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.open(async |machine| unless_interrupted(work(machine)).await)
+            .await
+    }
+}
+
+fn failure(error: &Error, remark: &str) -> Failure {
+    let message = format!("{}{remark}", safe(&error.to_string()));
+    match error {
+        Error::Unavailable(_) => Failure::timeout(message),
+        Error::Invalid(_)
+        | Error::WrongType(_)
+        | Error::NotInVersion { .. }
+        | Error::TooLarge { .. } => Failure::usage(message),
+        Error::VotersLackVersion { .. } => Failure::unmet(message),
+        _ => Failure::new(message),
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        failure(&error, "")
+    }
+}
+
+pub(crate) async fn run(command: MachineCommand) -> Result<(), Failure> {
+    match command {
+        MachineCommand::Execute {
+            target,
+            command,
+            id,
+            json,
+        } => {
+            let command = read("a command", command).await?;
+            target
+                .open(async |machine| execute(&machine, &command, id, json).await)
+                .await
+        }
+        MachineCommand::Query {
+            target,
+            query,
+            json,
+        } => {
+            let query = read("a query", query.unwrap_or_default()).await?;
+            target
+                .run(async |machine| {
+                    let query = parse("query", &query, types(&machine).await?.query(), json)?;
+                    print(&meanwhile(machine.query(query), "waiting for the answer").await?)
+                })
+                .await
+        }
+        MachineCommand::Activate {
+            target,
+            number,
+            yes,
+        } => {
+            target
+                .run(async |machine| activate(&machine, number, yes).await)
+                .await
+        }
+        MachineCommand::Show { target, json } => {
+            target
+                .run(async |machine| show(&types(&machine).await?, json))
+                .await
+        }
+    }
+}
+
+async fn read(what: &str, argument: String) -> Result<String, Failure> {
+    if argument != STANDARD_INPUT {
+        return Ok(argument);
+    }
+    if io::stdin().is_terminal() {
+        say!("reading {what} from standard input; end it with Ctrl-D");
+    }
+    let bytes = unless_interrupted(input::read_all(what, MAX_INPUT_MEBIBYTES)).await?;
+    text::decode(&bytes)
+        .map_err(|_| Failure::usage("standard input is not valid UTF-8; nothing was sent"))
+}
+
+/// Parses a command or a query. An empty one stands for `null`.
+fn parse(noun: &str, input: &str, shape: &Shape, is_strict: bool) -> Result<Value, Failure> {
+    let parsed = match text::strip_bom(input).trim() {
+        "" => json::parse("null", shape, true).map_err(|_| "it is empty".to_owned()),
+        input => json::parse(input, shape, is_strict),
+    };
+    parsed.map_err(|why| {
+        Failure::usage(format!(
+            "the {noun} was not sent: {}\nthe active version takes {}",
+            safe(&why),
+            safe(&shape.to_text())
+        ))
+    })
+}
+
+async fn types(machine: &Machine) -> Result<Types, Error> {
+    meanwhile(machine.types(), "waiting for a member of the machine").await
+}
+
+fn print(value: &Value) -> Result<(), Failure> {
+    let json = escape_controls(&value.to_json());
+    Ok(writeln!(io::stdout(), "{json}")?)
+}
+
+async fn execute(
+    machine: &Machine,
+    command: &str,
+    id: Option<String>,
+    is_strict: bool,
+) -> Result<(), Failure> {
+    const NOT_RUN: &str = "; the command has not run";
+    let asking = async { types(machine).await.map_err(|why| failure(&why, NOT_RUN)) };
+    let active = unless_interrupted(asking).await?;
+    let command = parse("command", command, active.command(), is_strict)?;
+    let advice = if id.is_some() {
+        "it is safe to repeat with the same --id"
+    } else {
+        "only a command with --id is safe to repeat"
+    };
+    let sent = id.into_iter().fold(machine.execute(command), Execute::id);
+    let outcome = tokio::select! {
+        outcome = meanwhile(sent.send(), "waiting for the outcome") => outcome,
+        () = interrupted() => {
+            session::warn(format_args!("the command may have run; {advice}"));
+            return Err(Failure::interrupted());
+        }
+    };
+    print(&outcome.map_err(|error| match (error.has_run(), &error) {
+        (Some(false), _) => failure(&error, NOT_RUN),
+        (Some(true), _) => failure(&error, "; the command has run"),
+        (None, Error::Unknown(_)) => failure(&error, &format!("; {advice}")),
+        (None, _) => failure(&error, &format!("; the command may have run, and {advice}")),
+    })?)
+}
+
+async fn activate(machine: &Machine, version: u32, is_confirmed: bool) -> Result<(), Failure> {
+    if types(machine).await?.version() < version && !is_confirmed && io::stdin().is_terminal() {
+        confirm(&format!(
+            "activate version {version}, after which no member can go back"
+        ))
+        .await?;
+    }
+    meanwhile(machine.activate(version), "waiting for the voters").await?;
+    say!("version {version} is active");
+    Ok(())
+}
+
+fn show(types: &Types, is_json: bool) -> Result<(), Failure> {
+    let shapes = [
+        ("command", types.command()),
+        ("outcome", types.outcome()),
+        ("query", types.query()),
+        ("answer", types.answer()),
+        ("output", types.output()),
+    ];
+    if is_json {
+        let mut fields = vec![(
+            "version".to_owned(),
+            Value::Unsigned(types.version().into()),
+        )];
+        fields.extend(shapes.map(|(role, shape)| (role.to_owned(), Value::Text(shape.to_text()))));
+        return print(&Value::Struct(fields));
+    }
+    let mut out = io::stdout().lock();
+    writeln!(out, "version: {}", types.version())?;
+    for (role, shape) in shapes {
+        writeln!(out, "{role}: {}", safe(&shape.to_text()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,249 @@
+//! Machines through the tool and a gateway. The test's own process is their server.
+
+use {
+    super::{
+        super::{
+            credentials::{READ, WRITE, save},
+            succeeds,
+        },
+        Api,
+        access::as_holder,
+        gateway,
+    },
+    crate::{
+        map::{Shell, says},
+        tool::Place,
+    },
+    mosaik::{
+        Network,
+        keepers::{Role, Server},
+        machines::{Context, Machine, Member},
+        network::Preset,
+    },
+    serde::{Deserialize, Serialize},
+    serde_json::{Value, json},
+    std::{collections::BTreeSet, sync::Arc},
+    testkit::{Process, seconds, until, until_some},
+    tokio::runtime::Runtime,
+};
+
+#[derive(Serialize, Deserialize)]
+enum Change {
+    Add { amount: u64 },
+    Clear,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sum(u64);
+
+impl Machine for Sum {
+    type Answer = u64;
+    type Command = Change;
+    type Outcome = u64;
+    type Output = ();
+    type Query = ();
+
+    fn apply(&mut self, change: Change, _: &mut Context<'_, Self>) -> u64 {
+        self.0 = match change {
+            Change::Add { amount } => self.0.saturating_add(amount),
+            Change::Clear => 0,
+        };
+        self.0
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum NewChange {
+    Double,
+    Add { amount: u64 },
+    Clear,
+}
+
+/// The next build of [`Sum`].
+#[derive(Default, Serialize, Deserialize)]
+struct NewSum(u64);
+
+impl Machine for NewSum {
+    type Answer = u64;
+    type Command = NewChange;
+    type Outcome = u64;
+    type Output = ();
+    type Query = ();
+
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, change: NewChange, _: &mut Context<'_, Self>) -> u64 {
+        self.0 = match change {
+            NewChange::Double => self.0.saturating_mul(2),
+            NewChange::Add { amount } => self.0.saturating_add(amount),
+            NewChange::Clear => 0,
+        };
+        self.0
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+/// A secured server with a member of the machine `sum`, and a gateway that has every right.
+struct Host {
+    member: Option<Member<Sum>>,
+    api: Api,
+    _gateway: Process,
+    /// The option with which the tool finds the server.
+    seed: String,
+    network: Arc<Network>,
+    runtime: Runtime,
+    shell: Shell,
+}
+
+impl Host {
+    fn start() -> Self {
+        let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+        shell.output("credentials init root");
+        save(&shell, "server", "credentials issue root --server");
+        save(&shell, "admin", "credentials issue root --admin Ada");
+        let node = Network::builder("shop")
+            .with_name("host")
+            .with_preset(Preset::Isolated)
+            .with_addresses(BTreeSet::from(["127.0.0.1:0".parse().unwrap()]))
+            .with_role(Role::Keeper { of: 1 })
+            .with_data_dir(shell.0.file("data"))
+            .with_credentials_file(shell.0.file("server"));
+        let network = Arc::new(succeeds(&runtime, node.build()));
+        let local = network.local().addr();
+        let seed = format!("--peer {}@{}", local.id, local.ip_addrs().next().unwrap());
+        let (gateway, api) = gateway(&shell, &format!("{seed} --credentials admin"));
+        let member = runtime.block_on(async { Member::new(&network, "sum") });
+        let member = member.unwrap();
+        let serving = Arc::clone(&network);
+        runtime.spawn(async move { Server::new().run(&serving).await });
+        succeeds(&runtime, member.online());
+        let admin = as_holder(&api, &shell, "admin");
+        until("the gateway knows the machine", || {
+            admin.ask("GET /machines/sum").status == 200
+        });
+        Self {
+            member: Some(member),
+            api,
+            _gateway: gateway,
+            seed,
+            network,
+            runtime,
+            shell,
+        }
+    }
+
+    /// Returns the tool's arguments, in which `%` stands for those that join the network.
+    fn line(&self, holder: &str, line: &str) -> String {
+        let options = format!("-n shop {} --credentials {holder}", self.seed);
+        line.replace('%', &options)
+    }
+
+    fn output(&self, line: &str) -> String {
+        self.shell.output(&self.line("admin", line)).join("\n")
+    }
+
+    fn fails(&self, line: &str, code: i32, text: &str) {
+        self.shell.fails(&self.line("admin", line), code, text);
+    }
+}
+
+#[test]
+fn the_tool_and_a_gateway_use_a_machine_through_its_upgrade() {
+    let mut host = Host::start();
+    let api = as_holder(&host.api, &host.shell, "admin");
+    let (execute, query) = ("POST /machines/sum/commands", "POST /machines/sum/queries");
+    let add = |amount: Value| json!({ "Add": { "amount": amount } });
+
+    // The tool and the gateway share the ids of one holder.
+    let first = format!("machine execute % sum --id first {}", add(json!(2)));
+    assert_eq!(host.output(&first), "2");
+    let keyed = api.with("Idempotency-Key: first");
+    assert_eq!(keyed.send(execute, add(json!(2))).ok(), 2);
+    keyed.send(execute, add(json!(3))).refused(409, "id");
+    host.fails("machine execute % sum --id first Clear", 1, "has not run");
+    host.fails("machine execute % sum Clear --id |  ", 2, "blank");
+    assert_eq!(host.output("machine query % sum"), "2");
+    let large = json!(u64::MAX.to_string());
+    assert_eq!(api.send(execute, add(large.clone())).ok(), large);
+    assert_eq!(api.ask(query).ok(), large);
+    let piped = host.line("admin", "machine execute % sum");
+    let typed = host.shell.feed(&piped, "\u{feff} Clear\r\n", 0);
+    assert_eq!(typed.lines(), ["0"]);
+    says(&host.shell.feed(&piped, "", 2), "it is empty");
+
+    let misfit = api.send(execute, add(json!(-1))).refused(422, "u64");
+    assert_eq!(misfit["field"], "Add.amount");
+    api.ask("GET /machines/other").refused(404, "no running");
+    host.fails("machine show % other --timeout 1", 124, "unavailable");
+    let document = api.ask("GET /openapi.json").ok();
+    let schema = &document["paths"]["/machines/sum/commands"]["post"]["requestBody"];
+    assert!(schema.to_string().contains("MachinesSum.Value"), "{schema}");
+    host.fails("machine activate % sum 2 --timeout 1", 4, "host");
+
+    host.member = None;
+    let _entered = host.runtime.enter();
+    let upgraded = until_some("the old member has stopped", || {
+        Member::<NewSum>::new(&host.network, "sum").ok()
+    });
+    succeeds(&host.runtime, upgraded.online());
+    let groups = host.output("inspect groups %");
+    assert!(
+        groups.contains("1  1 of 1 can run 2") && groups.contains("  1-2"),
+        "{groups}"
+    );
+    host.fails("machine execute % sum Double", 2, "was not sent");
+    api.send(execute, json!("Double")).refused(422, "Double");
+    host.output("machine activate % sum 2");
+    assert_eq!(api.send(execute, json!("Double")).ok(), 0);
+    let shown: Value = serde_json::from_str(&host.output("machine show % sum --json")).unwrap();
+    assert_eq!(shown["version"], 2);
+    assert_eq!(api.ask("GET /machines/sum").ok(), shown);
+}
+
+// Guarantees: R5, W2
+#[test]
+fn every_command_and_route_of_a_machine_takes_its_right() {
+    let host = Host::start();
+    // `work` allows nothing on a machine.
+    for service in ["read", "write", "work", "manage"] {
+        let issue = format!("credentials issue root --service {service}");
+        save(&host.shell, service, &issue);
+        host.output(&format!("grant % {service} --{service} sum"));
+        for (line, rights) in [
+            ("machine show % sum", READ),
+            ("machine query % sum", READ),
+            ("machine execute % sum Clear", WRITE),
+            ("machine activate % sum 1", "manage"),
+        ] {
+            let mut tool = host.shell.start(&host.line(service, line));
+            let has_run = tool.wait(seconds(60)).success();
+            let said = tool.said().concat();
+            assert!(
+                has_run == rights.contains(service) && (has_run || said.contains("`mosaik grant ")),
+                "{service}: {line}: {said}"
+            );
+        }
+        let api = as_holder(&host.api, &host.shell, service);
+        for (line, body, rights) in [
+            ("GET /machines/sum", "", READ),
+            ("POST /machines/sum/queries", "", READ),
+            ("POST /machines/sum/commands", "\"Clear\"", WRITE),
+        ] {
+            let response = api.send(line, body);
+            if rights.contains(service) {
+                response.ok();
+            } else {
+                response.refused(403, "`mosaik grant ");
+            }
+        }
+        let paths = api.ask("GET /openapi.json").ok()["paths"].take();
+        assert_eq!(paths.get("/machines/sum").is_some(), READ.contains(service));
+    }
+}
