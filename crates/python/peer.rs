@@ -1,4 +1,5 @@
-//! A typed Rust node for the tests in `python/tests`. Its argument is the network's name.
+//! A typed Rust node for the tests in `python/tests`. Its argument is the network's name. With a machine's
+//! name after that, the node is only a member of that machine, with the settings of the `MOSAIK_*` variables.
 //!
 //! `python/tests/models.py` has the same types.
 
@@ -7,6 +8,9 @@ use {
     mosaik::{
         Bytes, Datum, Network,
         collections::{CollectionConfig, Lock, Locks, Map, PriorityQueue},
+        keepers::Server,
+        machines::{Context, Machine, Member},
+        network::NetworkBuilder,
         topics::Topic,
     },
     serde::{Deserialize, Serialize},
@@ -71,6 +75,42 @@ impl Datum for Digits {
     }
 }
 
+/// The latest temperature of each site.
+#[derive(Default, Serialize, Deserialize)]
+struct Weather(BTreeMap<String, f64>);
+
+impl Machine for Weather {
+    type Answer = Option<Reading>;
+    type Command = Reading;
+    /// The number of sites.
+    type Outcome = Result<u64, String>;
+    type Output = ();
+    type Query = String;
+
+    fn apply(&mut self, reading: Reading, _: &mut Context<'_, Self>) -> Self::Outcome {
+        if reading.celsius < -273.15 {
+            return Err("that is below absolute zero".to_owned());
+        }
+        self.0.insert(reading.site, reading.celsius);
+        Ok(self.0.len() as u64)
+    }
+
+    fn query(&self, site: String) -> Option<Reading> {
+        let celsius = *self.0.get(&site)?;
+        Some(Reading { site, celsius })
+    }
+}
+
+async fn host(network: &str, machine: &str) -> Outcome {
+    let network = NetworkBuilder::from_env(network)?.build().await?;
+    let member = Member::<Weather>::new(&network, machine)?;
+    if network.data_dir().is_some() {
+        let Err(error) = Server::new().run(&network).await;
+        return Err(error.into());
+    }
+    Err(member.stopped().await.to_string().into())
+}
+
 /// Sends the items of the stream `NAME` back on `NAME.back`.
 async fn mirror<D: Datum>(network: &Network, name: &str) -> Outcome {
     let mut items = network
@@ -115,7 +155,11 @@ async fn forward(from: Topic<Reading>, to: Topic<Reading>) -> Result<(), mosaik:
 
 #[tokio::main]
 async fn main() -> Outcome {
-    let network = Network::new(&*std::env::args().nth(1).ok_or("no network")?).await?;
+    let name = std::env::args().nth(1).ok_or("no network")?;
+    if let Some(machine) = std::env::args().nth(2) {
+        return Box::pin(host(&name, &machine)).await;
+    }
+    let network = Network::new(&*name).await?;
     let functions = network.functions();
     let _advise =
         functions

@@ -7,6 +7,7 @@ from . import _native, blocking
 from ._aio._calls import Caller, Handler
 from ._aio._jobs import Job
 from ._aio._locks import Guard, Lock, Locks
+from ._aio._machines import Machine
 from ._aio._maps import Map, Transaction, Watch
 from ._aio._network import Network
 from ._aio._queues import Queue, QueueJob, QueueWorker
@@ -84,6 +85,7 @@ __all__ = [
     "Length",
     "Lock",
     "Locks",
+    "Machine",
     "Map",
     "Name",
     "Network",

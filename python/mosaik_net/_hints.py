@@ -53,8 +53,11 @@ if TYPE_CHECKING:
     K = TypeVar("K", default=Any)
     T = TypeVar("T", default=Any)
     R = TypeVar("R", default=Any)
+    Q = TypeVar("Q", default=Any)
+    A = TypeVar("A", default=Any)
 else:
     from typing import TypeVar
 
     TypeForm = type
     K, T, R = TypeVar("K"), TypeVar("T"), TypeVar("R")
+    Q, A = TypeVar("Q"), TypeVar("A")

@@ -112,6 +112,27 @@ def test_every_operation_takes_its_right(world: World) -> None:
             node.purge()
 
 
+def test_every_operation_of_a_machine_takes_its_right(world: World) -> None:
+    rows: dict[str, tuple[str, Callable[[Any], object]]] = {
+        "version": (READ, lambda it: it.version()),
+        "query": (READ, lambda it: it.query("oslo")),
+        "execute": (WRITE, lambda it: it.execute({"site": "oslo", "celsius": 3})),
+        "activate": ("manage", lambda it: it.activate(1)),
+    }
+    assert {it for it in vars(mosaik.Machine) if not it.startswith("_")} == {*rows}
+    server = f"MOSAIK_CREDENTIALS_FILE={issue(world, 'server')}"
+    settings = ("MOSAIK_ROLE=keeper:1", "MOSAIK_DATA_DIR=data", server)
+    world.start("env", *settings, "python-peer", world.name, "weather")
+    issue(world, "admin")
+    for service in ("read", "write", "work", "manage"):
+        world.tool(f"grant {{n}} --credentials admin {service} --{service} weather").finish()
+        node = world.node(credentials=issue(world, f"service {service}"))
+        for rights, run in rows.values():
+            refused = pytest.raises(mosaik.NotAllowedError, match=f"`mosaik grant {service} --")
+            with nullcontext() if service in rights else refused:
+                run(node.machine("weather", timeout=TIMEOUT))
+
+
 def test_files_come_from_the_environment_and_peers_can_be_required(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

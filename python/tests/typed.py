@@ -13,6 +13,7 @@ async def with_asyncio(net: mosaik.Network) -> None:
     prices = await net.map("m", str, mosaik.u64)
     assert_type(await prices.get("tea"), int | None)
     await prices.insert("tea", "free")  # type: ignore[arg-type]
+    assert_type(await net.machine("m", str, int, None, float).execute("a"), int)
     async for job in net.topic("t", int | str).worker("g"):
         assert_type(job.value, int | str)
 

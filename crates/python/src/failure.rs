@@ -3,7 +3,7 @@
 use {
     crate::runtime,
     core::fmt::Display,
-    mosaik::{collections, keepers, topics},
+    mosaik::{collections, keepers, machines, topics},
     pyo3::{exceptions::PySystemExit, prelude::*},
 };
 
@@ -192,6 +192,24 @@ impl From<topics::Error> for Failure {
             _ => Kind::Other,
         };
         kind.of(error)
+    }
+}
+
+impl From<machines::Error> for Failure {
+    fn from(error: machines::Error) -> Self {
+        use machines::Error as E;
+        let kind = match &error {
+            E::Unavailable(_) | E::VotersLackVersion { .. } => Kind::Unavailable,
+            E::Unknown(_) => Kind::UnknownOutcome,
+            E::Closed => Kind::Closed,
+            E::NotAllowed(_) => Kind::NotAllowed,
+            E::Invalid(_) | E::TooLarge { .. } | E::IdInUse => Kind::InvalidValue,
+            E::WrongType(_) | E::NotInVersion { .. } => Kind::WrongType,
+            E::Overloaded | E::OutboxFull => Kind::Full,
+            E::Unreadable(_) => Kind::Unreadable,
+            _ => Kind::Other,
+        };
+        kind.of(&error).having_run(error.has_run())
     }
 }
 

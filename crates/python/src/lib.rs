@@ -17,6 +17,7 @@ mod failure;
 mod functions;
 mod job;
 mod logging;
+mod machines;
 mod node;
 mod operation;
 mod runtime;
@@ -51,6 +52,7 @@ mod _native {
         functions::{Caller, Handler, Request, Responses},
         job::{Job, Token},
         logging::{logged, set_log_level, take_logs},
+        machines::Machine,
         node::Node,
         operation::{Operation, Wakeups},
         run_tool,

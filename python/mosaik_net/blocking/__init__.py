@@ -3,6 +3,7 @@
 from ._calls import Caller, Handler
 from ._jobs import Job
 from ._locks import Guard, Lock, Locks
+from ._machines import Machine
 from ._maps import Map, Transaction, Watch
 from ._network import Network
 from ._queues import Queue, QueueJob, QueueWorker
@@ -18,6 +19,7 @@ __all__ = [
     "Job",
     "Lock",
     "Locks",
+    "Machine",
     "Map",
     "Network",
     "Producer",

@@ -9,12 +9,13 @@ from typing import Any, Literal
 from .. import _native, _session
 from .._arguments import File, Several, at_least, named, not_empty, several
 from .._functions import Dispatcher, Function, Signature
-from .._hints import ANY, K, R, T, TypeForm
+from .._hints import ANY, A, K, Q, R, T, TypeForm
 from .._predecessor import Predecessor
 from .._shapes import codec
 from .._tickets import Rules, validators
 from ._calls import Caller, Handler
 from ._locks import Lock, Locks
+from ._machines import Machine
 from ._maps import Map
 from ._opening import collection, opened
 from ._queues import Queue
@@ -221,6 +222,25 @@ class Network:
         handle = _native.Handler(self._node, signature, code.is_streaming, concurrency)
         Dispatcher(handle, signature, code, concurrency).start(handler_loop())
         return Handler(handle, self._session)
+
+    def machine(
+        self,
+        name: str,
+        command: TypeForm[T] = ANY,
+        outcome: TypeForm[R] = ANY,
+        query: TypeForm[Q] = ANY,
+        answer: TypeForm[A] = ANY,
+        *,
+        timeout: float = 30,
+        require_ticket: Rules = (),
+    ) -> Machine[T, R, Q, A]:
+        """Refers to a Rust program's machine. Its operations wait up to `timeout` for a member.
+
+        With `require_ticket`, only members that have such a ticket are used.
+        """
+        codecs = [codec(hint) for hint in (command, outcome, query, answer)]
+        rules = validators(require_ticket)
+        return Machine(_native.Machine(self._node, named(name), codecs, timeout, rules), codecs)
 
     def topic(
         self,

@@ -1,0 +1,54 @@
+"""Clients of machines."""
+
+from typing import Any, Generic
+
+from .. import _native
+from .._arguments import write_id
+from .._errors import InvalidValueError, UnreadableError
+from .._hints import A, Q, R, T
+from ._waiting import run
+
+_NOTHING: Any = None
+_MAX_VERSION = 2**32 - 1
+
+
+class Machine(Generic[T, R, Q, A]):
+    """Executes commands and queries on a machine whose members a Rust program runs."""
+
+    def __init__(self, handle: _native.Machine, codecs: list[_native.Codec]) -> None:
+        self._handle = handle
+        self._commands, self._outcomes, self._queries, self._answers = codecs
+
+    async def execute(self, command: T, *, id: str | bytes | None = None) -> R:
+        """Returns the command's outcome, once a majority of the voters has stored it.
+
+        A repeat with an `id` that is among the machine's last 100,000 is not applied, and gets the
+        first outcome. Another command with that id raises `InvalidValueError`.
+        """
+        given = None if id is None else write_id(id)
+        data = await run(self._handle.execute(self._commands.encode(command), given))
+        try:
+            outcome: R = self._outcomes.decode(data)
+        except UnreadableError as error:
+            error.has_run = True
+            raise
+        return outcome
+
+    async def query(self, query: Q = _NOTHING) -> A:
+        """Answers from a state that reflects every command that has returned before."""
+        data = await run(self._handle.query(self._queries.encode(query)))
+        answer: A = self._answers.decode(data)
+        return answer
+
+    async def version(self) -> int:
+        """Returns the active version."""
+        return await run(self._handle.version())
+
+    async def activate(self, version: int) -> None:
+        """Makes `version` the active one, once every voter can run it. This cannot be undone.
+
+        After the timeout, `UnavailableError` names the voters that lack the version.
+        """
+        if type(version) is not int or not 1 <= version <= _MAX_VERSION:
+            raise InvalidValueError(f"a version is a whole number from 1, not {version!r}")
+        await run(self._handle.activate(version))

@@ -1,0 +1,42 @@
+"""Clients of a machine whose member is `crates/python/peer.rs`."""
+
+from typing import Annotated
+
+import pytest
+
+import mosaik_net as mosaik
+from models import Reading
+from support import TIMEOUT, World
+
+Outcome = Annotated[mosaik.u64, mosaik.Name("Ok")] | Annotated[str, mosaik.Name("Err")]
+
+
+async def test_a_machine_takes_hinted_and_plain_values(world: World) -> None:
+    world.start("python-peer", world.name, "weather")
+    net = world.node()
+    hinted = net.machine("weather", Reading, Outcome, str, Reading | None, timeout=TIMEOUT)
+    plain = net.machine("weather", timeout=TIMEOUT)
+    assert await hinted.execute(Reading("oslo", 3), id="first") == 1
+    assert await hinted.execute(Reading("oslo", -300)) == "that is below absolute zero"
+    assert await plain.execute({"site": "rome", "celsius": 20}) == {"Ok": 2}
+    assert await plain.execute({"site": "oslo", "celsius": 3}, id=b"first") == {"Ok": 1}
+    assert await hinted.query("rome") == Reading("rome", 20)
+    assert await hinted.query("lima") is None
+    assert await plain.query("oslo") == {"site": "oslo", "celsius": 3}
+
+    with pytest.raises(mosaik.InvalidValueError, match="another command"):
+        await hinted.execute(Reading("lima", 1), id="first")
+    with pytest.raises(mosaik.InvalidValueError) as misfit:
+        await plain.execute({"site": "lima", "celsius": "warm"})
+    assert misfit.value.path == "celsius"
+    with pytest.raises(mosaik.WrongTypeError, match="outcomes"):
+        await net.machine("weather", Reading, float).execute(Reading("lima", 1))
+    assert await plain.query("lima") is None
+
+    assert await plain.version() == 1
+    await plain.activate(1)
+    with pytest.raises(mosaik.InvalidValueError):
+        await plain.activate(-1)
+    with pytest.raises(mosaik.UnavailableError) as absent:
+        await net.machine("other", timeout=0.1).execute(1)
+    assert absent.value.has_run is False
