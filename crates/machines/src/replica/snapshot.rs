@@ -71,6 +71,11 @@ impl Replica {
             }
             (self.program, self.own.digests.parts) = (Some(program), restored.parts);
         }
+        // The log of a starting member may still have an earlier version: its last process may have
+        // saved this snapshot after the activation, and ended before it had compacted the log.
+        if self.ledger.index == 0 && ledger.versions.all().len() > 1 {
+            self.own.compactions += u64::from(!planted("forgets-compactions"));
+        }
         self.ledger = ledger;
         self.note_own_statement();
         Ok(())
