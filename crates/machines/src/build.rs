@@ -197,6 +197,10 @@ impl<M: Machine> Program for Typed<M> {
             ("the state", codecs.state.check_reads()),
             ("the commands", codecs.command.check_reads()),
             ("the queries", codecs.query.check_reads()),
+            ("the state", codecs.state.check_extends()),
+            ("the commands", codecs.command.check_extends()),
+            ("the outcomes", codecs.outcome.check_extends()),
+            ("the outputs", codecs.output.check_extends()),
         ] {
             checked.map_err(codecs.unreadable(what))?;
         }

@@ -10,6 +10,7 @@
 mod build;
 mod entry;
 mod error;
+mod extension;
 mod fingerprint;
 mod machine;
 mod outputs;

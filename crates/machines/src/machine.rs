@@ -21,7 +21,9 @@ pub const MAX_OUTPUT_BYTES: usize = mosaik_state::topics::MAX_ITEM_BYTES;
 ///
 /// To change a rule, raise [`VERSION`](Self::VERSION), and keep the old rule for as long as
 /// [`Context::version`] is the old one. All six types are stored and sent by the names of their
-/// fields and variants. A new version can add variants anywhere, and fields that have a default.
+/// fields and variants. A new version can add variants anywhere, add fields that have a default, and
+/// widen integers. It cannot remove or rename a field, or give it another kind of type, such as an
+/// `Option` of the old one.
 pub trait Machine: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The newest version of the rules that this build can run. It is part of no id.
     const VERSION: u32 = 1;

@@ -5,6 +5,7 @@ use {
     crate::{
         Error, Machine,
         entry::MAX_COMMAND_BYTES,
+        extension,
         fingerprint::{Fingerprint, fingerprint},
         planted,
     },
@@ -177,6 +178,15 @@ impl<D: Datum> Codec<D> {
         own.reads(&self.shape)
             .map(drop)
             .map_err(|why| why.to_string())
+    }
+
+    /// Fails unless `D` writes and hashes its values as a type with the shape does.
+    pub(crate) fn check_extends(&self) -> Result<(), String> {
+        if self.is_own || planted("trusts-changed-types") {
+            return Ok(());
+        }
+        let own = Shape::of::<D>().ok_or("the type has no shape")?;
+        extension::check(&own, &self.shape)
     }
 
     /// Fails unless `D` decodes the values of the shape, apart from those of variants that `D` lacks.
