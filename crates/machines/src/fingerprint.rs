@@ -554,7 +554,7 @@ mod tests {
             changed(&|value| {
                 value
                     .kinds
-                    .extend([("1".into(), sized(2)), ("2".into(), sized(1))])
+                    .extend([("1".into(), sized(2)), ("2".into(), sized(1))]);
             }),
         ];
         let distinct: BTreeSet<_> = hashes.iter().flatten().collect();

@@ -12,8 +12,8 @@ use {
 };
 
 /// The outbox is full at this many outputs or bytes. A topic remembers more ids than this.
-const MAX_OUTPUTS: usize = 16_384;
-const MAX_BYTES: usize = 16 << 20;
+pub(crate) const MAX_OUTPUTS: usize = 16_384;
+pub(crate) const MAX_BYTES: usize = 16 << 20;
 /// A page ends before it exceeds either of these, but has at least one output. It fits a topic's batch.
 const PAGE_OUTPUTS: usize = 1_024;
 const PAGE_BYTES: usize = 1 << 20;

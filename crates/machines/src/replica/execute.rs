@@ -2,12 +2,12 @@
 
 use {
     super::{
-        Ledger, Place, Replica,
+        Ledger, Place, Replica, Witness,
         repeats::{Named, Recall},
     },
     crate::{
         Stopped, Types,
-        build::Program,
+        build::{Effects, Program},
         entry::{Batch, Encoded, Order, Origin, Refused, Reply},
         machine::Call,
         planted,
@@ -15,7 +15,12 @@ use {
 };
 
 impl Replica {
-    pub(super) fn execute(&mut self, batch: &Batch, place: Place) -> Result<Reply, Stopped> {
+    pub(super) fn execute(
+        &mut self,
+        batch: &Batch,
+        place: Place,
+        witness: Witness<'_>,
+    ) -> Result<Reply, Stopped> {
         let ledger = &mut self.ledger;
         match &batch.origin {
             Origin::Leader { era } if *era != ledger.era && !planted("ignores-terms") => {
@@ -39,9 +44,17 @@ impl Replica {
             return Ok(Reply::OtherVersion);
         };
         let mut outcomes = Vec::with_capacity(batch.orders.len());
-        for order in &batch.orders {
+        for (nth, order) in batch.orders.iter().enumerate() {
+            let witness = |effects: &Effects| witness(batch, nth, effects);
             outcomes.push(match order {
-                Some(order) => ledger.run(&mut **program, &active, order, &batch.origin, place)?,
+                Some(order) => ledger.run(
+                    &mut **program,
+                    &active,
+                    order,
+                    &batch.origin,
+                    place,
+                    witness,
+                )?,
                 None => Err(Refused::Omitted),
             });
         }
@@ -81,6 +94,7 @@ impl Ledger {
         Order { id, command }: &Order,
         origin: &Origin,
         place: Place,
+        witness: impl FnOnce(&Effects),
     ) -> Result<Result<Encoded, Refused>, Stopped> {
         if let Some(named) = id.and_then(|id| self.repeats.named(id)) {
             let then = self.versions.find(named.outcome.types);
@@ -105,6 +119,7 @@ impl Ledger {
             ..Call::default()
         };
         let effects = program.apply(command, call)?;
+        witness(&effects);
         let encoded = |bytes| Encoded {
             types: active.id(),
             bytes,

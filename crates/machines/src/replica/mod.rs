@@ -19,8 +19,8 @@ pub use {
 use {
     crate::{
         Build, Error, Stopped, Types,
-        build::Program,
-        entry::{Encoded, Entry, Reply},
+        build::{Effects, Program},
+        entry::{Batch, Encoded, Entry, Reply},
         fingerprint::mix,
         outputs::{Outbox, Page},
         planted,
@@ -43,6 +43,9 @@ pub struct Place {
     /// When that leader accepted the entry, in Unix milliseconds.
     pub time_ms: u64,
 }
+
+/// Sees each command that reaches the program, as its batch and its place in that batch.
+type Witness<'a> = &'a mut dyn FnMut(&Batch, usize, &Effects);
 
 /// The replicated state besides the program's.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -137,6 +140,15 @@ impl Replica {
 
     /// Applies a committed entry. Returns `None` once the member has stopped.
     pub fn apply(&mut self, entry: &[u8], place: Place) -> Option<Reply> {
+        self.apply_witnessed(entry, place, &mut |_, _, _| {})
+    }
+
+    pub(crate) fn apply_witnessed(
+        &mut self,
+        entry: &[u8],
+        place: Place,
+        witness: Witness<'_>,
+    ) -> Option<Reply> {
         if self.own.stopped.get().is_some() {
             return None;
         }
@@ -149,12 +161,12 @@ impl Replica {
         }
         Entry::decode(entry)
             .ok_or(Stopped::Format { what: "a command" })
-            .and_then(|entry| self.run(entry, place))
+            .and_then(|entry| self.run(entry, place, witness))
             .map_err(|why| self.stop(why))
             .ok()
     }
 
-    fn run(&mut self, entry: Entry, place: Place) -> Result<Reply, Stopped> {
+    fn run(&mut self, entry: Entry, place: Place, witness: Witness<'_>) -> Result<Reply, Stopped> {
         let ledger = &mut self.ledger;
         match entry {
             Entry::Activate { era, .. }
@@ -181,7 +193,7 @@ impl Replica {
                 Ok(None) => {}
                 Err(why) => return Ok(Reply::NotActivated(why)),
             },
-            Entry::Execute(batch) => return self.execute(&batch, place),
+            Entry::Execute(batch) => return self.execute(&batch, place, witness),
             Entry::Lead => {}
             Entry::Mark {
                 subject, voters, ..
@@ -192,7 +204,10 @@ impl Replica {
                 digest,
             } => self.vote(mark, member, digest)?,
             Entry::Destination { is_topic, .. } => ledger.outbox.is_for_topic = is_topic,
-            Entry::Stored { count, .. } => ledger.outbox.remove_upto(count),
+            Entry::Stored { count, .. } => {
+                let count = count + u64::from(planted("drops-unstored-outputs"));
+                ledger.outbox.remove_upto(count);
+            }
         }
         Ok(Reply::Done)
     }
@@ -284,5 +299,12 @@ impl Replica {
     #[cfg(feature = "simulation")]
     pub(crate) fn machine(&self) -> Option<&dyn core::any::Any> {
         Some(self.program.as_ref()?.machine())
+    }
+
+    /// Hashes the program's state, once that has been founded.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn fingerprint(&self) -> Result<Option<u64>, Stopped> {
+        let found = self.program.as_ref().map(|program| program.fingerprint());
+        Ok(found.transpose()?.map(|found| found.hash))
     }
 }

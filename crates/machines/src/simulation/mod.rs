@@ -1,1 +1,181 @@
-//! Runs a machine in virtual time.
+//! Tests a [`Machine`] under faults, in virtual time.
+//!
+//! A [`Simulation`] runs a group of members on mosaik's own consensus, with the leader's tasks,
+//! clients and a reader of outputs. It crashes, pauses, partitions and wipes members, loses messages,
+//! takes snapshots, and restarts members as another build. It checks each [`Promise`] throughout. A
+//! seed decides everything, so a deterministic machine's run can be repeated.
+//!
+//! ```ignore
+//! #[test]
+//! fn the_chain_survives_faults_and_its_upgrade() -> Result<(), Failure> {
+//!     let next = Simulation::<v2::Chain>::new()
+//!         .while_leading(v2::seal_blocks)
+//!         .commands(|random| v2::Command::Burn(random.below(100)));
+//!     Simulation::<v1::Chain>::new()
+//!         .while_leading(v1::seal_blocks)
+//!         .commands(|random| v1::Command::Deposit(random.below(100)))
+//!         .invariant(v1::Chain::check_supply)
+//!         .upgrade_to(next)
+//!         .run_seeds(0..100)
+//!         .map(drop)
+//! }
+//! ```
+//!
+//! A mistake is found only if it changes an outcome, an output or the saved state in some run. All
+//! members share one process, and a run takes milliseconds. A machine that reads the date, or an
+//! environment variable, therefore gets the same value on all of them.
+//!
+//! The simulation leaves out clients' queries, credentials, merges of forks, and restores from backups.
+
+mod clients;
+mod consensus;
+mod disk;
+mod duties;
+mod export;
+mod faults;
+mod member;
+mod network;
+mod oracle;
+mod phases;
+mod queue;
+mod random;
+mod reader;
+mod release;
+mod report;
+mod service;
+mod snapshots;
+mod tasks;
+mod upgrade;
+mod world;
+
+pub use {
+    random::Random,
+    report::{Failure, Promise, Report},
+};
+
+use {
+    crate::{Machine, Term},
+    core::{fmt, marker::PhantomData, time::Duration},
+    release::Release,
+    world::Settings,
+};
+
+/// One build of the machine `M`, what its users do, and the builds that follow it.
+#[must_use]
+pub struct Simulation<M> {
+    /// The first one is `M`.
+    releases: Vec<Release>,
+    settings: Settings,
+    machine: PhantomData<fn() -> M>,
+}
+
+impl<M> fmt::Debug for Simulation<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Simulation")
+            .field("builds", &self.releases.len())
+            .field("settings", &self.settings)
+            .finish()
+    }
+}
+
+impl<M: Machine> Default for Simulation<M> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<M: Machine> Simulation<M> {
+    /// Creates a simulation with faults, and without commands or tasks.
+    pub fn new() -> Self {
+        Self {
+            releases: vec![Release::of::<M>()],
+            settings: Settings {
+                duration: Duration::from_secs(20),
+                rate: 20,
+                has_faults: true,
+            },
+            machine: PhantomData,
+        }
+    }
+
+    /// Adds a task that runs in each term of a leader, as with `Member::while_leading`. Each process
+    /// gets a clone of `task`.
+    ///
+    /// The task must wait only through its [`Term`], because there is no runtime. After an error it
+    /// starts again, and a panic fails the run.
+    pub fn while_leading<F, E>(mut self, task: impl FnMut(Term<M>) -> F + Clone + 'static) -> Self
+    where
+        F: Future<Output = Result<(), E>> + 'static,
+        E: fmt::Display,
+    {
+        self.releases[0].add_task(task);
+        self
+    }
+
+    /// Adds a source of the commands that clients send. Each command comes from a random source.
+    ///
+    /// Clients send commands in batches, give some of them ids, and send some of those again.
+    pub fn commands(mut self, command: impl Fn(&mut Random) -> M::Command + 'static) -> Self {
+        self.releases[0].add_commands(command);
+        self
+    }
+
+    /// Adds a condition on the state. It is checked after each batch of commands on the first member
+    /// to apply that, and on every member after an activation or the loading of a snapshot.
+    ///
+    /// A later build's invariant must also hold before its version is active.
+    pub fn invariant(mut self, check: impl Fn(&M) -> Result<(), String> + 'static) -> Self {
+        self.releases[0].add_invariant(check);
+        self
+    }
+
+    /// Upgrades the members to the build `next` during each run, after any upgrade added earlier.
+    ///
+    /// Members restart as `next` one at a time, and some go back with a snapshot that it has written.
+    /// Once all run `next`, its version is activated. Clients of both builds send commands meanwhile.
+    ///
+    /// `next` brings its own tasks, commands and invariants. Its duration, rate and faults are ignored.
+    pub fn upgrade_to<N: Machine>(mut self, next: Simulation<N>) -> Self {
+        self.releases.extend(next.releases);
+        self
+    }
+
+    /// Sets for how much virtual time faults occur. Default: 20 s. The run then continues until the
+    /// upgrades are complete and the machine has recovered.
+    pub const fn with_duration(mut self, duration: Duration) -> Self {
+        self.settings.duration = duration;
+        self
+    }
+
+    /// Sets how many commands all clients together send in a virtual second, on average. Default: 20.
+    pub const fn with_rate(mut self, commands_per_second: u32) -> Self {
+        self.settings.rate = commands_per_second;
+        self
+    }
+
+    /// Leaves out all faults. Members then restart only for an upgrade.
+    pub const fn without_faults(mut self) -> Self {
+        self.settings.has_faults = false;
+        self
+    }
+
+    /// Runs the simulation once.
+    ///
+    /// # Errors
+    /// Fails at the first broken [`Promise`].
+    pub fn run(&self, seed: u64) -> Result<Report, Failure> {
+        world::run(&self.releases, self.settings, seed)
+    }
+
+    /// Runs the simulation with each seed, and returns the sum of the reports.
+    ///
+    /// # Errors
+    /// Returns the first failure.
+    pub fn run_seeds(&self, seeds: impl IntoIterator<Item = u64>) -> Result<Report, Failure> {
+        let mut sum = Report::default();
+        for seed in seeds {
+            sum.add(&self.run(seed)?);
+        }
+        Ok(sum)
+    }
+}

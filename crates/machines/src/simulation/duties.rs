@@ -1,0 +1,107 @@
+//! What a member does when its replica or its leader has changed, as the library's tasks do it.
+
+use {
+    super::{
+        consensus::Waiter,
+        member::{Happening, Process},
+        phases::Phase,
+        report::Checked,
+        world::World,
+    },
+    crate::{Timers, View},
+    core::time::Duration,
+};
+
+/// How often a busy replica is asked for its duties.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct Duties {
+    timers: Timers,
+    /// The number of proposals that have not ended.
+    pub(super) pending: usize,
+    pub(super) is_due: bool,
+    has_timer: bool,
+}
+
+impl Duties {
+    pub(super) const fn ring(&mut self) {
+        (self.has_timer, self.is_due) = (false, true);
+    }
+}
+
+impl World<'_> {
+    pub(super) fn review(&mut self, process: &mut Process) -> Checked {
+        if core::mem::take(&mut process.has_changed) {
+            self.review_status(process)?;
+        }
+        self.review_era(process);
+        self.review_snapshots(process)?;
+        if process.duties.is_due && process.duties.pending == 0 {
+            self.propose_duties(process);
+        }
+        if process.era.is_some() {
+            self.poll_tasks(process);
+            self.export(process);
+        }
+        Ok(())
+    }
+
+    fn review_status(&mut self, process: &mut Process) -> Checked {
+        if let Some(job) = process.replica.take_job() {
+            let takes = self.random.millis(0..50);
+            self.later(process, takes, Happening::Job(job));
+        }
+        process.check_running()?;
+        let status = process.replica.status();
+        if status == process.status {
+            return Ok(());
+        }
+        if status.versions.len() != process.status.versions.len() {
+            self.oracle.check_invariants(process)?;
+            let activations = status.versions.len().saturating_sub(1) as u64;
+            self.report.activations = self.report.activations.max(activations);
+        }
+        self.topic.noted = self.topic.noted.max(status.outputs - status.held_outputs);
+        process.tasks.show(&status);
+        (process.status, process.duties.is_due) = (status, true);
+        Ok(())
+    }
+
+    fn review_era(&mut self, process: &mut Process) {
+        let led = process.leads.and_then(|term| process.status.era_of(term));
+        if core::mem::replace(&mut process.era, led) != led {
+            process.tasks.cancel();
+            process.export.reset();
+            if let Some((era, term)) = led.zip(process.leads) {
+                self.report.terms += 1;
+                self.oracle.begin_era(era, term);
+                process.tasks.start(era);
+            }
+        }
+        if matches!(self.phase, Phase::Draining(_)) {
+            process.tasks.cancel();
+        }
+    }
+
+    fn propose_duties(&mut self, process: &mut Process) {
+        process.duties.is_due = false;
+        if process.leader.is_some() {
+            let view = View {
+                now: self.now().saturating_sub(process.started),
+                leads: process.leads,
+                voters: process.voters.clone(),
+                has_topic: self.habits.has_topic,
+            };
+            for entry in process.replica.duties(&view, &mut process.duties.timers) {
+                process.duties.pending += 1;
+                process.propose(entry.encode(), Waiter::Duty);
+            }
+        }
+        // A proposal can end without changing the status, so its timer outlasts it.
+        let is_busy = process.status.is_busy || process.duties.pending > 0;
+        if is_busy && !core::mem::replace(&mut process.duties.has_timer, true) {
+            self.later(process, INTERVAL, Happening::Duties);
+        }
+    }
+}

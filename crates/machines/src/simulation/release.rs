@@ -1,0 +1,79 @@
+//! [`Release`]: a build with its tasks, commands and invariants, without their Rust types.
+
+use {
+    super::Random,
+    crate::{Build, Codec, Error, Leader, Machine, Term, Types},
+    bytes::Bytes,
+    core::{any::Any, fmt::Display, pin::Pin},
+    mosaik_primitives::{Datum, shape::Shape},
+    std::{rc::Rc, sync::Arc},
+};
+
+/// Encodes one command for whichever version is active.
+pub(super) type Command = Rc<dyn Fn(&Types) -> Result<Bytes, Error>>;
+pub(super) type Task = Pin<Box<dyn Future<Output = Result<(), String>>>>;
+/// Starts a task in an era.
+pub(super) type Starter = Box<dyn FnMut(Arc<dyn Leader>, u64) -> Task>;
+type Source = Box<dyn Fn(&mut Random) -> Command>;
+type Invariant = Box<dyn Fn(&dyn Any) -> Result<(), String>>;
+/// Returns the fingerprint of an encoded value.
+type Hasher = fn(&Types, &[u8]) -> Option<u64>;
+
+pub(super) struct Release {
+    pub(super) build: Result<Build, Error>,
+    pub(super) tasks: Vec<Box<dyn Fn() -> Starter>>,
+    pub(super) sources: Vec<Source>,
+    pub(super) invariants: Vec<Invariant>,
+    pub(super) hash_outcome: Hasher,
+    pub(super) hash_output: Hasher,
+}
+
+fn hash<D: Datum>(shape: &Arc<Shape>, bytes: &[u8]) -> Option<u64> {
+    let codec = Codec::<D>::new(shape);
+    Some(codec.fingerprint(&codec.decode(bytes).ok()?).ok()?.hash)
+}
+
+impl Release {
+    pub(super) fn of<M: Machine>() -> Self {
+        Self {
+            build: Build::of::<M>(),
+            tasks: Vec::new(),
+            sources: Vec::new(),
+            invariants: Vec::new(),
+            hash_outcome: |types, bytes| hash::<M::Outcome>(types.outcome(), bytes),
+            hash_output: |types, bytes| hash::<M::Output>(types.output(), bytes),
+        }
+    }
+
+    pub(super) fn add_task<M, F, E>(&mut self, task: impl FnMut(Term<M>) -> F + Clone + 'static)
+    where
+        F: Future<Output = Result<(), E>> + 'static,
+        E: Display,
+    {
+        self.tasks.push(Box::new(move || {
+            let mut task = task.clone();
+            Box::new(move |leader, era| {
+                let running = task(Term::new(leader, era));
+                Box::pin(async move { running.await.map_err(|why| why.to_string()) })
+            })
+        }));
+    }
+
+    pub(super) fn add_commands<C: Datum>(&mut self, source: impl Fn(&mut Random) -> C + 'static) {
+        self.sources.push(Box::new(move |random| {
+            let command = source(random);
+            Rc::new(move |types: &Types| {
+                Codec::new(types.command()).encode_request(&command, types.version())
+            })
+        }));
+    }
+
+    pub(super) fn add_invariant<M: Any>(
+        &mut self,
+        check: impl Fn(&M) -> Result<(), String> + 'static,
+    ) {
+        self.invariants.push(Box::new(move |machine| {
+            check(machine.downcast_ref().expect("a member runs its own build"))
+        }));
+    }
+}

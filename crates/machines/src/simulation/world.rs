@@ -1,0 +1,172 @@
+//! [`World`]: everything in one run, and the loop over its events.
+
+use {
+    super::{
+        Failure, Promise, Random, Report,
+        clients::{Client, Notice},
+        export::{Publication, Topic},
+        faults::Remedy,
+        member::{Happening, Member},
+        network::Network,
+        oracle::Oracle,
+        phases::Phase,
+        queue::Queue,
+        release::Release,
+        report::{Broken, Checked},
+        upgrade::Upgrade,
+    },
+    crate::{Build, Position},
+    core::{any::Any, panic::AssertUnwindSafe, time::Duration},
+    mosaik_protocol::consensus::{Lineage, Outputs},
+    std::panic::catch_unwind,
+};
+
+const CLIENTS: usize = 3;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Settings {
+    pub(super) duration: Duration,
+    pub(super) rate: u32,
+    pub(super) has_faults: bool,
+}
+
+/// The configuration of the members, which the seed chooses.
+pub(super) struct Habits {
+    pub(super) has_topic: bool,
+    /// After how many missed heartbeats a voter counts as dead.
+    pub(super) missed_heartbeats: u32,
+    pub(super) snapshot_entries: u64,
+    /// How many entries an ordinary snapshot leaves in the log.
+    pub(super) kept_entries: u64,
+    pub(super) max_sync_us: u64,
+}
+
+#[allow(clippy::large_enum_variant, reason = "most events are messages")]
+pub(super) enum Event {
+    /// Is dropped unless the member's process is still the one with this number.
+    Process(usize, u64, Happening),
+    /// Is dropped unless the client is still at the step with this number.
+    Client(usize, u64, Notice),
+    Commands,
+    Publish(Publication),
+    Fault,
+    Crash(usize),
+    Remedy(Remedy),
+    Supervise,
+}
+
+pub(super) struct World<'a> {
+    pub(super) releases: &'a [Release],
+    /// One for each release.
+    pub(super) builds: Vec<&'a Build>,
+    pub(super) settings: Settings,
+    pub(super) habits: Habits,
+    pub(super) random: Random,
+    pub(super) queue: Queue<Event>,
+    pub(super) phase: Phase,
+    pub(super) members: Vec<Member>,
+    /// The number of processes that have started.
+    pub(super) starts: u64,
+    pub(super) lineage: Option<Lineage>,
+    pub(super) network: Network,
+    pub(super) clients: Vec<Client>,
+    pub(super) topic: Topic,
+    pub(super) reader: Position,
+    pub(super) upgrade: Upgrade,
+    pub(super) oracle: Oracle<'a>,
+    pub(super) report: Report,
+    /// The core's buffer, which is empty between steps.
+    pub(super) outputs: Outputs,
+}
+
+pub(super) fn run(releases: &[Release], settings: Settings, seed: u64) -> Result<Report, Failure> {
+    let failure = |Broken(promise, facts), elapsed| Failure {
+        seed,
+        promise,
+        elapsed,
+        facts,
+    };
+    let builds = releases.iter().map(|release| release.build.as_ref());
+    let builds = builds
+        .collect::<Result<_, _>>()
+        .map_err(|why| failure(Broken(Promise::Versions, why.to_string()), Duration::ZERO))?;
+    let mut world = World::new(releases, builds, settings, seed);
+    // After a panic, only the world's time is read.
+    let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
+    let ended = ended.unwrap_or_else(|panic| Err(Broken(Promise::NoPanic, message(&*panic))));
+    let elapsed = world.now();
+    ended.map_err(|broken| failure(broken, elapsed))?;
+    Ok(Report {
+        elapsed,
+        commands: world.oracle.client_commands,
+        leader_commands: world.oracle.leader_commands,
+        ..world.report
+    })
+}
+
+fn message(panic: &dyn Any) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("the panic has no message").to_owned()
+}
+
+impl<'a> World<'a> {
+    fn new(releases: &'a [Release], builds: Vec<&'a Build>, settings: Settings, seed: u64) -> Self {
+        let mut random = Random::new(seed);
+        let mut habits = Habits {
+            has_topic: random.chance(0.5),
+            missed_heartbeats: *random.pick(&[15, 50]),
+            snapshot_entries: *random.pick(&[20, 60, 200, 1_000]),
+            kept_entries: *random.pick(&[0, 10, 10_000]),
+            max_sync_us: *random.pick(&[300, 3_000, 20_000]),
+        };
+        let mut members = *random.pick(&[3, 3, 3, 3, 3, 5]);
+        if !settings.has_faults {
+            (members, habits.snapshot_entries, habits.max_sync_us) = (3, 10_000, 300);
+        }
+        Self {
+            releases,
+            builds,
+            settings,
+            habits,
+            random,
+            queue: Queue::new(),
+            phase: Phase::default(),
+            members: (0..members).map(|_| Member::default()).collect(),
+            starts: 0,
+            lineage: None,
+            network: Network::new(members),
+            clients: (0..CLIENTS).map(Client::new).collect(),
+            topic: Topic::default(),
+            reader: Position::default(),
+            upgrade: Upgrade::default(),
+            oracle: Oracle::new(releases),
+            report: Report::default(),
+            outputs: Outputs::new(),
+        }
+    }
+
+    pub(super) const fn now(&self) -> Duration {
+        self.queue.now()
+    }
+
+    fn run(&mut self) -> Checked {
+        for node in 0..self.members.len() {
+            self.start(node)?;
+        }
+        self.queue.after(Duration::ZERO, Event::Supervise);
+        while !self.phase.has_ended() {
+            match self.queue.pop().expect("supervision repeats") {
+                Event::Process(node, life, happening) => self.deliver(node, life, happening)?,
+                Event::Client(client, step, notice) => self.notify(client, step, notice)?,
+                Event::Commands => self.send_commands()?,
+                Event::Publish(publication) => self.store(&publication)?,
+                Event::Fault => self.inject_fault(),
+                Event::Crash(node) => self.crash_for_a_while(node),
+                Event::Remedy(remedy) => self.remedy(remedy)?,
+                Event::Supervise => self.supervise()?,
+            }
+        }
+        Ok(())
+    }
+}

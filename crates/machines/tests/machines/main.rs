@@ -1,0 +1,13 @@
+//! Tests the rules of machines: in the simulation, and in scripted histories over a plain log.
+
+mod chain;
+mod clients;
+mod digests;
+mod formats;
+mod group;
+mod mistakes;
+mod outputs;
+mod planted;
+mod seeded;
+mod shapes;
+mod versions;

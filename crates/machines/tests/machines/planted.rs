@@ -1,0 +1,92 @@
+//! Switches off each rule in turn, and shows that a test notices.
+
+use {
+    crate::{
+        chain::MISTAKE, clients as c, digests as d, outputs as o, seeded::whole_life, shapes as s,
+        versions as v,
+    },
+    mosaik_machines::simulation::Promise,
+    mosaik_state::collections::planted::PLANTED,
+    std::{collections::BTreeSet, fs, panic::catch_unwind, path::Path},
+};
+
+/// The scenarios are tests of their own, which pass without a fault.
+#[rustfmt::skip]
+const SCENARIOS: &[(&str, fn())] = &[
+    ("activates-alone", v::an_activation_names_the_voter_that_lacks_the_version),
+    ("counts-outputs", o::a_reader_gets_a_gap_when_the_group_is_restored_and_the_topic_is_not),
+    ("decodes-by-position", v::a_new_variant_at_the_top_does_not_change_stored_commands),
+    ("drops-new-fields", v::a_member_stops_instead_of_dropping_a_new_field),
+    ("drops-unstored-outputs", o::the_next_leader_gives_unnoted_outputs_the_same_ids),
+    ("forgets-compactions", v::a_crash_between_the_activations_snapshot_and_its_compaction_is_made_up_for),
+    ("forgets-ids", c::an_id_repeats_its_outcome_for_the_same_content_in_any_version),
+    ("forgets-sessions", c::a_repeated_batch_gets_its_outcome_across_a_snapshot_and_an_activation),
+    ("founds-at-own-version", v::a_group_starts_at_the_highest_version_that_its_founders_share),
+    ("hides-gaps", o::a_reader_behind_the_members_tail_gets_a_gap),
+    ("ignores-content", c::an_id_repeats_its_outcome_for_the_same_content_in_any_version),
+    ("ignores-eras", v::the_entries_of_a_side_that_loses_a_merge_at_version_2_change_nothing),
+    ("ignores-records", d::a_majority_with_a_changed_rule_stops_and_the_last_correct_member_does_not),
+    ("ignores-terms", c::a_reelected_leaders_pending_command_is_ignored),
+    ("ignores-versions", v::the_entries_of_a_side_that_loses_a_merge_at_version_2_change_nothing),
+    ("keeps-old-log", v::a_build_without_version_1_joins_through_the_activations_snapshot),
+    ("records-any-vote", d::a_faulty_leader_that_votes_first_stops_only_itself),
+    ("runs-any-version", v::a_spare_with_the_old_build_blocks_no_activation_and_never_serves),
+    ("runs-late-batches", c::a_batch_that_arrives_after_the_next_one_is_skipped),
+    ("saves-disputed", d::members_neither_serve_nor_save_while_no_majority_agrees),
+    ("serves-disputed", d::members_neither_serve_nor_save_while_no_majority_agrees),
+    ("serves-replays", d::a_replaying_member_serves_nothing_before_it_has_matched_the_records),
+    ("trusts-changed-types", s::a_build_with_another_change_stops_before_it_applies_or_saves_anything),
+    ("trusts-clients-bytes", c::bytes_that_do_not_decode_never_reach_the_log),
+    ("trusts-old-statements", v::a_silent_voter_may_have_gone_back_to_the_old_build),
+    ("trusts-snapshots", v::a_member_stops_at_a_snapshot_whose_values_it_would_lose),
+    ("trusts-unknown-sessions", c::a_forgotten_sessions_batch_does_not_run_again),
+];
+
+fn find_faults(path: &Path, faults: &mut BTreeSet<String>) {
+    if path.is_dir() {
+        for entry in fs::read_dir(path).unwrap() {
+            find_faults(&entry.unwrap().path(), faults);
+        }
+        return;
+    }
+    let text = fs::read_to_string(path).unwrap();
+    let calls = text.split("planted(\"").skip(1);
+    faults.extend(calls.map(|rest| rest.split('"').next().unwrap().to_owned()));
+}
+
+#[test]
+fn a_scenario_notices_every_planted_fault() {
+    let mut faults = BTreeSet::new();
+    find_faults(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
+        &mut faults,
+    );
+    for (fault, scenario) in SCENARIOS {
+        assert!(faults.remove(*fault), "{fault} is not planted");
+        PLANTED.set(fault);
+        MISTAKE.set(None);
+        assert!(catch_unwind(scenario).is_err(), "{fault} is not noticed");
+    }
+    assert!(faults.is_empty(), "{faults:?} have no scenario");
+}
+
+/// The first two are faults of the request client, which the simulation also runs.
+#[test]
+fn the_simulations_oracle_notices_planted_faults() {
+    for (fault, promise) in [
+        ("renumbers-repeats", Promise::AtMostOnce),
+        ("trusts-silence", Promise::AtMostOnce),
+        ("forgets-sessions", Promise::AtMostOnce),
+        ("forgets-ids", Promise::AtMostOnce),
+        ("runs-late-batches", Promise::AtMostOnce),
+        ("ignores-terms", Promise::Terms),
+        ("keeps-old-log", Promise::Versions),
+        ("decodes-by-position", Promise::Versions),
+        ("drops-unstored-outputs", Promise::Outputs),
+    ] {
+        PLANTED.set(fault);
+        let failure = whole_life().run_seeds(0..30).expect_err(fault);
+        println!("{fault}: {failure}");
+        assert_eq!(failure.promise, promise);
+    }
+}
