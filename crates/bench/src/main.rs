@@ -15,6 +15,8 @@ mod idle;
 mod inspection;
 #[cfg(target_os = "linux")]
 mod links;
+#[cfg(target_os = "linux")]
+mod machines;
 mod measure;
 mod nodes;
 mod raw;
@@ -42,6 +44,7 @@ mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
 mosaik-bench end ROLE …   one process of `cargo xtask compare`
 mosaik-bench regions …    groups, calls and bulk data across a long link
 mosaik-bench servers …    what dropped objects, greedy clients, repairs and backups cost servers
+mosaik-bench machines …   what a machine costs, and a sequencer through faults
 mosaik-bench http TOOL    the HTTP API of that program, beside etcd's gateway
 mosaik-bench links        a stream on awkward links, beside the kernel's TCP
 mosaik-bench idle [N]…    how soon N processes meet, and what they then cost (20 and 100)
@@ -136,10 +139,14 @@ fn main() -> ExitCode {
         #[cfg(target_os = "linux")]
         (Some(regions::COMMAND), _) => return regions::main(std::env::args().skip(2)),
         #[cfg(target_os = "linux")]
-        (Some(command @ (http::COMMAND | idle::COMMAND | links::COMMAND)), _) => {
+        (
+            Some(command @ (http::COMMAND | idle::COMMAND | links::COMMAND | machines::COMMAND)),
+            _,
+        ) => {
             let run = match command {
                 http::COMMAND => http::main,
                 idle::COMMAND => idle::main,
+                machines::COMMAND => machines::main,
                 _ => links::main,
             };
             let words: Vec<_> = std::env::args().skip(2).collect();

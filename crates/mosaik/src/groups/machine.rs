@@ -247,6 +247,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     fn review(&mut self) -> Result<(), Halted> {
         Ok(())
     }
+
+    /// Returns whether a snapshot of the current state may replace the log.
+    #[doc(hidden)]
+    fn may_compact(&self) -> bool {
+        true
+    }
 }
 
 /// A machine without state, for groups that only elect a leader.

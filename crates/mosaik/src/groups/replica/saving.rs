@@ -228,7 +228,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Returns how far the state sync allows the log to be compacted.
     pub(in crate::groups) fn safe_to_compact(&mut self) -> Result<Option<Index>, Halted> {
-        if self.is_partial {
+        if self.is_partial || !guarded("state machine", || self.parts.machine.may_compact())? {
             return Ok(None);
         }
         let applied = self.committed().index();

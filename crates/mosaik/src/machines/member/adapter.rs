@@ -243,6 +243,11 @@ impl StateMachine for Adapter {
         Ok(Raw(bytes.clone()))
     }
 
+    /// A build with a changed rule must meet the records in its log before it can replace that log.
+    fn may_compact(&self) -> bool {
+        self.predecessor.is_some() || self.replica.status().serving().is_ok()
+    }
+
     fn review(&mut self) -> Result<(), Halted> {
         if let Some(job) = self.replica.take_job() {
             // The job leaves its result in the replica, which the duties keep asking meanwhile.

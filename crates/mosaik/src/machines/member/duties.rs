@@ -72,7 +72,7 @@ pub(super) async fn compact(host: Host, groups: Groups) {
         else {
             return;
         };
-        // A replica that does not serve cannot be saved either.
+        // A replica that does not serve keeps its log.
         let interrupted = async {
             status
                 .wait_for(|status| status.serving().is_err())
