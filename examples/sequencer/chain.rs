@@ -1,11 +1,8 @@
 //! The chain's state and rules. Version 2 charges a fee for each transfer.
 
 use {
-    mosaik::{
-        Digest,
-        machines::{Context, Machine},
-        primitives::encoding::try_serialize,
-    },
+    mosaik::machines::{Context, Machine},
+    mosaik::{Digest, primitives::encoding::try_serialize},
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, time::SystemTime},
 };

@@ -9,19 +9,13 @@ mod tests;
 
 use {
     chain::{Chain, Command, Transfer},
-    mosaik::{
-        Network,
-        keepers::Server,
-        machines::{self, Member, Term},
-        network::{NetworkBuilder, Preset},
-    },
+    mosaik::machines::{self, Member, Term},
+    mosaik::network::{NetworkBuilder, Preset},
+    mosaik::{Network, futures::TryFutureExt, keepers::Server},
     std::{error::Error, time::Duration},
 };
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
-
-const USAGE: &str = "usage: sequencer [node [1] | send FROM TO AMOUNT | index [POSITION]]";
-const BLOCK_TIME: Duration = Duration::from_millis(200);
 
 mosaik::machine!(L2 = Chain<2>, "l2", election_timeout: Duration::from_millis(250));
 
@@ -30,7 +24,7 @@ async fn seal<const VERSION: u32>(term: Term<Chain<VERSION>>) -> Result<(), mach
         if let Err(refusal) = term.execute(Command::Seal).await? {
             eprintln!("no block was sealed: {refusal:?}");
         }
-        term.sleep(BLOCK_TIME).await;
+        term.sleep(Duration::from_millis(200)).await;
     }
 }
 
@@ -44,28 +38,28 @@ async fn node<const VERSION: u32>(network: &Network) -> Outcome {
         Server::hand_over(network).await;
     };
     tokio::select! {
-        why = member.stopped() => Err(why.into()),
+        why = member.stopped() => Err(why.to_string().into()),
         Err(error) = Server::new().run(network), if is_server => Err(error.into()),
         () = stopping => Ok(()),
     }
 }
 
 async fn send(network: &Network, from: &str, to: &str, amount: u64) -> Outcome {
-    let (chain, from, to) = (L2::client(network), from.to_owned(), to.to_owned());
-    for name in [&from, &to] {
-        let opened = chain.execute(Command::Open(name.clone())).await?;
+    let chain = L2::client(network);
+    for name in [from, to] {
+        let opened = chain.execute(Command::Open(name.into())).await?;
         opened.map_err(|refusal| format!("{name}: {refusal:?}"))?;
     }
-    let nonce = chain.query(from.clone()).await?.unwrap_or_default().nonce;
+    let nonce = chain.query(from.into()).await?.unwrap_or_default().nonce;
     let transfer = Transfer {
-        from: from.clone(),
-        to,
+        from: from.into(),
+        to: to.into(),
         amount,
         nonce,
     };
     let outcome = chain.execute(Command::Submit(transfer)).await?;
     let height = outcome.map_err(|refusal| format!("{refusal:?}"))?;
-    let left = chain.query(from.clone()).await?.unwrap_or_default().balance;
+    let left = chain.query(from.into()).await?.unwrap_or_default().balance;
     println!("the transfer is in block {height}, and {from} has {left} left");
     Ok(())
 }
@@ -77,10 +71,8 @@ async fn index(network: &Network, position: &str, last: u64) -> Outcome {
         match blocks.next().await {
             Ok(block) => {
                 let (height, parent, count) = (block.height, block.parent, block.transfers.len());
-                println!(
-                    "block {height} after {parent}: {count} transfers, at {}",
-                    blocks.position()
-                );
+                let position = blocks.position();
+                println!("block {height} after {parent}: {count} transfers, at {position}");
                 if height >= last {
                     return Ok(());
                 }
@@ -93,10 +85,8 @@ async fn index(network: &Network, position: &str, last: u64) -> Outcome {
 
 #[tokio::main]
 async fn main() -> Outcome {
-    tracing_subscriber::fmt()
-        .with_env_filter("warn")
-        .with_writer(std::io::stderr)
-        .init();
+    let log = tracing_subscriber::fmt().with_env_filter("warn");
+    log.with_writer(std::io::stderr).init();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let builder = match arguments[..] {
@@ -112,9 +102,9 @@ async fn main() -> Outcome {
         ["index", position] => index(&network, position, u64::MAX).await,
         [] => tokio::select! {
             stopped = node::<2>(&network) => stopped,
-            done = async { send(&network, "ada", "bob", 5).await.and(index(&network, "0-0-0", 5).await) } => done,
+            done = send(&network, "ada", "bob", 5).and_then(|()| index(&network, "0-0-0", 5)) => done,
         },
-        _ => Err(USAGE.into()),
+        _ => Err("usage: sequencer [node [1] | send FROM TO AMOUNT | index [POSITION]]".into()),
     };
     network.close().await;
     outcome

@@ -52,7 +52,7 @@ edition = "2024"
 [workspace]
 [features]
 default = ["mosaik/default", "attested"]
-attested = ["mosaik/zones", "mosaik/tee-testing", "dep:mosaik-image"]
+attested = ["mosaik/zones", "mosaik/tee-testing", "mosaik/simulation", "dep:mosaik-image"]
 [[bin]]
 name = "fragments"
 required-features = ["attested"]

@@ -30,7 +30,18 @@ fn every_error_tells_whether_its_operation_has_run() {
     type Stream = producer::Error<()>;
     type Topic = topics::Error;
     type Admin = keepers::Error;
+    type Machine = mosaik::machines::Error;
     let why = String::new;
+
+    check!(YES, Machine::Unreadable(why()));
+    check!(MAYBE, Machine::Unknown(why()), Machine::Closed);
+    check!(
+        NO,
+        Machine::Unavailable(why()),
+        Machine::IdInUse,
+        Machine::OutboxFull,
+        Machine::TermEnded
+    );
 
     check!(YES, Call::Application(()), Call::Decode(why().into()));
     check!(MAYBE, Call::Timeout, Call::Unknown(why().into()));
