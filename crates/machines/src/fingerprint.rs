@@ -19,6 +19,8 @@ pub(crate) struct Fingerprint {
     pub(crate) hash: u64,
     /// The number of values that were visited, as a measure of the cost.
     pub(crate) parts: u64,
+    /// How deep the values are nested.
+    pub(crate) depth: u32,
     /// The names of the fields that the shape lacks.
     pub(crate) ignored: Vec<&'static str>,
 }
@@ -31,12 +33,15 @@ pub(crate) fn fingerprint<D: Datum>(value: &D, shape: &Shape) -> Result<Fingerpr
         type_name: type_name::<D>(),
         hash: 0,
         parts: 0,
+        depth: 0,
+        max_depth: 0,
         ignored: Vec::new(),
     };
     value.inspect(&mut hasher).map_err(|misfit| misfit.0)?;
     Ok(Fingerprint {
         hash: finish(hasher.hash),
         parts: hasher.parts,
+        depth: hasher.max_depth,
         ignored: hasher.ignored,
     })
 }
@@ -103,6 +108,8 @@ struct Hasher<'s> {
     type_name: &'static str,
     hash: u64,
     parts: u64,
+    depth: u32,
+    max_depth: u32,
     ignored: Vec<&'static str>,
 }
 
@@ -142,7 +149,11 @@ impl<'s> Hasher<'s> {
     fn part<T: ?Sized + Serialize>(&mut self, id: Option<Id>, value: &T) -> Hashed {
         (self.node, self.type_name) = (self.node_of(id), type_name::<T>());
         self.parts += 1;
-        value.serialize(self)
+        self.depth += 1;
+        self.max_depth = self.max_depth.max(self.depth);
+        value.serialize(&mut *self)?;
+        self.depth -= 1;
+        Ok(())
     }
 
     /// Hashes a variant's name, and returns the type of its content.

@@ -20,6 +20,9 @@ use {
     std::sync::Arc,
 };
 
+/// Decoding ends at 256 levels. A state or an output that contains a command's value must stay below that.
+const MAX_REQUEST_DEPTH: u32 = 64;
+
 /// One version of a machine, with the shapes of its types. Cheap to clone.
 #[derive(Clone)]
 pub struct Types(Arc<Inner>);
@@ -284,6 +287,12 @@ impl<D: Datum> Codec<D> {
                 bytes: bytes.len() as u64,
                 max: MAX_COMMAND_BYTES as u64,
             });
+        }
+        let is_too_deep = |found: Fingerprint| found.depth > MAX_REQUEST_DEPTH;
+        if self.fingerprint(value).is_ok_and(is_too_deep) {
+            return Err(Error::Invalid(format!(
+                "the request is nested more than {MAX_REQUEST_DEPTH} deep"
+            )));
         }
         Ok(bytes)
     }

@@ -20,6 +20,7 @@ pub use crate::{
     },
     compat::texts::{MissingType, Rejection, is_denial, is_stranded, is_unanswered},
     credentials::token::TokenInfo,
+    groups::naming::MACHINE_PREFIX,
     topics::client::{detached::TopicLease, reader::Location},
     util::{leases::Action, logged::AlreadyLogged},
 };

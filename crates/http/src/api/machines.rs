@@ -13,14 +13,12 @@ use {
     core::slice,
     mosaik::{
         dynamic::{Shape, Value},
+        gateway::MACHINE_PREFIX,
         machines::{Client, Execute, Types},
     },
     parking_lot::Mutex,
     std::sync::Arc,
 };
-
-/// Begins the name of the function through which a machine's members serve it.
-pub(crate) const FUNCTION_PREFIX: &str = "mosaik.machines.";
 
 /// Selects one of a version's shapes.
 type Role = fn(&Types) -> &Arc<Shape>;
@@ -34,7 +32,7 @@ pub(crate) struct Machine {
 impl Machine {
     pub(crate) async fn open(context: &Context, name: &str) -> Result<Self, Problem> {
         // A client would wait for a member until its timeout.
-        if !functions::is_offered(context, &format!("{FUNCTION_PREFIX}{name}")) {
+        if !functions::is_offered(context, &format!("{MACHINE_PREFIX}{name}")) {
             return Err(Kind::NotFound.because(format_args!(
                 "no running node has a member of the machine {name:?}"
             )));

@@ -5,11 +5,7 @@ mod schemas;
 
 use {
     crate::{
-        api::{
-            functions,
-            machines::{FUNCTION_PREFIX, Machine},
-            maps, queues, topics,
-        },
+        api::{functions, machines::Machine, maps, queues, topics},
         caller::Context,
         dispatch::Reply,
         objects::{self, Shapes},
@@ -121,7 +117,7 @@ async fn function(context: &Context, id: Digest) -> Result<Described, Problem> {
     let function = functions::open(context, id, &Services::of_gateway(context))
         .await
         .map_err(|it| Kind::NotFound.because(it.detail))?;
-    if let Some(name) = function.name.strip_prefix(FUNCTION_PREFIX) {
+    if let Some(name) = function.name.strip_prefix(mosaik::gateway::MACHINE_PREFIX) {
         return machine(context, name).await;
     }
     let function = function.callable()?;

@@ -32,7 +32,15 @@ impl Replica {
                 Recall::Repeat(outcomes) => {
                     return Ok(Reply::Executed(outcomes.clone(), ledger.index));
                 }
-                Recall::Forgotten => return Ok(Reply::Forgotten(ledger.index)),
+                Recall::Forgotten => {
+                    let (index, commands) = (ledger.index, batch.orders.len());
+                    tracing::info!(
+                        index,
+                        commands,
+                        "commands of a forgotten session were not applied"
+                    );
+                    return Ok(Reply::Forgotten(index));
+                }
                 Recall::New => {}
             },
         }

@@ -56,7 +56,10 @@ mod when;
 pub(crate) use {
     driver::setup::Shared,
     registry::Overview,
-    replica::carrier::{Carrier, Handover},
+    replica::{
+        carrier::{Carrier, Handover},
+        panic_text,
+    },
     status::is_forming,
     store::{
         NodeStore,

@@ -7,6 +7,9 @@ use {crate::util::GroupId, mosaik_primitives::Digest};
 pub(crate) const CALL: &str = "mosaik.clients.call";
 pub(crate) const SCAN: &str = "mosaik.clients.scan";
 
+/// Precedes a machine's name in the function through which its members serve it.
+pub const MACHINE_PREFIX: &str = "mosaik.machines.";
+
 /// The function that every keeper serves.
 pub(crate) const KEEPERS: &str = "mosaik.keepers";
 /// The function through which all topics are used.

@@ -4,7 +4,7 @@
 
 use {
     super::{Error, Types, raw::Raw},
-    crate::{topics::state::check_name, util::FunctionId},
+    crate::{groups::naming::MACHINE_PREFIX, topics::state::check_name, util::FunctionId},
     bytes::Bytes,
     mosaik_machines::{Encoded, MAX_COMMAND_BYTES, Order, Page},
     mosaik_primitives::{Digest, codec},
@@ -26,7 +26,7 @@ pub(super) type Refusal = request::Refusal<Error>;
 
 /// Returns the function through which the members of the machine `name` serve its clients.
 pub(super) fn function(name: &str) -> FunctionId {
-    FunctionId::from(format!("mosaik.machines.{name}").as_str())
+    FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str())
 }
 
 /// Returns the topic of the outputs. It has another name than the machine, so that the right to
@@ -45,6 +45,8 @@ pub(super) fn check(name: &str) -> Result<(), Error> {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Call {
     pub(super) history: Option<Stamp>,
+    /// The lineage in which the client has numbered its batch.
+    pub(super) lineage: Option<Digest>,
     /// The id of the version that the client takes to be active, and has encoded its values in.
     pub(super) types: Option<u64>,
     pub(super) request: Request,
@@ -85,6 +87,7 @@ impl Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Response {
     pub(super) history: Option<Stamp>,
+    pub(super) lineage: Option<Digest>,
     pub(super) leader: Option<Digest>,
     /// The number of entries that the member has applied.
     pub(super) index: u64,
@@ -96,7 +99,7 @@ pub(super) struct Response {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
     Done,
-    /// The request is not in the active version, and has not run.
+    /// The request is not in the active version or the current lineage, and has not run.
     OtherVersion,
     Executed(Vec<Result<Encoded, Error>>),
     /// The batch has not run now, and the machine cannot tell whether an earlier attempt has.

@@ -15,7 +15,10 @@ use {
     mosaik::{
         dynamic::Value,
         keepers::Role,
-        machines::{Client, ClientOf, Config, Error, MAX_COMMAND_BYTES, MAX_OUTPUT_BYTES, Member},
+        machines::{
+            Client, ClientOf, Config, Context, Error, MAX_COMMAND_BYTES, MAX_OUTPUT_BYTES, Machine,
+            Member,
+        },
     },
     serde::{Deserialize, Serialize},
     testkit::seconds,
@@ -180,4 +183,55 @@ async fn tickets_admit_clients_and_members_and_a_servers_client_is_no_member() {
         Member::<Bank>::with_config(&host, "b", &hasty),
         Err(Error::Invalid(_))
     ));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_of_servers_never_uses_a_private_copy() {
+    let host = node(network_id()).await;
+    let member = Member::<Bank>::new(&host, NAME).unwrap();
+    let builder = knowing(*host.network_id(), host.local().addr());
+    let client = start_node(builder.with_role(Role::Client)).await;
+    succeeds("online", member.online()).await;
+    until("they meet", || {
+        client.discovery().catalog().peers().count() == 1
+    })
+    .await;
+    let bank = ClientOf::<Bank>::new(&client, NAME).with_timeout(Duration::from_millis(500));
+    let refused = bank.execute(deposit(1)).await.unwrap_err().to_string();
+    assert!(refused.contains("no server has a member"), "{refused}");
+}
+
+/// Stores and emits what it gets.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Notes(Vec<serde_json::Value>);
+
+impl Machine for Notes {
+    type Command = serde_json::Value;
+    type Outcome = ();
+    type Query = ();
+    type Answer = ();
+    type Output = serde_json::Value;
+
+    fn apply(&mut self, note: serde_json::Value, cx: &mut Context<'_, Self>) {
+        cx.emit(&note).unwrap();
+        self.0.push(note);
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_cannot_make_the_state_too_deep_to_save() {
+    let node = node(network_id()).await;
+    let notes = Member::<Notes>::new(&node, NAME).unwrap();
+    let nested =
+        |depth| (0..depth).fold(serde_json::json!(1), |inner, _| serde_json::json!([inner]));
+    succeeds("online", notes.online()).await;
+    assert_eq!(notes.execute(nested(64)).await, Ok(()));
+    for depth in [65, 254] {
+        assert!(matches!(
+            notes.execute(nested(depth)).await,
+            Err(Error::Invalid(_))
+        ));
+    }
 }

@@ -2,9 +2,10 @@
 
 use {
     super::tally::{self, Tally},
-    crate::support::{node_knowing, on_disk, succeeds, unpacked, until, within},
+    crate::support::{network_id, node, node_knowing, on_disk, succeeds, unpacked, until, within},
     mosaik::{
         Network, Strong,
+        groups::{ConsensusConfig, Halted, PanicPolicy},
         machines::{Config, Context, Error, Machine, Member},
     },
     serde::{Deserialize, Serialize},
@@ -26,7 +27,7 @@ impl Machine for Total {
     type Output = ();
 
     fn apply(&mut self, bytes: u64, _: &mut Context<'_, Self>) -> u64 {
-        self.bytes += bytes;
+        self.bytes = self.bytes.checked_add(bytes).expect("an overflow");
         self.bytes
     }
 
@@ -86,4 +87,27 @@ async fn a_released_group_becomes_a_machine_once_all_voters_can_follow() {
 
     let node = start().await;
     assert_eq!(continuing(&node).execute(1).await, Ok(STORED + 6));
+}
+
+// Guarantees: M3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_panic_stops_a_converted_group_that_used_to_skip_them() {
+    let node = node(network_id()).await;
+    let skipping = ConsensusConfig::builder().with_panic_policy(PanicPolicy::Skip);
+    let group = tally::group(&node).with_consensus_config(skipping.build().unwrap());
+    let convert = |Tally(bytes)| Total { bytes };
+    let member = Member::continuing(
+        &node,
+        "total",
+        &Config::default(),
+        group,
+        tally::start,
+        convert,
+    );
+    let member = member.unwrap();
+    within("online", member.when().online()).await;
+    succeeds("the conversion", member.convert()).await;
+    drop(member.execute(u64::MAX).send());
+    let why = within("the member stops", member.stopped()).await;
+    assert!(matches!(why, Halted::Panicked { .. }), "{why}");
 }

@@ -65,4 +65,10 @@ async fn a_task_follows_the_leader_and_an_earlier_term_has_no_effect() {
     assert_eq!(next().await, (17, true));
     let late = second.execute(Command::Deposit("ada".into(), 100)).await;
     assert_eq!(late, Err(Error::TermEnded));
+
+    // The terms that the test has kept do not keep their members running.
+    let (node, member) = members.remove(0);
+    drop((member, members.remove(0).1));
+    until("the group ends", || node.inspect().groups.is_empty()).await;
+    assert_eq!(second.query("ada".into()).await, Err(Error::TermEnded));
 }

@@ -4,15 +4,18 @@ use {
     super::{
         NAME,
         bank::{Bank, Command, Receipt},
+        clients::Notes,
     },
     crate::support::{begins, ends, isolated, network_id, node, start_node, succeeds, until},
     futures::future::try_join_all,
     mosaik::{
         Network,
+        dynamic::Value,
         keepers::{Role, Server},
         machines::{Error, Member, Outputs, Position},
         topics::{self, Topic},
     },
+    serde_json::json,
     std::{path::Path, sync::Arc},
     testkit::{TempDir, seconds},
     tokio_util::task::AbortOnDropHandle,
@@ -127,4 +130,25 @@ async fn outputs_wait_for_the_topic_and_hold_commands_back() {
     assert_eq!(next(&mut reader).await, Err(Error::Gap));
     shout(&bank, 1, 1).await;
     assert_eq!(next(&mut reader).await, Ok(20));
+}
+
+// Guarantees: M4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreadable_output_is_no_gap_with_or_without_servers() {
+    let directory = TempDir::new("outputs");
+    let server = keeper(network_id(), directory.path()).await;
+    let _serving = serve(&server);
+    for node in [&*server, &node(network_id()).await] {
+        let notes = Member::<Notes>::new(node, NAME).unwrap();
+        succeeds("online", notes.online()).await;
+        for note in [json!(1), json!("two"), json!(3)] {
+            notes.execute(note).await.unwrap();
+        }
+        let mut numbers = Outputs::<u64>::new(node, NAME);
+        assert_eq!(succeeds("an output", numbers.next()).await, 1);
+        assert!(matches!(numbers.next().await, Err(Error::Unreadable(_))));
+        assert_eq!(numbers.next().await, Ok(3));
+        let first = Outputs::<Value>::new(node, NAME).next().await;
+        assert_eq!(first.unwrap().to_json(), "1");
+    }
 }

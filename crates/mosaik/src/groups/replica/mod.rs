@@ -414,7 +414,7 @@ fn panicked(what: &str, panic: &(dyn Any + Send)) -> Halted {
     Halted::Other(format!("{what} panicked: {}", panic_text(panic)).into())
 }
 
-pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "non-string panic payload".to_owned())

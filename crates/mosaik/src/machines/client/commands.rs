@@ -28,6 +28,8 @@ use {
 const MAX_WAITING: usize = 65_536;
 /// How often the task yields, so that the callers of the last batch can join the next.
 const MAX_YIELDS: usize = 8;
+/// A batch lasts until its last command's deadline, which is at most this much after its first one's.
+const DEADLINE_SPREAD: Duration = Duration::from_millis(250);
 
 /// Encodes a command for a version, which may change while the command waits.
 pub(super) type Encode = Box<dyn FnMut(&Types) -> Result<Bytes, Error> + Send>;
@@ -109,18 +111,26 @@ async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
         while let Some(late) = waiting.pop_front_if(|first| first.deadline <= now) {
             late.answer(Err(Error::Unavailable(cause.clone())));
         }
-        let Some(total) = waiting.back().map(|last| last.deadline - now) else {
+        let Some(latest) = waiting
+            .front()
+            .map(|first| first.deadline + DEADLINE_SPREAD)
+        else {
             continue;
         };
+        let due = waiting
+            .iter()
+            .take_while(|next| next.deadline <= latest)
+            .count();
+        let total = waiting[due - 1].deadline.saturating_duration_since(now);
         let mut route = BatchRoute {
             connection: &connection,
             session: &mut session,
-            waiting: &mut waiting,
+            waiting: &mut waiting.make_contiguous()[..due],
             count: None,
             resets: None,
         };
         let outcomes = client::request(&mut route, timeouts(total, Duration::ZERO)).await;
-        let count = route.count.unwrap_or(waiting.len());
+        let count = route.count.unwrap_or(due);
         let outcomes = outcomes.unwrap_or_else(|refusal| {
             cause = Error::from(refusal.clone().uncertain(false)).to_string();
             vec![Err(refusal.into()); count]
@@ -135,7 +145,7 @@ async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
 struct BatchRoute<'a> {
     connection: &'a Connection,
     session: &'a mut Session,
-    waiting: &'a mut VecDeque<Waiting>,
+    waiting: &'a mut [Waiting],
     /// How many of the waiting commands the batch has. A repeat must have the same ones.
     count: Option<usize>,
     /// How often the machine's data had been replaced at the previous attempt.

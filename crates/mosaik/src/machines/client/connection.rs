@@ -22,6 +22,7 @@ use {
         util::{Backoff, PeerId, inspection::node},
     },
     core::time::Duration,
+    mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{History, Rank, Timing},
         request::{Kind, Repeat, Timeouts},
@@ -53,6 +54,8 @@ struct Known {
     /// The member that failed last, which is asked last.
     failed: Option<PeerId>,
     history: History,
+    /// The lineage of the group, and how often that has changed.
+    lineage: (Option<Digest>, u64),
     /// The number of entries that a member has applied.
     index: u64,
     active: Option<Types>,
@@ -120,7 +123,7 @@ impl Connection {
     /// Returns an index that the machine has reached, and how often its data has been replaced.
     pub(super) fn progress(&self) -> (u64, u64) {
         let known = self.known.lock();
-        (known.index, known.history.resets)
+        (known.index, known.history.resets + known.lineage.1)
     }
 
     /// Fails unless this node accepts `member` as one of the machine's.
@@ -148,10 +151,13 @@ impl Connection {
         request: Request,
     ) -> Result<Response, Refusal> {
         let is_handshake = matches!(request, Request::Hello);
+        let (history, (lineage, _)) = {
+            let known = self.known.lock();
+            (known.history, known.lineage)
+        };
         let call = Call {
-            history: self
-                .locator
-                .expectation(&self.known.lock().history, is_handshake)?,
+            history: self.locator.expectation(&history, is_handshake)?,
+            lineage,
             types: types.map(Types::id),
             request,
         };
@@ -191,6 +197,9 @@ impl Connection {
             return Err(Refusal::unconfirmed("the machine has been restored"));
         }
         known.index = response.index;
+        if known.lineage.0 != response.lineage {
+            known.lineage = (response.lineage, known.lineage.1 + 1);
+        }
         if let Some(active) = response.versions.last() {
             known.active = Some(active.clone());
         }
@@ -219,13 +228,13 @@ impl Connection {
         };
         let mut members: Vec<_> = self.caller.candidates().borrow().keys().copied().collect();
         // A node without a role could have founded a copy of its own beside the servers' machine.
-        if members
-            .iter()
-            .any(|peer| self.locator.advert(peer).is_some())
-        {
-            members.retain(|peer| self.locator.advert(peer).is_some());
-        }
         let local = self.discovery.links().local_id();
+        let is_server = |peer: &PeerId| {
+            self.locator.advert(peer).is_some() || self.needs_servers && *peer == local
+        };
+        if self.needs_servers || members.iter().any(is_server) {
+            members.retain(is_server);
+        }
         members.sort_by_key(|peer| (Some(*peer) == failed, *peer != local));
         let located = self
             .locator
@@ -257,7 +266,8 @@ impl Connection {
         refusals.sort_by_key(|refusal| refusal.kind == Kind::Unreachable);
         let refusal = foreign.map(Refusal::from).or(refusals.into_iter().next());
         Err(refusal.unwrap_or_else(|| {
-            Refusal::unreachable(format!("no node has a member of {:?}", self.name))
+            let node = if self.needs_servers { "server" } else { "node" };
+            Refusal::unreachable(format!("no {node} has a member of {:?}", self.name))
         }))
     }
 
@@ -299,7 +309,7 @@ impl Connection {
 }
 
 pub(super) fn other_version() -> Refusal {
-    Refusal::offline("the active version has changed")
+    Refusal::offline("the machine has changed its version or its lineage")
 }
 
 struct PlainRoute<'a> {

@@ -15,11 +15,13 @@ use {
         topics::{self, Item, Reader, Start, Topic},
         util::impl_debug,
     },
+    bytes::Bytes,
     mosaik_machines::{Codec, Link, Output, Page, Succession},
-    mosaik_primitives::Datum,
+    mosaik_primitives::{Datum, Unreadable, shape::Shape},
     mosaik_state::request::Repeat,
     std::{
         collections::VecDeque,
+        io,
         sync::{Arc, Weak},
     },
 };
@@ -33,7 +35,7 @@ use {
 /// `next` is cancel safe.
 pub struct Outputs<O> {
     connection: Arc<Connection>,
-    topic: Topic<O>,
+    topic: Topic<Decoded<O>>,
     position: Position,
     source: Source<O>,
 }
@@ -42,7 +44,41 @@ enum Source<O> {
     /// The outputs that a member has sent, and their versions.
     Members(VecDeque<Output>, Vec<Types>),
     /// The topic, and the output after a gap that has just been reported.
-    Topic(Box<Reader<O>>, Option<(Position, O)>),
+    Topic(Box<Reader<Decoded<O>>>, Option<(Position, Decoded<O>)>),
+}
+
+/// An item of the topic. Decoding never fails, so that an unreadable output still has its link.
+struct Decoded<O>(Result<O, Unreadable>);
+
+impl<O> Decoded<O> {
+    fn into_result(self) -> Result<O, Error> {
+        self.0.map_err(|why| Error::Unreadable(why.to_string()))
+    }
+}
+
+impl<O: Datum> Datum for Decoded<O> {
+    type DecodeError = Unreadable;
+    type EncodeError = io::Error;
+
+    fn encode(&self) -> io::Result<Bytes> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
+        Self::decode_from(None, bytes)
+    }
+
+    fn shape() -> Option<Arc<Shape>> {
+        O::shape()
+    }
+
+    fn decode_from(writer: Option<&Shape>, bytes: &[u8]) -> Result<Self, Unreadable> {
+        Ok(Self(O::decode_from(writer, bytes)))
+    }
+
+    fn decode_as(reader: &Shape, writer: &Shape, bytes: &[u8]) -> Result<Self, Unreadable> {
+        Ok(Self(O::decode_as(reader, writer, bytes)))
+    }
 }
 
 impl_debug! { [O] Outputs<O> { name: .connection.name, position, .. } }
@@ -57,7 +93,7 @@ impl<O: Datum> Outputs<O> {
     pub fn with_config(network: &Network, name: &str, config: &Config) -> Self {
         Self {
             connection: Connection::new(network, name, config, Weak::new()),
-            topic: Topic::new(network, &wire::topic(name)),
+            topic: Topic::with_config(network, &wire::topic(name), config.of_topic()),
             position: Position::default(),
             source: Source::Members(VecDeque::new(), Vec::new()),
         }
@@ -110,11 +146,11 @@ impl<O: Datum> Outputs<O> {
                 Source::Topic(reader, held) => {
                     if let Some((position, output)) = held.take() {
                         self.position = position;
-                        return Ok(output);
+                        return output.into_result();
                     }
                     let item = reader.next().await;
                     if let Some(output) = self.take(item)? {
-                        return Ok(output);
+                        return output.into_result();
                     }
                 }
             }
@@ -130,7 +166,10 @@ impl<O: Datum> Outputs<O> {
     }
 
     /// Returns the item's output if that is the next one.
-    fn take(&mut self, item: Result<Option<Item<O>>, topics::Error>) -> Result<Option<O>, Error> {
+    fn take(
+        &mut self,
+        item: Result<Option<Item<Decoded<O>>>, topics::Error>,
+    ) -> Result<Option<Decoded<O>>, Error> {
         let item = match item {
             Ok(item) => item.ok_or(Error::Closed)?,
             // Retention has removed items. The next item shows whether any of them were due.

@@ -3,18 +3,21 @@
 use {
     super::predecessor::{self, MARKER, Predecessor},
     crate::{
-        groups::{ApplyContext, Halted, LogReplaySync, StateMachine},
+        groups::{
+            ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
+        },
         machines::{Error, Types, raw::Raw},
         util::{inspection::millis, spawn_blocking},
     },
     bytes::Bytes,
     core::{
         convert::Infallible,
+        panic::AssertUnwindSafe,
         sync::atomic::{AtomicU64, Ordering},
     },
     mosaik_machines::{Encoded, Entry, Page, Place, Replica, Reply, Status, Timers, View},
     mosaik_primitives::{Datum, Digest, UniqueId},
-    std::{io, sync::Arc, time::SystemTime},
+    std::{io, panic::catch_unwind, sync::Arc, time::SystemTime},
     tokio::sync::watch,
 };
 
@@ -137,12 +140,21 @@ impl Adapter {
             };
             return predecessor.apply(command, context).map(|()| None);
         };
-        let Some((predecessor, types)) = self.predecessor.take() else {
-            return Ok(self.replica.apply(entry, place));
+        let apply = || {
+            let Some((predecessor, types)) = self.predecessor.take() else {
+                return Ok(self.replica.apply(entry, place));
+            };
+            let founding = predecessor::founding(predecessor, command, &types)?;
+            self.has_converted = true;
+            Ok(self.replica.apply(&founding, place))
         };
-        let founding = predecessor::founding(predecessor, command, &types)?;
-        self.has_converted = true;
-        Ok(self.replica.apply(&founding, place))
+        // A converted group may have `PanicPolicy::Skip`, which would leave half a batch applied.
+        catch_unwind(AssertUnwindSafe(apply)).unwrap_or_else(|panic| {
+            Err(Halted::Panicked {
+                index: context.committed().index(),
+                message: panic_text(&*panic).into(),
+            })
+        })
     }
 }
 
@@ -178,6 +190,9 @@ impl StateMachine for Adapter {
     fn query(&self, Local(question): Local<Question>) -> Self::QueryResult {
         let replica = &self.replica;
         Local(match question {
+            _ if self.failure.is_some() => {
+                Err(Error::Unavailable("the member has stopped".to_owned()))
+            }
             Question::Nothing => Ok(Finding::Nothing),
             // Earlier builds are still members, and could not decode an entry.
             Question::Duties(..) if self.predecessor.is_some() => Ok(Finding::Nothing),
@@ -237,6 +252,11 @@ impl StateMachine for Adapter {
 
     fn state_sync(&self) -> LogReplaySync<Self> {
         LogReplaySync::default()
+    }
+
+    fn leadership_preference(&self) -> LeadershipPreference {
+        let predecessor = self.predecessor.as_ref();
+        predecessor.map_or_else(Default::default, |(plain, _)| plain.leadership_preference())
     }
 
     fn decode_command(bytes: &Bytes) -> Result<Raw, Infallible> {

@@ -11,7 +11,7 @@ use {
     },
     core::time::Duration,
     futures::future::join_all,
-    mosaik_machines::{Leader, Timers, View},
+    mosaik_machines::{Timers, View},
     tokio::time::{Instant, sleep},
 };
 

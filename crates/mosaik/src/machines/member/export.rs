@@ -17,7 +17,7 @@ use {
         util::inspection::problem_kind,
     },
     core::time::Duration,
-    mosaik_machines::{Entry, Leader, Output},
+    mosaik_machines::{Entry, Output},
     std::sync::Arc,
     tokio::{sync::watch, time::sleep},
 };

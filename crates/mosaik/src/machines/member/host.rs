@@ -8,12 +8,12 @@ use {
         util::inspection::{node, report::Problem},
     },
     bytes::Bytes,
-    core::{sync::atomic::AtomicU64, time::Duration},
+    core::sync::atomic::AtomicU64,
     futures::FutureExt,
-    mosaik_machines::{Boxed, Encoded, Entry, Leader, Reply, Status},
+    mosaik_machines::{Boxed, Encoded, Entry, Reply, Status},
     mosaik_primitives::Digest,
     std::sync::Arc,
-    tokio::{sync::watch, time::sleep},
+    tokio::sync::watch,
 };
 
 #[derive(Clone)]
@@ -39,6 +39,10 @@ impl Host {
         (leadership.leader == Some(self.group.local_id())).then(|| leadership.term.as_u64())
     }
 
+    pub(super) fn lineage(&self) -> Option<Digest> {
+        self.group.shared().status.lock().lineage
+    }
+
     pub(super) fn voters(&self) -> Vec<Digest> {
         let status = self.group.status();
         status.voters().map(|voter| node(&voter.peer)).collect()
@@ -47,7 +51,15 @@ impl Host {
     /// Returns the active version, if this member can execute commands.
     pub(super) fn online(&self) -> Result<Types, Error> {
         let types = self.types()?;
-        if !self.group.shared().leadership.borrow().online {
+        let shared = self.group.shared();
+        if shared
+            .peer_policy()
+            .is_some_and(|policy| policy.is_suspended)
+        {
+            let why = "the server's copy is from before a recovery, or its cluster is disputed";
+            return Err(Error::Unavailable(self.obstacle(&why)));
+        }
+        if !shared.leadership.borrow().online {
             return Err(Error::Unavailable(
                 self.obstacle(&"the member has no leader"),
             ));
@@ -104,10 +116,9 @@ impl Host {
             _ => unreachable!("a query gets an answer"),
         }
     }
-}
 
-impl Leader for Host {
-    fn types(&self) -> Result<Types, Error> {
+    /// Returns the active version, or why the member cannot serve.
+    pub(super) fn types(&self) -> Result<Types, Error> {
         let types = self.status.borrow().serving().cloned();
         match types {
             Ok(types) if !*self.group.shared().ended.borrow() => Ok(types),
@@ -117,18 +128,10 @@ impl Leader for Host {
         }
     }
 
-    fn propose(&self, entry: &Entry) -> Boxed<Result<Reply, Error>> {
+    pub(super) fn propose(&self, entry: &Entry) -> Boxed<Result<Reply, Error>> {
         self.execute(match self.marker {
             [] => entry.encode(),
             marker => [marker, &entry.encode()].concat().into(),
         })
-    }
-
-    fn query(&self, query: Encoded) -> Boxed<Result<Option<Bytes>, Error>> {
-        Box::pin(self.clone().answer(query, Consistency::Weak))
-    }
-
-    fn sleep(&self, duration: Duration) -> Boxed<()> {
-        Box::pin(sleep(duration))
     }
 }

@@ -1,10 +1,16 @@
 //! Runs a task in each term in which this member leads.
 
 use {
-    super::host::Host,
+    super::{host::Host, service::Service},
+    crate::{
+        groups::Consistency,
+        machines::{Error, Types},
+    },
+    bytes::Bytes,
     core::{panic::AssertUnwindSafe, time::Duration},
-    futures::FutureExt,
-    mosaik_machines::Boxed,
+    futures::{FutureExt, future::ready},
+    mosaik_machines::{Boxed, Encoded, Entry, Leader, Reply},
+    std::sync::Weak,
     tokio::time::{Instant, sleep},
 };
 
@@ -15,6 +21,33 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Starts a task in an era. The task's error is for the log.
 pub(super) type Task = Box<dyn FnMut(u64) -> Boxed<Result<(), String>> + Send>;
+
+/// The member behind a program's `Term`, which the program may keep after it has dropped the member.
+pub(super) struct WeakLeader(pub(super) Weak<Service>);
+
+impl Leader for WeakLeader {
+    fn types(&self) -> Result<Types, Error> {
+        self.0.upgrade().ok_or(Error::TermEnded)?.host.types()
+    }
+
+    fn propose(&self, entry: &Entry) -> Boxed<Result<Reply, Error>> {
+        match self.0.upgrade() {
+            Some(service) => service.host.propose(entry),
+            None => Box::pin(ready(Err(Error::TermEnded))),
+        }
+    }
+
+    fn query(&self, query: Encoded) -> Boxed<Result<Option<Bytes>, Error>> {
+        match self.0.upgrade() {
+            Some(service) => Box::pin(service.host.clone().answer(query, Consistency::Weak)),
+            None => Box::pin(ready(Err(Error::TermEnded))),
+        }
+    }
+
+    fn sleep(&self, duration: Duration) -> Boxed<()> {
+        Box::pin(sleep(duration))
+    }
+}
 
 impl Host {
     /// Returns the era in which this member leads and has applied all earlier commands.

@@ -23,7 +23,7 @@ use {
     },
     core::{fmt::Display, ops::Deref},
     futures::TryFutureExt,
-    mosaik_machines::{Build, Leader},
+    mosaik_machines::Build,
     mosaik_primitives::{Datum, UniqueId},
     predecessor::{Plain, Predecessor},
     running::Running,
@@ -135,7 +135,7 @@ impl<M: Machine> Member<M> {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Display,
     {
-        let leader: Arc<dyn Leader> = Arc::new(self.running.service.host.clone());
+        let leader = self.running.leader();
         self.running.lead(Box::new(move |era| {
             let term = Term::new(Arc::clone(&leader), era);
             Box::pin(task(term).map_err(|why| why.to_string()))
@@ -148,8 +148,7 @@ impl<M: Machine> Member<M> {
     /// Fails with [`Error::Unavailable`] until the member is [online](Self::online) for the first
     /// time, and once it has stopped.
     pub async fn query_local(&self, query: M::Query) -> Result<M::Answer, Error> {
-        let leader = Arc::new(self.running.service.host.clone());
-        Term::<M>::new(leader, 0).query(query).await
+        Term::<M>::new(self.running.leader(), 0).query(query).await
     }
 
     /// Waits until this member has caught up, has matched the recorded digests, and has a leader.

@@ -5,7 +5,7 @@
 
 use {
     crate::{
-        groups::{ApplyContext, Halted, StateMachine},
+        groups::{ApplyContext, Halted, LeadershipPreference, StateMachine},
         machines::{Machine, Types},
     },
     bytes::Bytes,
@@ -25,6 +25,8 @@ pub(super) type Make = Box<dyn Fn() -> Box<dyn Predecessor> + Send + Sync>;
 pub(super) trait Predecessor: Send + Sync {
     fn signature(&self) -> UniqueId;
 
+    fn leadership_preference(&self) -> LeadershipPreference;
+
     fn apply(&mut self, command: &Bytes, context: &dyn ApplyContext) -> Result<(), Halted>;
 
     fn save(&self, out: &mut dyn io::Write) -> io::Result<bool>;
@@ -43,6 +45,10 @@ pub(super) struct Plain<S, M> {
 impl<S: StateMachine, M: Machine> Predecessor for Plain<S, M> {
     fn signature(&self) -> UniqueId {
         self.machine.signature()
+    }
+
+    fn leadership_preference(&self) -> LeadershipPreference {
+        self.machine.leadership_preference()
     }
 
     fn apply(&mut self, command: &Bytes, context: &dyn ApplyContext) -> Result<(), Halted> {

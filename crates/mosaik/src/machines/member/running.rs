@@ -21,7 +21,7 @@ use {
             inspection::{node, report::MachineReport},
         },
     },
-    mosaik_machines::{Build, Replica},
+    mosaik_machines::{Build, Leader, Replica},
     mosaik_primitives::Digest,
     mosaik_state::cluster::Level,
     parking_lot::Mutex,
@@ -73,7 +73,7 @@ impl Running {
             let predecessor = predecessor.as_ref().map(|make| (make(), own.types.clone()));
             Adapter::new(replica, published.clone(), predecessor)
         };
-        // Only servers may be members of their machines, because a member can propose any entry.
+        // A member can propose any entry, so it must meet the rule for keepers.
         let mut gate = config.validators.clone();
         gate.extend(keeper.iter().flat_map(|keeper| keeper.rules.clone()));
         let group = group
@@ -142,6 +142,10 @@ impl Running {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let task = self.service.discovery.tasks().spawn_owned(task);
         self.tasks.lock().push(task);
+    }
+
+    pub(super) fn leader(&self) -> Arc<dyn Leader> {
+        Arc::new(leading::WeakLeader(Arc::downgrade(&self.service)))
     }
 
     pub(super) fn lead(&self, task: leading::Task) {

@@ -20,7 +20,7 @@ use {
         util::inspection::node,
     },
     core::{sync::atomic::Ordering, time::Duration},
-    mosaik_machines::{Batch, Build, Encoded, Entry, Leader, Order, Origin, Refused, Reply},
+    mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{
@@ -92,6 +92,7 @@ struct Incoming<'a> {
     class: Class,
     need: Need,
     types: Option<u64>,
+    lineage: Option<Digest>,
     /// `None` once the request has been executed.
     request: Option<Request>,
 }
@@ -125,14 +126,23 @@ impl request::Request for Incoming<'_> {
         let Some(client) = self.client else {
             return Ok(());
         };
-        check_tickets(&self.service.discovery, &self.service.clients, client).await
+        let Service {
+            discovery, clients, ..
+        } = self.service;
+        let checked = check_tickets(discovery, clients, client).await;
+        if checked.is_ok() || client.is_guest() {
+            return checked;
+        }
+        // The client's new ticket may still be on its way.
+        Box::pin(discovery.refresh(*client.id())).await;
+        check_tickets(discovery, clients, client).await
     }
 
     async fn execute(&mut self, _: Option<Stamp>) -> Result<Answer, Refusal> {
         let request = self.request.take().expect("a request is executed once");
         Ok(self
             .service
-            .answer(request, self.types, self.client)
+            .answer(request, self.types, self.lineage, self.client)
             .await?)
     }
 }
@@ -156,6 +166,7 @@ impl Service {
             class: call.request.class(),
             need: call.request.need(),
             types: call.types,
+            lineage: call.lineage,
             request: Some(call.request),
         };
         let (history, answer) = admit(&mut incoming, call.history).await?;
@@ -163,12 +174,14 @@ impl Service {
             self.host.group.leader(),
             self.host.index.load(Ordering::Relaxed),
         );
+        let lineage = self.host.lineage();
         let status = self.host.status.borrow();
         let is_other = |encoded: &Encoded| Some(encoded.types) != call.types;
         let has_other_versions = status.versions.last().map(Types::id) != call.types
             || matches!(&answer, Answer::Executed(all) if all.iter().flatten().any(is_other));
         Ok(Response {
             history,
+            lineage,
             leader: leader.as_ref().map(node),
             index,
             versions: if has_other_versions {
@@ -184,6 +197,7 @@ impl Service {
         &self,
         request: Request,
         types: Option<u64>,
+        lineage: Option<Digest>,
         client: Option<&PeerInfo>,
     ) -> Result<Answer, Error> {
         let host = &self.host;
@@ -197,7 +211,12 @@ impl Service {
             Request::Execute(..) | Request::Query(_) if types != Some(active.id()) => {
                 Answer::OtherVersion
             }
-            Request::Execute(turn, orders) => self.execute(&active, turn, orders, client).await?,
+            Request::Execute(turn, orders) => match host.lineage() {
+                Some(own) if lineage == Some(own) => {
+                    self.execute(&active, &own, turn, orders, client).await?
+                }
+                _ => Answer::OtherVersion,
+            },
             Request::Query(bytes) => {
                 let types = active.id();
                 let answer = host
@@ -226,6 +245,7 @@ impl Service {
     async fn execute(
         &self,
         active: &Types,
+        lineage: &Digest,
         turn: Turn,
         orders: Vec<Option<Order>>,
         client: Option<&PeerInfo>,
@@ -242,8 +262,9 @@ impl Service {
             Some(Holder::Server) | None => (String::new(), None),
         };
         let peer = client.map_or_else(|| self.discovery.links().local_id(), |client| *client.id());
+        // A merge submits the batches of a losing fork again, which must not count as late ones.
         let turn = Turn {
-            session: owned(peer.as_bytes(), turn.session),
+            session: owned(lineage.derive(peer.as_bytes()).as_bytes(), turn.session),
             ..turn
         };
 
