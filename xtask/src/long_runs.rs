@@ -66,6 +66,17 @@ pub(crate) fn simulate(root: &Path, runs_flag: &str, seeds: u32) -> Result<()> {
     )
 }
 
+pub(crate) fn machines(root: &Path, seeds: u32) -> Result<()> {
+    call(
+        cargo::fresh()
+            .args(["test", "--locked", "--release", "--package=mosaik-machines"])
+            .args(["--features=simulation", "--test=machines"])
+            .args(["--", "every_promise", "--nocapture"])
+            .env("MOSAIK_MACHINE_SEEDS", format!("0..{seeds}"))
+            .current_dir(root),
+    )
+}
+
 pub(crate) fn topics(root: &Path, seeds: u32) -> Result<()> {
     call(
         cargo_test(root)

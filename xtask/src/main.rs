@@ -36,7 +36,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | requests [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
      | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
@@ -106,6 +106,7 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         ["requests"] | ["requests", _] => {
             long_runs::simulate(root, "--request-runs", number(first, SERVER_SEEDS)?)
         }
+        ["machines"] | ["machines", _] => long_runs::machines(root, number(first, SERVER_SEEDS)?),
         ["bft"] | ["bft", _] => bft::simulate(root, number(first, BFT_SEEDS)?),
         ["types", ..] if words.len() <= 3 => {
             types::run(root, number(first, TYPES)?, number(second, 0)?)

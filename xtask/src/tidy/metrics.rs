@@ -20,7 +20,7 @@ const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 17] = [
+const NOT_METRICS: [&str; 19] = [
     "mosaik.features",
     "mosaik.clients.call",
     "mosaik.clients.scan",
@@ -37,6 +37,8 @@ const NOT_METRICS: [&str; 17] = [
     "mosaik.group.bond.id",
     "mosaik.inspect",
     "mosaik.keepers",
+    "mosaik.machines",
+    "mosaik.machines.",
     "mosaik.zone.register",
 ];
 

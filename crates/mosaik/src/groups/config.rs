@@ -115,6 +115,9 @@ pub struct GroupConfig {
     types: [String; 2],
     /// The shape of the commands, unless they have an encoding of their own.
     pub(super) commands: fn() -> Option<Arc<Shape>>,
+    /// Whether the group stops its heartbeats while it is idle. It then notices a dead leader only
+    /// by the link's silence, which takes longer than a short election timeout.
+    pub(super) may_go_quiet: bool,
     pub(crate) hosting_mode: HostingMode,
     pub(crate) naming: Naming,
 }
@@ -148,6 +151,7 @@ impl GroupConfig {
             kind: PROGRAMS.into(),
             types: Default::default(),
             commands: M::Command::positional_shape,
+            may_go_quiet: true,
             hosting_mode: HostingMode::default(),
             naming: Naming::default(),
         };
@@ -245,7 +249,10 @@ impl GroupConfig {
 
     /// Replaces the consensus settings, without changing the id.
     pub(super) fn with_timings(mut self, timings: Option<ConsensusConfig>) -> Self {
-        self.consensus = timings.unwrap_or(self.consensus);
+        if let Some(timings) = timings {
+            self.may_go_quiet = timings.election_timeout == self.consensus.election_timeout;
+            self.consensus = timings;
+        }
         self
     }
 

@@ -86,6 +86,7 @@ fn core_config<M: StateMachine>(
         random(),
     );
     config.consensus().configure(&mut core);
+    core.quiesce &= config.may_go_quiet;
     if !LogReplaySync::<M>::is_used_by_machine() {
         core.cache_bytes = CACHE_BYTES;
     }

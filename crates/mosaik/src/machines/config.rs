@@ -33,7 +33,7 @@ impl Config {
     }
 
     /// Sets how long members wait for a silent leader before they elect another, from 50 ms to 1 min.
-    /// Heartbeats are five times as frequent. Default: 2 s, with the heartbeats of any group.
+    /// Heartbeats are five times as frequent, and continue while the machine is idle. Default: 2 s, with the heartbeats of any group.
     ///
     /// Choose several times the longest round trip and disk sync, or leaders change for no reason.
     pub const fn with_election_timeout(mut self, timeout: Duration) -> Self {

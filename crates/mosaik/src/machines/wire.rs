@@ -132,5 +132,4 @@ pub(super) fn unexpected() -> Refusal {
     .uncertain(true)
 }
 
-crate::util::pinned::shapes!("machines' calls": Call);
-crate::util::pinned::shapes!("machines' answers": Result<Response, Error>);
+crate::util::pinned::shapes!("machines' messages": Call, Result<Response, Error>);

@@ -152,16 +152,15 @@ async fn tickets_admit_clients_and_members_and_a_servers_client_is_no_member() {
         clerk().await,
         quick().require_ticket(Clerks::only()),
     );
-    let member = Member::<Bank>::with_config(&host, NAME, &rule).unwrap();
-    succeeds("online", member.online()).await;
-    let refused = ClientOf::<Bank>::new(&beacon, NAME)
-        .execute(deposit(1))
-        .await;
-    assert!(matches!(refused, Err(Error::NotAllowed(_))), "{refused:?}");
-
     // A node without the ticket founds a machine of its own, which the client must not use.
     let impostor = Member::<Bank>::new(&beacon, NAME).unwrap();
     succeeds("online", impostor.online()).await;
+    let member = Member::<Bank>::with_config(&host, NAME, &rule).unwrap();
+    succeeds("online", member.online()).await;
+    let refused = ClientOf::<Bank>::with_config(&beacon, NAME, &rule);
+    let refused = refused.execute(deposit(1)).await;
+    assert!(matches!(refused, Err(Error::NotAllowed(_))), "{refused:?}");
+
     let sees_both = || client.discovery().catalog().peers().count() == 2;
     until("the client knows both", sees_both).await;
     for sum in 1..=5 {

@@ -6,9 +6,9 @@ use {
         bank::{Bank, Command, Receipt},
         close_leader, three,
     },
-    crate::support::{succeeds, until},
+    crate::support::{succeeds, until, within},
     core::time::Duration,
-    mosaik::machines::{Error, Outputs, Term},
+    mosaik::machines::{Error, Member, Outputs, Term},
     parking_lot::Mutex,
     std::sync::Arc,
 };
@@ -71,4 +71,15 @@ async fn a_task_follows_the_leader_and_an_earlier_term_has_no_effect() {
     drop((member, members.remove(0).1));
     until("the group ends", || node.inspect().groups.is_empty()).await;
     assert_eq!(second.query("ada".into()).await, Err(Error::TermEnded));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_machine_with_its_own_election_timeout_never_goes_quiet() {
+    let members = three::<Bank>().await;
+    // This one has slower heartbeats and starts later, so it goes quiet after the other would have.
+    let open = |(node, _): &(mosaik::Network, _)| Member::<Bank>::new(node, "default").unwrap();
+    let defaults: Vec<_> = members.iter().map(open).collect();
+    within("three voters", defaults[0].when().resilient(1)).await;
+    until("the default is quiet", || defaults[0].status().quiet).await;
+    assert!(members.iter().all(|(_, member)| !member.status().quiet));
 }

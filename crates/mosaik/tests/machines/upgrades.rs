@@ -87,7 +87,7 @@ impl Cluster {
     }
 
     fn data(&self, nth: usize) -> PathBuf {
-        self.directory.file(&format!("server-{nth}"))
+        self.directory.file(format!("server-{nth}"))
     }
 
     fn spawn(&self, nth: usize, build: Build) -> Process {
