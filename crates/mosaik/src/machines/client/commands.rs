@@ -26,8 +26,9 @@ use {
 };
 
 const MAX_WAITING: usize = 65_536;
-/// How often the task yields, so that the callers of the last batch can join the next.
-const MAX_YIELDS: usize = 8;
+/// The task yields so that the callers of the last batch can join the next, until this many yields in
+/// a row have brought no command.
+const MAX_IDLE_YIELDS: usize = 8;
 /// A batch lasts until its last command's deadline, which is at most this much after its first one's.
 const DEADLINE_SPREAD: Duration = Duration::from_millis(250);
 
@@ -96,11 +97,15 @@ async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
             };
             waiting.push_back(first);
         }
-        for _ in 0..MAX_YIELDS {
-            if waiting.len() + queued.len() >= expected {
-                break;
-            }
+        let mut idle_yields = 0;
+        while idle_yields < MAX_IDLE_YIELDS && waiting.len() + queued.len() < expected {
+            let before = queued.len();
             tokio::task::yield_now().await;
+            idle_yields = if queued.len() > before {
+                0
+            } else {
+                idle_yields + 1
+            };
         }
         while waiting.len() < MAX_BATCH
             && let Ok(next) = queued.try_recv()

@@ -12,6 +12,9 @@ use {
 
 /// How long a follower counts as waiting for commits after it has forwarded a command.
 const FORWARDING: Duration = Duration::from_secs(1);
+/// In a busy group, the command has long been committed after this many acknowledgements. Without this
+/// bound, a machine's vote on each second's digest would keep every follower waiting.
+const FORWARDING_ACKS: u8 = 32;
 
 /// What a leader has heard from one follower.
 #[derive(Clone, Copy, Default)]
@@ -19,6 +22,7 @@ pub(super) struct Urgency {
     /// The follower's latest acknowledgement, and when it arrived.
     acked: (LogIndex, Reverse<Instant>),
     forwarding_until: Instant,
+    forwarding_acks: u8,
 }
 
 impl Urgency {
@@ -26,10 +30,20 @@ impl Urgency {
         match body {
             Body::AppendAck { matched } if *matched != self.acked.0 => {
                 self.acked = (*matched, Reverse(now));
+                self.forwarding_acks = self.forwarding_acks.saturating_sub(1);
             }
-            Body::Forward(_) => self.forwarding_until = now + FORWARDING,
+            Body::Forward(_) => self.note_forward(now),
             _ => {}
         }
+    }
+
+    fn note_forward(&mut self, now: Instant) {
+        self.forwarding_until = now + FORWARDING;
+        self.forwarding_acks = FORWARDING_ACKS;
+    }
+
+    fn awaits_commit(&self, now: Instant) -> bool {
+        self.forwarding_acks > 0 && now < self.forwarding_until
     }
 }
 
@@ -58,7 +72,7 @@ impl Member {
         !kept.is_client
             && keeping.registry_of.is_none()
             && keeping.keepers.contains(&to)
-            && of(&to).is_some_and(|it| it.forwarding_until <= now)
+            && of(&to).is_some_and(|urgency| !urgency.awaits_commit(now))
             && (entries.is_empty() || is_spare(to, &keeping.keepers, of))
     }
 }
@@ -88,6 +102,20 @@ fn the_fastest_connected_followers_that_complete_a_majority_never_wait() {
         assert_eq!(needed.len(), followers.len().min(keepers.len() / 2));
         for (_, fast) in needed {
             assert!(spare.iter().all(|(_, slow)| slow.acked <= fast.acked));
+        }
+    }
+}
+
+#[test]
+fn a_rare_forward_makes_only_the_next_commits_urgent() {
+    let (mut urgency, now) = (Urgency::default(), Instant::from_millis(1));
+    for _ in 0..2 {
+        urgency.note_forward(now);
+        assert!(!urgency.awaits_commit(now + FORWARDING));
+        for index in 1..100 {
+            assert_eq!(urgency.awaits_commit(now), index <= FORWARDING_ACKS);
+            let matched = LogIndex(index.into());
+            urgency.note(&Body::AppendAck { matched }, now);
         }
     }
 }
