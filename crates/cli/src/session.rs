@@ -47,7 +47,7 @@ static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Send
 /// The environment variable that stands in for `--relay-ca`.
 const RELAY_CA_ENV: &str = "MOSAIK_RELAY_CA";
 /// How long an operation may take before a progress message is printed.
-const PROGRESS_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const PROGRESS_DELAY: Duration = Duration::from_secs(2);
 /// Signals that arrive within this interval count as one, because programs such as
 /// `timeout(1)` send the same signal twice.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);

@@ -118,14 +118,16 @@ impl From<Refusal<Self>> for Error {
 }
 
 /// Why a member has stopped, instead of giving a command another meaning than the other members
-/// do. Its stored data is unchanged, and the others continue if they are a majority.
+/// do. Except after a drop, its stored data is unchanged, and the others continue if they are a
+/// majority.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Stopped {
     /// This build cannot run a version that its log or its snapshot needs.
     #[error(
-        "the machine's data needs version {needed}, but this build runs versions {oldest} to {newest}; \
-         start a build that has version {needed}"
+        "the machine's data needs version {needed}, but this build runs {}; \
+         start a build that has version {needed}",
+        describe_versions(*oldest, *newest)
     )]
     #[non_exhaustive]
     Version {
@@ -184,4 +186,15 @@ pub enum Stopped {
         /// `a command`, or `the snapshot`.
         what: &'static str,
     },
+    /// The machine was dropped while this server was away, so the server erases its copy.
+    #[error("the machine has been dropped; a program that opens it again creates an empty one")]
+    Dropped,
+}
+
+pub(crate) fn describe_versions(oldest: u32, newest: u32) -> String {
+    if oldest == newest {
+        format!("only version {newest}")
+    } else {
+        format!("versions {oldest} to {newest}")
+    }
 }

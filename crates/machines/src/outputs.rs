@@ -2,7 +2,7 @@
 //!
 //! The outputs form a hash chain, which includes the era of each. A reader therefore notices any
 //! output that does not follow its position, whether outputs were dropped, or the group or its topic
-//! went back to an earlier state.
+//! went back to an earlier state. After such a gap, the outputs' times tell where the reader continues.
 
 use {
     crate::{Types, entry::Encoded, fingerprint::mix, planted},
@@ -27,10 +27,15 @@ pub struct Link {
     pub previous: u64,
     /// The hash of the chain with this output.
     pub hash: u64,
+    /// The time of the output's command, in Unix milliseconds. It never decreases within one history.
+    pub time_ms: u64,
 }
 
-fn parse_numbers(text: &str) -> Option<[u64; 3]> {
-    let numbers = text.trim_start_matches('\u{feff}').trim().split('-');
+/// Ends the text of a position whose gap has been reported.
+const GAP_SUFFIX: &str = "-gap";
+
+fn parse_numbers(text: &str) -> Option<[u64; 4]> {
+    let numbers = text.split('-');
     let numbers: Option<Vec<_>> = numbers
         .map(|number| u64::from_str_radix(number, 16).ok())
         .collect();
@@ -40,18 +45,23 @@ fn parse_numbers(text: &str) -> Option<[u64; 3]> {
 impl Link {
     /// Reverses `to_string`.
     pub fn parse(text: &str) -> Option<Self> {
-        let [count, previous, hash] = parse_numbers(text)?;
+        let [count, previous, hash, time_ms] = parse_numbers(text)?;
         Some(Self {
             count,
             previous,
             hash,
+            time_ms,
         })
     }
 }
 
 impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{:x}-{:x}", self.count, self.previous, self.hash)
+        write!(
+            f,
+            "{:x}-{:x}-{:x}-{:x}",
+            self.count, self.previous, self.hash, self.time_ms
+        )
     }
 }
 
@@ -81,8 +91,13 @@ pub struct Page {
 pub struct Position {
     count: u64,
     hash: u64,
-    /// The topic's next offset, or 0 if the position is not from a topic.
+    /// The topic's next offset, or 0 if the position is not from a topic. After a gap, the offset
+    /// at which the reader noticed the gap.
     offset: u64,
+    /// The latest time of any output so far.
+    time_ms: u64,
+    /// Whether a gap has been reported since the last output.
+    is_after_gap: bool,
 }
 
 /// How an output relates to a reader's position.
@@ -90,7 +105,7 @@ pub struct Position {
 pub enum Succession {
     /// The output is the next one.
     Follows,
-    /// The reader got the output before the machine had a topic.
+    /// The reader has already got the output.
     Seen,
     /// The output is of another history, or others are missing before it.
     Gap,
@@ -103,7 +118,7 @@ impl Position {
         Self {
             count: link.count.saturating_sub(1),
             hash: link.previous,
-            offset,
+            ..Self::after(link, offset)
         }
     }
 
@@ -113,7 +128,17 @@ impl Position {
             count: link.count,
             hash: link.hash,
             offset,
+            time_ms: link.time_ms,
+            is_after_gap: false,
         }
+    }
+
+    /// Moves past the output `link`. The time never decreases, so that no later gap repeats outputs.
+    pub fn advance(&mut self, link: &Link, offset: u64) {
+        *self = Self {
+            time_ms: self.time_ms.max(link.time_ms),
+            ..Self::after(link, offset)
+        };
     }
 
     pub const fn count(&self) -> u64 {
@@ -124,9 +149,23 @@ impl Position {
         self.offset
     }
 
+    pub const fn time_ms(&self) -> u64 {
+        self.time_ms
+    }
+
+    pub const fn is_after_gap(&self) -> bool {
+        self.is_after_gap
+    }
+
+    /// Returns the position after a gap that was noticed at `offset`. The reader must go back, because
+    /// another history may have outputs before that offset.
     #[must_use]
-    pub const fn with_offset(self, offset: u64) -> Self {
-        Self { offset, ..self }
+    pub const fn after_gap(self, offset: u64) -> Self {
+        Self {
+            offset,
+            is_after_gap: true,
+            ..self
+        }
     }
 
     /// Returns whether both positions are after the same output.
@@ -135,8 +174,17 @@ impl Position {
             || planted("hides-gaps")
     }
 
-    pub fn succession(&self, next: &Link) -> Succession {
-        if self.meets(&Self::before(next, 0)) {
+    /// Classifies the output at `offset`. Without a topic, that is the number of earlier outputs.
+    pub fn succession(&self, next: &Link, offset: u64) -> Succession {
+        if self.is_after_gap {
+            // The offset bounds what a reader skips if the new history's clock is behind.
+            let is_earlier = next.time_ms <= self.time_ms;
+            if offset < self.offset && (is_earlier || planted("skips-new-history")) {
+                Succession::Seen
+            } else {
+                Succession::Follows
+            }
+        } else if self.meets(&Self::before(next, 0)) {
             Succession::Follows
         } else if self.offset == 0 && next.count < self.count || self.meets(&Self::after(next, 0)) {
             Succession::Seen
@@ -148,13 +196,21 @@ impl Position {
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{:x}-{:x}", self.count, self.hash, self.offset)
+        let Self {
+            count,
+            hash,
+            offset,
+            time_ms,
+            is_after_gap,
+        } = *self;
+        let suffix = if is_after_gap { GAP_SUFFIX } else { "" };
+        write!(f, "{count:x}-{hash:x}-{offset:x}-{time_ms:x}{suffix}")
     }
 }
 
 /// A text is not a [`Position`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected the position of a machine's output, such as 2a-9c1f03b7d2e84a60-2a")]
+#[error("expected the position of a machine's output, such as 2a-9c1f03b7d2e84a60-2a-1a2d6f0c3b8")]
 #[non_exhaustive]
 pub struct InvalidPosition;
 
@@ -162,11 +218,19 @@ impl FromStr for Position {
     type Err = InvalidPosition;
 
     fn from_str(text: &str) -> Result<Self, InvalidPosition> {
-        let [count, hash, offset] = parse_numbers(text).ok_or(InvalidPosition)?;
+        let text = text
+            .trim_start_matches('\u{feff}')
+            .trim()
+            .to_ascii_lowercase();
+        let before_gap = text.strip_suffix(GAP_SUFFIX);
+        let [count, hash, offset, time_ms] =
+            parse_numbers(before_gap.unwrap_or(&text)).ok_or(InvalidPosition)?;
         Ok(Self {
             count,
             hash,
             offset,
+            time_ms,
+            is_after_gap: before_gap.is_some(),
         })
     }
 }
@@ -195,11 +259,12 @@ impl Outbox {
         self.is_for_topic && (self.outputs.len() >= MAX_OUTPUTS || self.bytes >= MAX_BYTES)
     }
 
-    pub(crate) fn push(&mut self, value: Encoded, fingerprint: u64, era: u64) {
+    pub(crate) fn push(&mut self, value: Encoded, fingerprint: u64, era: u64, time_ms: u64) {
         self.last = Link {
             count: self.last.count + 1,
             previous: self.last.hash,
             hash: mix(mix(self.last.hash, era), fingerprint),
+            time_ms,
         };
         self.bytes += value.bytes.len();
         self.outputs.push_back(Output {

@@ -124,6 +124,11 @@ pub fn servers(bytes: &[u8]) -> bool {
     .contains(&true)
 }
 
+/// Decodes a machine's messages, and gives a replica a command, a query, an entry and a snapshot.
+pub fn machine(bytes: &[u8]) -> bool {
+    crate::machines::fuzzing::decode(bytes).contains(&true)
+}
+
 /// Reads an export after its first line, and imports its commands.
 pub fn export(bytes: &[u8]) -> bool {
     crate::keepers::admin::fuzzing::export(bytes)

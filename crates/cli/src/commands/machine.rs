@@ -6,7 +6,7 @@ use {
         failure::Failure,
         io::{confirm::confirm, input, json, shown::escape_controls},
         names,
-        session::{self, interrupted, meanwhile, say, unless_interrupted},
+        session::{self, PROGRESS_DELAY, interrupted, meanwhile, say, unless_interrupted},
         terminal::text::safe,
     },
     clap::{Args, Subcommand},
@@ -76,6 +76,7 @@ pub(crate) enum MachineCommand {
         yes: bool,
     },
     /// Print the active version and its types.
+    #[command(mut_arg("timeout", |timeout| timeout.default_value("10s").help("How long to wait for a member")))]
     Show {
         #[command(flatten)]
         target: Target,
@@ -213,7 +214,18 @@ fn parse(noun: &str, input: &str, shape: &Shape, is_strict: bool) -> Result<Valu
 }
 
 async fn types(machine: &Machine) -> Result<Types, Error> {
-    meanwhile(machine.types(), "waiting for a member of the machine").await
+    let explain = async {
+        // The real request may have no timeout, so a shorter one finds the cause of the wait.
+        if let Err(Error::Unavailable(why)) = machine.with_timeout(PROGRESS_DELAY).types().await {
+            say!("waiting for the machine: {}", safe(&why));
+        }
+        core::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        types = machine.types() => types,
+        never = explain => never,
+    }
 }
 
 fn print(value: &Value) -> Result<(), Failure> {

@@ -28,8 +28,9 @@ use {
 };
 
 pub(crate) const DROP_HELP: &str = "\
-This includes a collection's predecessors and a topic's dead letters. It takes the right to write
-the collection, or to manage the topic. Earlier backups and exports keep the data.";
+This includes a collection's predecessors, a topic's dead letters and a machine's outputs.
+It takes the right to write the collection, or to manage the topic. A machine must not be open on
+any running server. Earlier backups and exports keep the data.";
 
 pub(crate) const EXPORT_HELP: &str = "\
 To bring one object back from a backup:
@@ -54,7 +55,7 @@ pub(crate) struct Client {
 
 #[derive(Debug, Args)]
 struct Filter {
-    /// Only objects of this kind, such as map, queue, lock or topic.
+    /// Only objects of this kind, such as map, queue, lock, topic or machine.
     #[arg(long)]
     kind: Option<String>,
     /// Only the object whose id starts like this, as `mosaik ls` shows it.

@@ -135,7 +135,8 @@ impl Ledger {
         self.audit.note_change(effects.fingerprint);
         for (output, fingerprint) in effects.outputs {
             self.audit.note_change(fingerprint);
-            self.outbox.push(encoded(output), fingerprint, self.era);
+            self.outbox
+                .push(encoded(output), fingerprint, self.era, place.time_ms);
         }
         let outcome = encoded(effects.outcome);
         if let Some(id) = *id {

@@ -8,7 +8,7 @@ use {
 };
 
 /// Precedes the ledger, the state's fingerprint, and the state. Another format needs another prefix.
-const PREFIX: &[u8] = b"mosaik machine 1\0";
+const PREFIX: &[u8] = b"mosaik machine 2\0";
 
 impl Replica {
     /// Returns a copy to save on another thread, if the machine offers one.

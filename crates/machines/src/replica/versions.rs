@@ -143,7 +143,10 @@ impl Versions {
         if statement.roll < roll && !planted("trusts-old-statements") {
             Some(format!("{voter} has not answered"))
         } else if !(oldest..=newest).contains(&&version) {
-            Some(format!("{voter} runs versions {oldest} to {newest}"))
+            Some(format!(
+                "{voter} runs {}",
+                crate::error::describe_versions(*oldest, *newest)
+            ))
         } else {
             None
         }

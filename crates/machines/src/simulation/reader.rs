@@ -41,7 +41,7 @@ impl World<'_> {
     }
 
     pub(super) fn read_item(&mut self, output: &Output, offset: u64) -> Checked {
-        match self.reader.succession(&output.link) {
+        match self.reader.succession(&output.link, offset) {
             Succession::Follows => self.take_output(output, offset + 1),
             Succession::Seen => Ok(()),
             Succession::Gap => Err(self.gap(Position::before(&output.link, offset))),
@@ -50,7 +50,7 @@ impl World<'_> {
 
     fn take_output(&mut self, output: &Output, offset: u64) -> Checked {
         self.oracle.check_output(self.reader.count(), output)?;
-        self.reader = Position::after(&output.link, offset);
+        self.reader.advance(&output.link, offset);
         self.report.outputs += 1;
         Ok(())
     }

@@ -19,7 +19,7 @@ const PINNED: [(&str, u64); 11] = [
     ("lead", 0x0e56_7619_8700_1e74),
     ("mark", 0x105d_dce3_04ca_ec5d),
     ("roll call", 0x9d0e_780f_0470_d7b7),
-    ("snapshot", 0x55c5_e491_93ee_fd9c),
+    ("snapshot", 0xfbb2_ea2e_e5a2_cbd1),
     ("statement", 0x5d61_600c_a898_6407),
     ("stored", 0xf40c_a6ba_2504_8ee0),
     ("vote", 0x3621_3b12_1ee5_0484),

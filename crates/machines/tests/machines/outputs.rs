@@ -75,9 +75,77 @@ pub(crate) fn a_reader_gets_a_gap_when_the_group_is_restored_and_the_topic_is_no
     let restored = links(&mut group, 0);
     assert!(restored[0] == stored[0] && restored[1] != stored[1]);
     for link in &restored[1..] {
-        assert_eq!(reader.succession(link), Succession::Gap);
+        assert_eq!(reader.succession(link, 3), Succession::Gap);
     }
     assert!(!reader.meets(&group.replica(0).outputs(3).unwrap().start));
+}
+
+/// Reads a topic to its end as the library does, storing the position as text after every step.
+/// Returns the offsets of the outputs, and `None` for each gap.
+fn read(position: &mut Position, topic: &[Link]) -> Vec<Option<u64>> {
+    let (mut found, mut offset) = (Vec::new(), position.offset());
+    let end = topic.len() as u64;
+    while offset != end {
+        let link = topic.get(offset as usize);
+        match link.map(|link| (position.succession(link, offset), link)) {
+            Some((Succession::Seen, _)) => offset += 1,
+            Some((Succession::Follows, link)) => {
+                found.push(Some(offset));
+                offset += 1;
+                position.advance(link, offset);
+            }
+            _ => {
+                found.push(None);
+                (*position, offset) = (position.after_gap(offset.min(end)), 0);
+            }
+        }
+        *position = position.to_string().parse().unwrap();
+        assert!(found.len() <= 2 * topic.len(), "the reader loops");
+    }
+    found
+}
+
+#[test]
+pub(crate) fn after_a_restore_a_reader_gets_one_gap_and_then_the_whole_new_history() {
+    for case in 0..16 {
+        let (keeps_topic, is_clock_behind) = (case & 1 > 0, case & 2 > 0);
+        let emitted: u64 = [1, 2, 4, 9][case / 4];
+        let mut group = with_topic();
+        group.execute(&2_u64).unwrap();
+        let (backup, entries, backed_up_at) = (group.save(0), group.log.len(), group.now);
+        group.now *= 100;
+        group.execute(&3_u64).unwrap();
+        let (mut topic, mut reader) = (links(&mut group, 0), Position::default());
+        assert_eq!(read(&mut reader, &topic).len(), 5);
+
+        // A second restore must not bring back the outputs from before the first.
+        for _ in 0..=u8::from(keeps_topic) {
+            group.log.truncate(entries);
+            group.term += 1;
+            if is_clock_behind {
+                group.now = backed_up_at;
+            }
+            group.restart_from::<Emitter<1>>(0, &backup);
+            group.execute(&emitted).unwrap();
+            if !keeps_topic {
+                topic.truncate(2);
+            }
+            let first = if is_clock_behind {
+                reader.offset()
+            } else {
+                topic.len() as u64
+            };
+            topic.extend(links(&mut group, 2));
+            let expected = [None]
+                .into_iter()
+                .chain((first..topic.len() as u64).map(Some));
+            assert_eq!(
+                read(&mut reader, &topic),
+                expected.collect::<Vec<_>>(),
+                "{case}"
+            );
+        }
+    }
 }
 
 #[test]
@@ -97,7 +165,10 @@ fn a_reader_moves_from_the_members_to_a_new_topic_without_repeats() {
     group.execute(&3_u64).unwrap();
     let links = links(&mut group, 0);
     let reader: Position = Position::after(&links[1], 0).to_string().parse().unwrap();
-    let found: Vec<_> = links.iter().map(|link| reader.succession(link)).collect();
+    let found: Vec<_> = links
+        .iter()
+        .map(|link| reader.succession(link, link.count - 1))
+        .collect();
     assert_eq!(
         found,
         [Succession::Seen, Succession::Seen, Succession::Follows]

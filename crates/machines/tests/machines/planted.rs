@@ -35,6 +35,7 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("saves-disputed", d::members_neither_serve_nor_save_while_no_majority_agrees),
     ("serves-disputed", d::members_neither_serve_nor_save_while_no_majority_agrees),
     ("serves-replays", d::a_replaying_member_serves_nothing_before_it_has_matched_the_records),
+    ("skips-new-history", o::after_a_restore_a_reader_gets_one_gap_and_then_the_whole_new_history),
     ("trusts-changed-types", s::a_build_with_another_change_stops_before_it_applies_or_saves_anything),
     ("trusts-clients-bytes", c::bytes_that_do_not_decode_never_reach_the_log),
     ("trusts-old-statements", v::a_silent_voter_may_have_gone_back_to_the_old_build),

@@ -224,6 +224,14 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
+    /// Has the servers list the group as a machine, unless the group is exempt from them.
+    pub(crate) fn with_machine_description(self, description: Vec<u8>) -> Self {
+        match self.hosting_mode {
+            HostingMode::Exempt => self,
+            _ => self.with_hosting_mode(HostingMode::Machine(description.into())),
+        }
+    }
+
     /// See [`Naming::is_unlisted`].
     pub(crate) const fn unlisted(mut self, is_unlisted: bool) -> Self {
         self.naming.is_unlisted = is_unlisted;

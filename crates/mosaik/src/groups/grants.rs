@@ -40,7 +40,7 @@ impl Grants {
             HostingMode::Described(description) => {
                 Target::described(config.group_id(), description)
             }
-            HostingMode::Embedded => Target::nameless(config.group_id()),
+            HostingMode::Embedded | HostingMode::Machine(_) => Target::nameless(config.group_id()),
             HostingMode::Registry(_) | HostingMode::Exempt => return None,
         };
         Some(Self {

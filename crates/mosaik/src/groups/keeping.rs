@@ -32,6 +32,8 @@ pub(crate) enum HostingMode {
     Embedded,
     /// Also by servers, which open the collection from this description. It contains the key.
     Described(Bytes),
+    /// Like `Embedded`, and the registry lists the group by this description of a machine.
+    Machine(Bytes),
     /// The group is the registry of this many keepers.
     Registry(u32),
     /// By the group's own writers, as without a role.
@@ -102,7 +104,7 @@ impl RoleState {
         match &config.hosting_mode {
             HostingMode::Exempt => return None,
             HostingMode::Registry(of) => keeping.registry_of = Some(*of),
-            HostingMode::Embedded | HostingMode::Described(_) => {}
+            HostingMode::Embedded | HostingMode::Machine(_) | HostingMode::Described(_) => {}
         }
         Some(Self {
             is_client: role.is_client,

@@ -45,6 +45,8 @@
 
 mod client;
 mod config;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
 mod member;
 mod raw;
 mod wire;

@@ -9,7 +9,7 @@ use {
     mosaik_machines::{Encoded, MAX_COMMAND_BYTES, Order, Page},
     mosaik_primitives::{Digest, codec},
     mosaik_state::{
-        cluster::{Stamp, grants::Need},
+        cluster::{MachineDescription, Stamp, grants::Need},
         request::{self, Class},
         topics::Turn,
     },
@@ -29,17 +29,13 @@ pub(super) fn function(name: &str) -> FunctionId {
     FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str())
 }
 
-/// Returns the topic of the outputs. It has another name than the machine, so that the right to
-/// execute commands is not the right to publish outputs.
-pub(super) fn topic(name: &str) -> String {
-    format!("{name}.outputs")
-}
-
 pub(super) fn check(name: &str) -> Result<(), Error> {
-    check_name(name).and(check_name(&topic(name))).map_err(|_| {
-        let rule = "1 to 120 bytes, without control characters or spaces at its ends";
-        Error::Invalid(format!("the name of a machine must have {rule}"))
-    })
+    check_name(name)
+        .and(check_name(&MachineDescription::topic_of(name)))
+        .map_err(|_| {
+            let rule = "1 to 120 bytes, without control characters or spaces at its ends";
+            Error::Invalid(format!("the name of a machine must have {rule}"))
+        })
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -22,10 +22,10 @@ use {
     tokio::time::timeout,
 };
 
-const PRIVATE: &str = "a-private-value";
+pub(super) const PRIVATE: &str = "a-private-value";
 
 /// Returns whether a file under the directory `name` contains [`PRIVATE`].
-fn has_traces(site: &Site, name: &str) -> bool {
+pub(super) fn has_traces(site: &Site, name: &str) -> bool {
     fn search(path: &Path) -> bool {
         match fs::read_dir(path) {
             Ok(entries) => entries.flatten().any(|it| search(&it.path())),

@@ -12,6 +12,7 @@ mod exports;
 mod kinds;
 mod levels;
 mod lost_work;
+mod machines;
 mod migrations;
 mod names;
 mod one_truth;

@@ -57,6 +57,60 @@ async fn commands_run_once_and_in_order_while_the_leader_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_merge_keeps_the_commands_of_a_client_that_continues_on_the_winning_side() {
+    let id = network_id();
+    let nodes = [node(id).await, node(id).await];
+    let members = nodes
+        .each_ref()
+        .map(|node| Member::<Bank>::with_config(node, NAME, &quick()).unwrap());
+    let is_merged = || members[0].status().lineage == members[1].status().lineage;
+    let deposit_on = async |member: &Member<Bank>| {
+        let (mut confirmed, mut unknown) = (0, 0);
+        loop {
+            let was_merged = confirmed > 200 && is_merged();
+            match member.execute(deposit(1)).await {
+                Ok(_) if was_merged => return (confirmed + 1, unknown),
+                Ok(_) => confirmed += 1,
+                Err(why) => unknown += u64::from(why.has_run().is_none()),
+            }
+            if confirmed == 200 {
+                nodes[1].discovery().dial(nodes[0].local().addr()).await;
+            }
+        }
+    };
+    for member in &members {
+        succeeds("online", member.online()).await;
+    }
+    let sides = within("the merge", join_all(members.iter().map(deposit_on))).await;
+    let (confirmed, unknown) = (sides[0].0 + sides[1].0, sides[0].1 + sides[1].1);
+    let balance = async || members[0].query("ada".into()).await.unwrap();
+    within("every confirmed deposit", async {
+        while balance().await < confirmed {}
+    })
+    .await;
+    assert!(balance().await <= confirmed + unknown);
+}
+
+#[tokio::test]
+async fn each_waiting_command_fails_at_its_own_deadline() {
+    let node = node(network_id()).await;
+    let bank = ClientOf::<Bank>::new(&node, NAME);
+    tokio::time::pause();
+    let wait = async |sent_at_ms| {
+        tokio::time::sleep(Duration::from_millis(sent_at_ms)).await;
+        let sent = tokio::time::Instant::now();
+        let outcome = bank.execute(deposit(1)).await;
+        assert!(matches!(outcome, Err(Error::Unavailable(_))), "{outcome:?}");
+        sent.elapsed().as_millis()
+    };
+    let waits = join_all([0, 1_000, 1_200, 5_000, 9_900].map(wait)).await;
+    assert!(
+        waits.iter().all(|ms| (9_800..10_400).contains(ms)),
+        "{waits:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_requests_name_their_cause_and_change_nothing() {
     #[derive(Serialize, Deserialize)]
     enum Other {
@@ -197,7 +251,7 @@ async fn a_client_of_servers_never_uses_a_private_copy() {
     .await;
     let bank = ClientOf::<Bank>::new(&client, NAME).with_timeout(Duration::from_millis(500));
     let refused = bank.execute(deposit(1)).await.unwrap_err().to_string();
-    assert!(refused.contains("no server has a member"), "{refused}");
+    assert!(refused.contains("no server was found"), "{refused}");
 }
 
 /// Stores and emits what it gets.

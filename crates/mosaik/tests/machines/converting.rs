@@ -15,7 +15,7 @@ use {
 const STORED: u64 = 1_000 + 5_000_000 + 4;
 
 #[derive(Default, Serialize, Deserialize)]
-struct Total {
+pub(crate) struct Total {
     bytes: u64,
 }
 
@@ -36,7 +36,7 @@ impl Machine for Total {
     }
 }
 
-fn continuing(node: &Network) -> Member<Total> {
+pub(crate) fn continuing(node: &Network) -> Member<Total> {
     let (group, convert) = (tally::group(node), |Tally(bytes)| Total { bytes });
     Member::continuing(
         node,

@@ -2,7 +2,7 @@
 
 pub mod bank;
 mod clients;
-mod converting;
+pub mod converting;
 mod leaders;
 mod outputs;
 mod tally;

@@ -57,7 +57,7 @@ async fn without_servers_a_reader_resumes_and_notices_dropped_outputs_and_anothe
     let mut reader = from(&other, position);
     assert_eq!(
         [next(&mut reader).await, next(&mut reader).await],
-        [Err(Error::Gap), Ok(2)]
+        [Err(Error::Gap), Ok(1)]
     );
 
     shout(&bank, 17, LARGE).await;
@@ -129,6 +129,7 @@ async fn outputs_wait_for_the_topic_and_hold_commands_back() {
     let mut reader = from(&node, position);
     assert_eq!(next(&mut reader).await, Err(Error::Gap));
     shout(&bank, 1, 1).await;
+    assert_eq!(next(&mut reader).await, Ok(19));
     assert_eq!(next(&mut reader).await, Ok(20));
 }
 

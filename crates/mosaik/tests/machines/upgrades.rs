@@ -161,8 +161,7 @@ async fn a_second_version_rolls_out_and_back_and_leaves_the_history_unchanged() 
     let Err(Error::VotersLackVersion { voters, .. }) = impatient.activate(2).await else {
         panic!("the version was activated without its third voter");
     };
-    let names_it =
-        |voter: &String| voter.contains("server-2") && voter.ends_with("versions 1 to 1");
+    let names_it = |voter: &String| voter.contains("server-2") && voter.ends_with("only version 1");
     assert!(voters.iter().any(names_it), "{voters:?}");
 
     cluster.replace(0, Build::First);
@@ -188,7 +187,7 @@ async fn a_second_version_rolls_out_and_back_and_leaves_the_history_unchanged() 
     assert!(matches!(new.activate(1).await, Err(Error::Invalid(_))));
 
     cluster.restart(2, Build::First);
-    cluster.expect(2, "needs version 2, but this build runs versions 1 to 1");
+    cluster.expect(2, "needs version 2, but this build runs only version 1");
     // The others have compacted their logs, so a new member never meets version 1.
     cluster.servers[2].kill();
     std::fs::remove_dir_all(cluster.data(2)).unwrap();
@@ -211,7 +210,7 @@ async fn a_wrong_build_stops_with_its_cause_even_as_a_majority() {
         ),
         (
             Build::Later,
-            "needs version 1, but this build runs versions 2 to 2",
+            "needs version 1, but this build runs only version 2",
         ),
     ] {
         cluster.restart(2, build);

@@ -9,6 +9,7 @@ pub mod grants;
 mod identity;
 mod level;
 mod locator;
+mod machine;
 pub mod names;
 pub mod namesakes;
 pub mod planner;
@@ -23,6 +24,7 @@ pub use {
     identity::{Distrust, Epoch, Generation, History, Identity, Relation, Stamp, Trust},
     level::Level,
     locator::{Input, Output, Rank, Search, Timing},
+    machine::MachineDescription,
     registry::Fate,
     shares::Shares,
 };

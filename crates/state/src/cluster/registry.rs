@@ -3,7 +3,7 @@
 
 use {
     super::{
-        Epoch, Generation, Level,
+        Epoch, Generation, Level, MachineDescription,
         grants::{Change, Grants, Target},
         roster::{Amendment, Roster},
     },
@@ -44,7 +44,7 @@ pub enum Command {
     Adopt(Vec<GroupId>),
     /// Records a group's genesis, unless the group has a record.
     Found(GroupId, Vec<u8>),
-    /// Creates an object, unless `limit` objects hold a slot.
+    /// Creates an object, unless `limit` objects hold a slot. A machine needs [`Level::SECOND`].
     Describe {
         group: GroupId,
         description: Vec<u8>,
@@ -113,7 +113,8 @@ pub enum Command {
         description: Vec<u8>,
         limit: u32,
     },
-    /// Corrects a collection's label or shapes, if its description still has the hash `from`.
+    /// Corrects a collection's label or shapes, or a machine's rules, if the description still has
+    /// the hash `from`.
     Redescribe {
         group: GroupId,
         from: Digest,
@@ -220,6 +221,9 @@ pub struct State {
 
 /// Returns the hash of the kind and name in a description.
 pub fn name_of(description: &[u8]) -> Digest {
+    if let Some(machine) = MachineDescription::decode(description) {
+        return Digest::hash(machine.name.as_bytes()).derive(MachineDescription::KIND);
+    }
     match postcard::from_bytes::<(Digest, &str, &str)>(description) {
         Ok((store, _, of)) if !description.starts_with(TOPIC_PREFIX) => {
             store.derive(of.split_once(" of ").unwrap_or_default().0)
@@ -291,8 +295,11 @@ impl Directory {
 
     fn list(&mut self, group: GroupId, description: &[u8], is_adopted: bool, now: u64) {
         let (name, revision) = (name_of(description), self.position());
-        let is_bound =
-            is_adopted || description.starts_with(TOPIC_PREFIX) || planted("opening-binds");
+        let is_machine = MachineDescription::decode(description).is_some();
+        let is_bound = is_adopted
+            || is_machine
+            || description.starts_with(TOPIC_PREFIX)
+            || planted("opening-binds");
         let entry = self.names.entry(name).or_default();
         if is_bound || entry.groups.is_empty() {
             entry.revision = revision;
@@ -314,7 +321,8 @@ impl Directory {
                 },
                 created_at: now,
                 used_at: now,
-                needs_tombstone: is_adopted,
+                // A machine may have members without a role.
+                needs_tombstone: is_adopted || is_machine,
             },
         );
     }
@@ -447,6 +455,16 @@ impl State {
         Some(Target::described(group, self.descriptions.get(group)?))
     }
 
+    pub fn is_machine(&self, group: &GroupId) -> bool {
+        let description = self.descriptions.get(group);
+        description.is_some_and(|bytes| MachineDescription::decode(bytes).is_some())
+    }
+
+    /// Returns whether `group` is a topic or a collection, which servers open from its description.
+    pub fn is_opened_by_servers(&self, group: &GroupId) -> bool {
+        self.descriptions.contains_key(group) && !self.is_machine(group)
+    }
+
     /// Returns the objects that a limit covers.
     fn covered<'a>(
         &'a self,
@@ -462,10 +480,11 @@ impl State {
     }
 
     /// Returns a limit that leaves no slot for this object, with its prefix. A topic's workers
-    /// depend on its dead letters, so those always get one.
+    /// depend on its dead letters, so those always get one, as do the servers' own machines.
     pub fn reached_limit(&self, group: &GroupId, description: &[u8]) -> Option<(String, u64)> {
         let target = Target::described(group, description);
         if self.directory.holds_slot(group)
+            || MachineDescription::decode(description).is_some()
             || description == [TOPIC_PREFIX, target.label().as_bytes(), DEAD.as_bytes()].concat()
         {
             return None;

@@ -2,15 +2,14 @@
 
 use {
     super::{
-        Erasure, Error, Object, ObjectState, RETRY_DELAY, granting,
+        Error, Object, ObjectState, RETRY_DELAY, granting,
+        object::{Details, rule_names},
         route::Refusal,
+        transfer::no_machines,
         wire::{Answer, Call, Head, ObjectRef, Piece, Reply, Request, proof},
     },
     crate::{
-        collections::{
-            description::Description,
-            service::wire::{MAX_BATCH, is_proof},
-        },
+        collections::service::wire::is_proof,
         discovery::Discovery,
         groups::naming::{ADMIN, EXPORT},
         keepers::{collections::CollectionServer, topics},
@@ -24,11 +23,11 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::future::join_all,
-    mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_primitives::Digest,
     mosaik_state::cluster::{
         Generation,
         grants::Need,
-        registry::{Command, Standing, State, name_of},
+        registry::{Command, Standing, name_of},
     },
     mosaik_state::{
         cluster::Stamp,
@@ -43,14 +42,11 @@ use {
 
 const MAX_CALLS: usize = 8_192;
 const PAGE: usize = 128;
-const POLL: Duration = Duration::from_secs(2);
+pub(super) const POLL: Duration = Duration::from_secs(2);
 /// How long a client may leave a part of an export unread.
 const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time for which a new collection may be opening.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Caps the token floor that a drop sets. A writer can raise its own lock's tokens at will, and
-/// could otherwise use up those of all later locks.
-const MAX_TOKEN_FLOOR: u64 = 1 << 63;
 
 pub(in crate::keepers) struct Asker {
     pub(in crate::keepers) peer: PeerInfo,
@@ -80,11 +76,11 @@ impl Outlet {
     }
 }
 
-struct Admin {
-    keeper: Arc<Keeper>,
+pub(super) struct Admin {
+    pub(super) keeper: Arc<Keeper>,
     discovery: Discovery,
-    collections: Arc<CollectionServer>,
-    topics: Arc<topics::TopicServer>,
+    pub(super) collections: Arc<CollectionServer>,
+    pub(super) topics: Arc<topics::TopicServer>,
     listings: Slots,
     exports: Slots,
 }
@@ -261,9 +257,9 @@ impl Admin {
         })
     }
 
-    fn object(&self, id: GroupId) -> Option<(Object, Option<Description>)> {
+    pub(super) fn object(&self, id: GroupId) -> Option<(Object, Details)> {
         let state = self.keeper.state.borrow();
-        let ((object, description), listed) = (
+        let ((object, details), listed) = (
             Object::described(id, state.descriptions.get(&id)?).ok()?,
             state.directory.objects.get(&id)?,
         );
@@ -273,11 +269,11 @@ impl Admin {
                 last_used_ms: Some(listed.used_at).filter(|at| *at > 0),
                 ..object
             },
-            description,
+            details,
         ))
     }
 
-    fn target(&self, (id, generation): ObjectRef) -> Result<(Object, Option<Description>), Error> {
+    pub(super) fn target(&self, (id, generation): ObjectRef) -> Result<(Object, Details), Error> {
         self.object(id)
             .filter(|(object, _)| object.generation == generation)
             .ok_or_else(|| Error::NotFound("the object has been dropped meanwhile".to_owned()))
@@ -288,7 +284,7 @@ impl Admin {
         name: Option<&str>,
         after: Option<GroupId>,
         asker: &Asker,
-    ) -> Vec<(Object, Option<Description>)> {
+    ) -> Vec<(Object, Details)> {
         let ids: Vec<_> = self
             .keeper
             .state
@@ -313,24 +309,11 @@ impl Admin {
         let (count, more_after) = (page.len(), page.get(PAGE - 1).map(|(object, _)| object.id));
         let described = page
             .into_iter()
-            .map(|(mut object, description)| async move {
-                let details = match &description {
-                    Some(description) => {
-                        self.collections
-                            .describe(&mut object, description, asker)
-                            .await
-                    }
-                    None => self.topics.describe(&mut object, &asker.peer).await,
-                };
-                match details {
+            .map(|(mut object, details)| async move {
+                let has_only_secret = matches!(&details, Details::Collection(description) if description.tickets.is_empty());
+                match self.describe(&mut object, &details, asker).await {
                     Ok(()) => {}
-                    Err(Error::NotAllowed(_))
-                        if name.is_none()
-                            && description
-                                .is_none_or(|description| !description.tickets.is_empty()) =>
-                    {
-                        return None;
-                    }
+                    Err(Error::NotAllowed(_)) if name.is_none() && !has_only_secret => return None,
                     Err(Error::NotAllowed(_)) => {
                         (object.state, object.last_used_ms) = (ObjectState::Unreadable, None);
                     }
@@ -346,129 +329,31 @@ impl Admin {
         }
     }
 
-    async fn drop(&self, targets: &[ObjectRef], asker: &Asker) -> Result<(), Error> {
-        // Skip the objects that are gone, so that a repeated request succeeds.
-        let mut objects: Vec<_> = targets
-            .iter()
-            .take(MAX_BATCH)
-            .filter_map(|target| self.target(*target).ok())
-            .collect();
-        for (object, _) in &objects {
-            granting::permit_on(&self.keeper, &asker.peer, Need::Manage, &object.id).await?;
-        }
-        let Some((first, _)) = objects.first().cloned() else {
-            return Ok(());
-        };
-        if targets.len() > MAX_BATCH
-            || objects
-                .iter()
-                .any(|(object, _)| object.kind != first.kind || !object.has_name(&first.name))
-        {
-            return Err(Error::Invalid(
-                "the objects to drop must have one name and kind".to_owned(),
-            ));
-        }
-        if first.kind == "topic" {
-            // Drop the dead letters too, or they would get the rules of the next topic with this
-            // name.
-            objects.extend(
-                self.objects(Some(&first.name), None, asker)
-                    .into_iter()
-                    .filter(|(object, _)| object.kind == first.kind),
-            );
-        }
-        let changed = || Error::Unavailable(format!("{first} is changing"));
-        let revision = {
-            let directory = &self.keeper.state.borrow().directory;
-            let listed = directory
-                .objects
-                .get(&first.id)
-                .filter(|object| object.generation == first.generation);
-            listed
-                .and_then(|object| directory.names.get(&object.name))
-                .ok_or_else(changed)?
-                .revision
-        };
-        let mut token = 0;
-        for (object, description) in &objects {
-            let checked = match description {
-                Some(description) => {
-                    self.collections
-                        .check_drop(&object.id, description, asker)
-                        .await
+    /// Adds what the object's replica knows to `object`.
+    async fn describe(
+        &self,
+        object: &mut Object,
+        details: &Details,
+        asker: &Asker,
+    ) -> Result<(), Error> {
+        match details {
+            Details::Topic => self.topics.describe(object, &asker.peer).await,
+            Details::Collection(description) => {
+                self.collections.describe(object, description, asker).await
+            }
+            Details::Machine(tickets) => {
+                object.rules = rule_names("ticket", tickets);
+                self.collections.check_asker(tickets, asker).await?;
+                match self.keeper.machine_version(&object.id).await {
+                    Some(version) => object.type_name = format!("version {version}"),
+                    None if self.keeper.exists(&object.id) => {
+                        object.state = ObjectState::Unavailable;
+                    }
+                    None => object.state = ObjectState::Unused,
                 }
-                None => self
-                    .topics
-                    .check_manager(&object.name, &asker.peer)
-                    .await
-                    .map(|()| 0),
-            };
-            token = checked
-                .map_err(|why| why.about(&format_args!("cannot drop the {object}")))?
-                .clamp(token, MAX_TOKEN_FLOOR);
+                Ok(())
+            }
         }
-        let groups = objects.iter().map(|(object, _)| object.id).collect();
-        self.keeper
-            .execute(Command::Drop {
-                groups,
-                revision,
-                token,
-            })
-            .await
-            .map_err(|refusal| unknown(&refusal))?;
-        if self.target((first.id, first.generation)).is_ok() {
-            return Err(changed());
-        }
-        self.keeper
-            .audit(&asker.peer, format_args!("dropped the {first}"));
-        Ok(())
-    }
-
-    fn erasing(&self) -> Answer {
-        Answer::Erasing(self.keeper.state.borrow().directory.erase_upto)
-    }
-
-    async fn erased(&self, upto: u64) -> Answer {
-        let (mut state, running) = (self.keeper.state.clone(), self.keeper.running());
-        let is_done = |state: &State, id: &Digest| {
-            state
-                .directory
-                .erased
-                .get(id)
-                .is_some_and(|erased| erased.upto >= upto)
-        };
-        let is_final = timeout(
-            POLL,
-            state.wait_for(|state| {
-                running
-                    .iter()
-                    .all(|id| is_done(state, id) || !state.is_enrolled(id))
-            }),
-        )
-        .await
-        .is_ok();
-        let (state, mut erasure) = (state.borrow(), Erasure::default());
-        for (id, name) in state
-            .nodes
-            .iter()
-            .filter(|(id, _)| state.keepers.contains(id) || running.contains(id))
-        {
-            let server = format!("{name} ({})", id.short());
-            let copies = state
-                .directory
-                .erased
-                .get(id)
-                .into_iter()
-                .flat_map(|erased| &erased.set_aside);
-            erasure
-                .set_aside
-                .extend(copies.map(|copy| format!("{copy}/ on {server}")));
-            erasure
-                .pending
-                .extend((!is_done(&state, id)).then_some(server));
-        }
-        erasure.backups = self.keeper.backups();
-        Answer::Erased { erasure, is_final }
     }
 
     async fn export_while_granted(
@@ -506,12 +391,16 @@ impl Admin {
     ) -> Result<(), Error> {
         let _permit = self.exports.acquire(*asker.peer.id()).await;
         self.keeper.stamp(None, call.history, false)?;
-        let (object, description) = self.target(call.body)?;
+        let (object, details) = self.target(call.body)?;
         // Check access before sending the description, which contains the collection's secret.
-        if let Some(description) = &description {
-            self.collections
-                .check_access(description, &description.tickets, asker)
-                .await?;
+        match &details {
+            Details::Collection(description) => {
+                self.collections
+                    .check_access(description, &description.tickets, asker)
+                    .await?;
+            }
+            Details::Topic => {}
+            Details::Machine(_) => return Err(no_machines()),
         }
         let bytes = self
             .keeper
@@ -522,11 +411,10 @@ impl Admin {
             .cloned();
         out.send_piece(Piece::Object(object.id, bytes.unwrap_or_default().into()))
             .await?;
-        match description {
-            Some(_) => self.collections.export(&object.id, out).await?,
-            None => {
-                self.topics.export(&object.name, &asker.peer, out).await?;
-            }
+        if matches!(details, Details::Topic) {
+            self.topics.export(&object.name, &asker.peer, out).await?;
+        } else {
+            self.collections.export(&object.id, out).await?;
         }
         self.keeper.stamp(None, call.history, false)?;
         self.target(call.body).map(drop)
@@ -537,8 +425,9 @@ impl Admin {
     async fn is_blank(&self, id: GroupId) -> Result<bool, Error> {
         match self.object(id) {
             None => Ok(true),
-            Some((topic, None)) => self.topics.is_blank(&topic.name).await,
-            Some((_, Some(_))) => self.collections.is_blank(&id).await,
+            Some((topic, Details::Topic)) => self.topics.is_blank(&topic.name).await,
+            Some((_, Details::Machine(_))) => Ok(false),
+            Some((_, Details::Collection(_))) => self.collections.is_blank(&id).await,
         }
     }
 
@@ -561,12 +450,13 @@ impl Admin {
             return Err(Error::InUse("the name is in use; remove it with `mosaik drop` first, or import only other names".to_owned()));
         }
         match Object::described(head.id, &head.description)? {
-            (_, Some(description)) => {
+            (_, Details::Machine(_)) => Err(no_machines()),
+            (_, Details::Collection(description)) => {
                 self.collections
                     .check_import(&head.id, &description, &asker.peer)
                     .await
             }
-            (object, None) => {
+            (object, Details::Topic) => {
                 self.topics
                     .check_import(&object.name, &head.id, &head.first, &asker.peer)
                     .await
@@ -588,18 +478,19 @@ impl Admin {
     }
 
     async fn create(&self, head: Head, asker: &Asker) -> Result<Generation, Error> {
-        let ((object, description), deadline) = (
+        let ((object, details), deadline) = (
             Object::described(head.id, &head.description)?,
             Instant::now() + BEGIN_TIMEOUT,
         );
         loop {
-            let begun = match &description {
-                Some(description) => {
+            let begun = match &details {
+                Details::Machine(_) => Err(no_machines()),
+                Details::Collection(description) => {
                     self.collections
                         .begin_import(head.id, description, &asker.peer)
                         .await
                 }
-                None => self.topics.begin_import(&object.name).await,
+                Details::Topic => self.topics.begin_import(&object.name).await,
             };
             match begun {
                 Err(Error::Unavailable(_)) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
@@ -624,7 +515,8 @@ impl Admin {
         asker: &Asker,
     ) -> Result<(), Error> {
         match self.target(target)? {
-            (object, Some(description)) => {
+            (_, Details::Machine(_)) => Err(no_machines()),
+            (object, Details::Collection(description)) => {
                 self.collections
                     .check_access(&description, &[], asker)
                     .await?;
@@ -632,7 +524,7 @@ impl Admin {
                     .import(&object.id, &description, commands, &asker.peer)
                     .await
             }
-            (object, None) => {
+            (object, Details::Topic) => {
                 self.topics
                     .import(&object.name, &commands, &asker.peer)
                     .await

@@ -1,7 +1,8 @@
-//! [`Cluster`]: lists, drops, exports and imports the servers' objects. `answers` is the servers'
-//! side.
+//! [`Cluster`]: lists, drops, exports and imports the servers' objects. `answers` and `dropping`
+//! are the servers' side.
 
 mod answers;
+mod dropping;
 mod file;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
@@ -31,7 +32,7 @@ use {
     },
     core::time::Duration,
     mosaik_primitives::{Datum, Digest},
-    mosaik_state::cluster::registry::MAX_GROUPS,
+    mosaik_state::cluster::{MachineDescription, registry::MAX_GROUPS},
     parking_lot::Mutex,
     route::failed,
     std::{
@@ -212,15 +213,34 @@ impl Cluster {
                 "{name:?} is a {}; choose its kind (--kind)",
                 kinds.join(" and a ")
             ))),
+            kinds if kinds == [MachineDescription::KIND] => self.with_outputs(name, objects).await,
             _ => Ok(objects),
         }
     }
 
-    /// Removes a name with its data from every server, including a collection's predecessors and a
-    /// topic's dead letters. **Only an earlier backup or export brings it back.**
+    /// Adds the topic of the outputs, unless a machine that is not among `machines` keeps the name.
+    async fn with_outputs(
+        &self,
+        name: &str,
+        mut machines: Vec<Object>,
+    ) -> Result<Vec<Object>, Error> {
+        let all = Selection::from(name).with_kind(MachineDescription::KIND);
+        if self.listed(&all).await?.objects.len() == machines.len() {
+            let topic = Selection::named([MachineDescription::topic_of(name)]).with_kind("topic");
+            match self.listed(&topic).await {
+                Err(Error::NotFound(_)) => {}
+                listing => machines.extend(listing?.objects),
+            }
+        }
+        Ok(machines)
+    }
+
+    /// Removes a name with its data from every server, including a collection's predecessors, a
+    /// topic's dead letters and a machine's outputs. **Only an earlier backup or export brings it back.**
     ///
     /// This takes the right to write the collection, or to manage the topic. Open handles get
-    /// errors, until a new handle has created the object again.
+    /// errors, until a new handle has created the object again. A machine cannot be dropped while a
+    /// running server has it open.
     pub async fn drop(&self, selection: impl Into<Selection>) -> Result<Erasure, Error> {
         self.drop_listed(&self.to_drop(selection.into()).await?)
             .await

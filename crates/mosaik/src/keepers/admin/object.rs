@@ -11,31 +11,31 @@ use {
     },
     core::fmt,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::Generation,
+    mosaik_state::cluster::{Generation, MachineDescription},
     serde::{Deserialize, Serialize},
 };
 
 /// The kinds of [`Object`].
-const KINDS: [&str; 9] = [
-    "map", "set", "vec", "cell", "once", "queue", "lock", "locks", "topic",
+const KINDS: [&str; 10] = [
+    "map", "set", "vec", "cell", "once", "queue", "lock", "locks", "topic", "machine",
 ];
 
-/// A topic or collection on the servers.
+/// A topic, collection or machine on the servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Object {
     /// The name, or the store id in hex if its programs use no name.
     pub name: String,
-    /// One of `map`, `set`, `vec`, `cell`, `once`, `queue`, `lock`, `locks` and `topic`.
+    /// One of `map`, `set`, `vec`, `cell`, `once`, `queue`, `lock`, `locks`, `topic` and `machine`.
     pub kind: String,
     /// The id of the object's group.
     pub id: GroupId,
-    /// The types that are part of a collection's id, as in `text to u64`, or the name of a topic's
-    /// latest type.
+    /// The types that are part of a collection's id, as in `text to u64`, the name of a topic's
+    /// latest type, or a machine's active version.
     pub type_name: String,
     /// The latest shape of a collection's values, if it is known.
     pub value_type: Option<String>,
-    /// The number of entries or items, unless the object is unavailable or unreadable.
+    /// The number of entries or items, unless the object is unavailable, unreadable or a machine.
     pub entries: Option<u64>,
     /// The size of those entries or items.
     pub bytes: Option<u64>,
@@ -50,6 +50,15 @@ pub struct Object {
     /// What each of a collection's `rules` means. Empty if the server runs 0.7.0.
     #[serde(default)]
     pub(super) typed_rules: Vec<Rule>,
+}
+
+/// The rest of an object's description.
+#[derive(Clone)]
+pub(super) enum Details {
+    Topic,
+    Collection(Box<Description>),
+    /// Has the signatures of the machine's validators.
+    Machine(Vec<Digest>),
 }
 
 /// An access rule of a collection.
@@ -111,17 +120,21 @@ pub(in crate::keepers) fn rule_names<'a>(
 }
 
 impl Object {
-    /// Returns what the registry's description says, and the description itself if it is a
-    /// collection's.
-    pub(super) fn described(
-        id: GroupId,
-        description: &[u8],
-    ) -> Result<(Self, Option<Description>), Error> {
-        let (name, kind, description) = if let Some(name) = description.strip_prefix(TOPIC_PREFIX) {
+    /// Returns what the registry's description says.
+    pub(super) fn described(id: GroupId, description: &[u8]) -> Result<(Self, Details), Error> {
+        let (name, kind, details) = if let Some(name) = description.strip_prefix(TOPIC_PREFIX) {
             (
                 String::from_utf8_lossy(name).into_owned(),
                 "topic".to_owned(),
-                None,
+                Details::Topic,
+            )
+        } else if let Some(MachineDescription { name, tickets }) =
+            MachineDescription::decode(description)
+        {
+            (
+                name,
+                MachineDescription::KIND.to_owned(),
+                Details::Machine(tickets),
             )
         } else {
             let decoded = Description::decode(description)?;
@@ -132,7 +145,11 @@ impl Object {
             } else {
                 decoded.store.to_string()
             };
-            (name, decoded.kind().to_owned(), Some(decoded))
+            (
+                name,
+                decoded.kind().to_owned(),
+                Details::Collection(decoded.into()),
+            )
         };
         let object = Self {
             name,
@@ -148,7 +165,11 @@ impl Object {
             generation: Generation::ADOPTED,
             typed_rules: Vec::new(),
         };
-        Ok((object, description))
+        Ok((object, details))
+    }
+
+    pub(super) fn is_machine(&self) -> bool {
+        self.kind == MachineDescription::KIND
     }
 
     /// Lists a collection's access rules.
@@ -203,6 +224,8 @@ impl Object {
             self.name
                 .strip_prefix(name)
                 .is_some_and(|rest| root(rest).is_empty())
+        } else if self.is_machine() {
+            self.name == name
         } else {
             self.name == name || StoreId::from(self.name.as_str()) == StoreId::from(name)
         }
@@ -337,7 +360,7 @@ pub enum Error {
     /// This node lacks a ticket, a grant or a secret, or the servers are of another cluster.
     #[error("{0}")]
     NotAllowed(String),
-    /// The name to import is in use, or the lock to drop is held.
+    /// The name to import is in use, the lock to drop is held, or the machine to drop is open.
     #[error("{0}")]
     InUse(String),
     /// An argument or an export is invalid or ambiguous, or the servers refuse it.

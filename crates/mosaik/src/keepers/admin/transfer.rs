@@ -4,6 +4,7 @@ use {
     super::{
         Cluster, Error, Object, ObjectState, Selection, failed,
         file::{Reader, Writer, damaged},
+        object::Details,
         route::HANDSHAKE_TIMEOUT,
         unexpected,
         wire::{Answer, Head, Piece, Request},
@@ -34,6 +35,21 @@ use {
 
 type Source = Reader<io::BufReader<fs::File>>;
 
+pub(super) fn no_machines() -> Error {
+    Error::Invalid("an export cannot hold a machine; use `mosaik group backup`".to_owned())
+}
+
+/// Leaves the machines out with a warning, and fails if the selection names one.
+fn without_machines(mut objects: Vec<Object>, selection: &Selection) -> Result<Vec<Object>, Error> {
+    for machine in objects.extract_if(.., |object| object.is_machine()) {
+        if selection.names.is_some() {
+            return Err(no_machines().about(&format_args!("cannot export the {machine}")));
+        }
+        tracing::warn!("the {machine} is left out: {}", no_machines());
+    }
+    Ok(objects)
+}
+
 /// Reads the next commands of an object, and the piece that follows its last one.
 async fn batch(mut source: Source) -> Result<(Source, Vec<Bytes>, Option<Piece>), Error> {
     blocking(move || {
@@ -54,7 +70,7 @@ async fn batch(mut source: Source) -> Result<(Source, Vec<Bytes>, Option<Piece>)
 
 impl Cluster {
     /// Writes the chosen objects that are in use to a new file, and returns them. Fails if this
-    /// node may not read one of them.
+    /// node may not read one of them. A machine is left out with a warning, and naming one is an error.
     ///
     /// Each object is exported as of one moment, with its types, rules, remaining times to live,
     /// and a topic's offsets, times, keys and consumer groups. The file is not encrypted, and
@@ -84,6 +100,7 @@ impl Cluster {
             )
         });
         let objects = selection.apply(listing.objects, "the data in use")?;
+        let objects = without_machines(objects, &selection)?;
         let mut writer = blocking(move || Writer::create(&file)).await?;
         for object in &objects {
             writer = self
@@ -207,12 +224,13 @@ impl Cluster {
     /// Returns a handle with the object's own secret. Fails if any node could pose as a server, and
     /// so get protected data.
     fn for_import(&self, head: &Head) -> Result<Self, Error> {
-        let description = Object::described(head.id, &head.description)?.1;
-        let is_protected = match &description {
-            Some(description) => description.is_protected(),
-            None => {
-                matches!(postcard::from_bytes(&head.first), Ok(Import::Begin(settings)) if settings.is_protected())
-            }
+        let (is_protected, secret) = match Object::described(head.id, &head.description)?.1 {
+            Details::Collection(description) => (description.is_protected(), description.secret),
+            Details::Topic => (
+                matches!(postcard::from_bytes(&head.first), Ok(Import::Begin(settings)) if settings.is_protected()),
+                None,
+            ),
+            Details::Machine(_) => return Err(no_machines()),
         };
         if is_protected && !self.locator.has_rule() {
             return Err(Error::NotAllowed(
@@ -220,7 +238,7 @@ impl Cluster {
             ));
         }
         Ok(Self {
-            secret: description.and_then(|description| description.secret),
+            secret,
             ..self.clone()
         })
     }
@@ -276,6 +294,7 @@ pub fn export_backup(
         .iter()
         .map(|(id, description)| Ok(Object::described(*id, description)?.0));
     let chosen = selection.apply(all.collect::<Result<_, Error>>()?, "the backup")?;
+    let chosen = without_machines(chosen, selection)?;
     let (mut writer, mut exported) = (Writer::create(file)?, Vec::new());
     for object in chosen {
         let (id, bytes) = (object.id, &registry.descriptions[&object.id]);
@@ -302,10 +321,11 @@ pub fn export_backup(
                 .map_err(io::Error::other)
         };
         let written = match Object::described(id, bytes)?.1 {
-            Some(description) => {
+            Details::Machine(_) => return Err(no_machines()),
+            Details::Collection(description) => {
                 description.visit(CollectionConfig::default(), Stored(&mut store, id, sink))?
             }
-            None => topics::stored::export(&mut store, id, sink),
+            Details::Topic => topics::stored::export(&mut store, id, sink),
         };
         written.map_err(|why| Error::File(format!("cannot export the {object}: {why}")))?;
         exported.extend(head.is_none().then_some(object));

@@ -53,6 +53,15 @@ impl CollectionServer {
                     .to_owned(),
             ));
         }
+        self.check_asker(rules, asker).await
+    }
+
+    /// Succeeds if `asker` meets the validators with these signatures.
+    pub(in crate::keepers) async fn check_asker(
+        &self,
+        rules: &[Digest],
+        asker: &Asker,
+    ) -> Result<(), Error> {
         self.check_rules(rules, &asker.peer).await.map_err(denied)
     }
 

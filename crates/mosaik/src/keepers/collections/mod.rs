@@ -29,7 +29,10 @@ use {
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
     mosaik_primitives::{Digest, ShortFmtExt},
-    mosaik_state::cluster::grants::{Need, Target},
+    mosaik_state::cluster::{
+        MachineDescription,
+        grants::{Need, Target},
+    },
     parking_lot::Mutex,
     replica::{Opener, Opens, Replica},
     review::{Open, Sizes},
@@ -147,7 +150,9 @@ impl CollectionServer {
             scope.retain(&mut self.latest_types.lock(), |id, _| held.contains_key(id));
         }
         let is_open = |id: &GroupId, bytes: &[u8]| {
-            bytes.starts_with(TOPIC_PREFIX) || matches!(self.held.lock().get(id), Some(Ok(_)))
+            bytes.starts_with(TOPIC_PREFIX)
+                || MachineDescription::decode(bytes).is_some()
+                || matches!(self.held.lock().get(id), Some(Ok(_)))
         };
         let mut batch = BTreeSet::new();
         for (group, bytes) in self.keeper.openable(scope, is_open) {
@@ -303,7 +308,9 @@ impl CollectionHost for CollectionServer {
             let is_topic = state.descriptions.get(id)?.starts_with(TOPIC_PREFIX);
             let refusal = match held.get(id) {
                 Some(held) => Some(held.as_ref().err()?.clone()),
-                None if is_topic && self.groups.has_joined(id) => return None,
+                None if is_topic && self.groups.has_joined(id) || state.is_machine(id) => {
+                    return None;
+                }
                 None => state
                     .origins
                     .get(id)

@@ -266,6 +266,11 @@ impl Connection {
         refusals.sort_by_key(|refusal| refusal.kind == Kind::Unreachable);
         let refusal = foreign.map(Refusal::from).or(refusals.into_iter().next());
         Err(refusal.unwrap_or_else(|| {
+            if self.needs_servers && !self.locator.sees_servers() && self.own.strong_count() == 0 {
+                return Refusal::unreachable(
+                    "no server was found; start the servers, or see `mosaik doctor`",
+                );
+            }
             let node = if self.needs_servers { "server" } else { "node" };
             Refusal::unreachable(format!("no {node} has a member of {:?}", self.name))
         }))

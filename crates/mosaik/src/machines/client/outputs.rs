@@ -13,18 +13,21 @@ use {
         },
         network::Network,
         topics::{self, Item, Reader, Start, Topic},
-        util::impl_debug,
+        util::{impl_debug, progress::system_time},
     },
     bytes::Bytes,
     mosaik_machines::{Codec, Link, Output, Page, Succession},
     mosaik_primitives::{Datum, Unreadable, shape::Shape},
-    mosaik_state::request::Repeat,
+    mosaik_state::{cluster::MachineDescription, request::Repeat},
     std::{
         collections::VecDeque,
         io,
         sync::{Arc, Weak},
     },
 };
+
+/// How far the clock of the topic's leader may be behind that of the machine's leader.
+const CLOCK_MARGIN_MS: u64 = 60_000;
 
 /// Reads the outputs of a machine once and in order, and then waits for new ones.
 ///
@@ -41,10 +44,29 @@ pub struct Outputs<O> {
 }
 
 enum Source<O> {
-    /// The outputs that a member has sent, and their versions.
-    Members(VecDeque<Output>, Vec<Types>),
-    /// The topic, and the output after a gap that has just been reported.
-    Topic(Box<Reader<Decoded<O>>>, Option<(Position, Decoded<O>)>),
+    /// The rest of the page that a member has sent.
+    Members {
+        outputs: VecDeque<Output>,
+        types: Vec<Types>,
+        /// The number of outputs before the next page.
+        end: u64,
+    },
+    Topic(Box<Reader<Decoded<O>>>),
+}
+
+impl<O> Source<O> {
+    /// Begins with the members, which tell whether there is a topic.
+    const fn at(position: &Position) -> Self {
+        Self::Members {
+            outputs: VecDeque::new(),
+            types: Vec::new(),
+            end: if position.is_after_gap() {
+                0
+            } else {
+                position.count()
+            },
+        }
+    }
 }
 
 /// An item of the topic. Decoding never fails, so that an unreadable output still has its link.
@@ -93,9 +115,13 @@ impl<O: Datum> Outputs<O> {
     pub fn with_config(network: &Network, name: &str, config: &Config) -> Self {
         Self {
             connection: Connection::new(network, name, config, Weak::new()),
-            topic: Topic::with_config(network, &wire::topic(name), config.of_topic()),
+            topic: Topic::with_config(
+                network,
+                &MachineDescription::topic_of(name),
+                config.of_topic(),
+            ),
             position: Position::default(),
-            source: Source::Members(VecDeque::new(), Vec::new()),
+            source: Source::at(&Position::default()),
         }
     }
 
@@ -104,7 +130,7 @@ impl<O: Datum> Outputs<O> {
     pub fn from(self, position: Position) -> Self {
         Self {
             position,
-            source: Source::Members(VecDeque::new(), Vec::new()),
+            source: Source::at(&position),
             ..self
         }
     }
@@ -117,56 +143,97 @@ impl<O: Datum> Outputs<O> {
     /// Returns the next output.
     ///
     /// # Errors
-    /// After [`Error::Gap`] and [`Error::Unreadable`], the next call continues with a later output.
-    /// After any other error, it continues where this call was.
+    /// After [`Error::Gap`] and [`Error::Unreadable`], the next call continues with the first remaining
+    /// output that was emitted after the last one. After any other error, it continues where this call was.
     pub async fn next(&mut self) -> Result<O, Error> {
         loop {
-            match &mut self.source {
-                Source::Members(outputs, types) => {
-                    if let Some(Output { link, value }) = outputs.pop_front() {
-                        self.position = Position::after(&link, 0);
-                        let types = types.iter().find(|types| types.id() == value.types);
-                        let types = types.ok_or_else(wire::unexpected)?;
-                        let output = Codec::new(types.output()).decode(&value.bytes);
-                        return output.map_err(Error::Unreadable);
-                    }
-                    let Some(page) = self.connection.outputs(self.position.count()).await? else {
-                        self.source = self.open_topic();
+            let output = match &mut self.source {
+                Source::Members { outputs, types, .. } if !outputs.is_empty() => {
+                    let Output { link, value } = outputs.pop_front().expect("it is not empty");
+                    let offset = link.count.saturating_sub(1);
+                    if self.position.succession(&link, offset) == Succession::Seen {
                         continue;
-                    };
-                    // A type that can decode none of the outputs must not skip them one by one.
-                    for types in &page.types {
-                        Codec::<O>::new(types.output()).check_mostly_reads("outputs")?;
                     }
-                    self.source = Source::Members(page.outputs.into(), page.types);
-                    if !core::mem::replace(&mut self.position, page.start).meets(&page.start) {
-                        return Err(Error::Gap);
-                    }
+                    self.position.advance(&link, 0);
+                    let types = types.iter().find(|types| types.id() == value.types);
+                    let types = types.ok_or_else(wire::unexpected)?;
+                    let output = Codec::new(types.output()).decode(&value.bytes);
+                    return output.map_err(Error::Unreadable);
                 }
-                Source::Topic(reader, held) => {
-                    if let Some((position, output)) = held.take() {
-                        self.position = position;
-                        return output.into_result();
+                Source::Members { end, .. } => {
+                    match self.connection.outputs(*end).await? {
+                        Some(page) => self.take_page(page)?,
+                        None => self.source = Source::Topic(Box::new(self.open_topic().await?)),
                     }
+                    None
+                }
+                Source::Topic(reader) => {
                     let item = reader.next().await;
-                    if let Some(output) = self.take(item)? {
-                        return output.into_result();
-                    }
+                    self.take_item(item)?
                 }
+            };
+            if let Some(output) = output {
+                return output.into_result();
             }
         }
     }
 
-    fn open_topic(&self) -> Source<O> {
-        let start = match self.position.offset() {
-            0 => Start::First,
-            offset => Start::Offset(offset),
+    /// Starts again from a position after a gap at `offset`, and returns the error.
+    fn gap(&mut self, offset: u64) -> Error {
+        self.position = self.position.after_gap(offset);
+        self.source = Source::at(&self.position);
+        Error::Gap
+    }
+
+    fn take_page(&mut self, page: Page) -> Result<(), Error> {
+        // A type that can decode none of the outputs must not skip them one by one.
+        for types in &page.types {
+            Codec::<O>::new(types.output()).check_mostly_reads("outputs")?;
+        }
+        if !self.position.is_after_gap() && !self.position.meets(&page.start) {
+            return Err(self.gap(page.start.count()));
+        }
+        self.source = Source::Members {
+            end: page
+                .outputs
+                .last()
+                .map_or(page.start.count(), |last| last.link.count),
+            outputs: page.outputs.into(),
+            types: page.types,
         };
-        Source::Topic(Box::new(self.topic.reader(start)), None)
+        Ok(())
+    }
+
+    async fn open_topic(&mut self) -> Result<Reader<Decoded<O>>, Error> {
+        let (position, from_first) = (self.position, self.topic.reader(Start::First));
+        if position.offset() == 0 {
+            return Ok(from_first);
+        }
+        let sought = if position.is_after_gap() {
+            Start::Time(system_time(
+                position.time_ms().saturating_sub(CLOCK_MARGIN_MS),
+            ))
+        } else {
+            Start::Now
+        };
+        let (earlier, end) = match from_first.locate(sought).await {
+            Ok(found) => (found.offset, found.end),
+            Err(topics::Error::NotFound) => (0, 0),
+            Err(error) => return Err(from_topic(error)),
+        };
+        let start = if position.is_after_gap() {
+            earlier.min(position.offset())
+        } else if end < position.offset() {
+            return Err(self.gap(end));
+        } else {
+            // Reading the last output again reveals another history even if that has no further output.
+            position.offset() - 1
+        };
+        Ok(self.topic.reader(Start::Offset(start)))
     }
 
     /// Returns the item's output if that is the next one.
-    fn take(
+    fn take_item(
         &mut self,
         item: Result<Option<Item<Decoded<O>>>, topics::Error>,
     ) -> Result<Option<Decoded<O>>, Error> {
@@ -176,9 +243,7 @@ impl<O: Datum> Outputs<O> {
             Err(topics::Error::Gap { missed: 1.., .. }) => return Ok(None),
             // The topic has gone back, and so may the machine have.
             Err(topics::Error::Gap { first: next, .. } | topics::Error::Ahead { next, .. }) => {
-                self.position = Position::default().with_offset(next);
-                self.source = self.open_topic();
-                return Err(Error::Gap);
+                return Err(self.gap(next));
             }
             Err(error) => return Err(from_topic(error)),
         };
@@ -186,20 +251,11 @@ impl<O: Datum> Outputs<O> {
         let Some(link) = Item::header(&item, LINK_HEADER).and_then(Link::parse) else {
             return Ok(None);
         };
-        let after = Position::after(&link, item.offset() + 1);
-        // After the topic has gone back, the position has only an offset, and its gap has been reported.
-        let is_unchained = self.position.count() == 0 && self.position.offset() > 0;
-        match self.position.succession(&link) {
+        match self.position.succession(&link, item.offset()) {
             Succession::Seen => Ok(None),
-            Succession::Gap if !is_unchained => {
-                self.position = Position::before(&link, item.offset());
-                if let Source::Topic(_, held) = &mut self.source {
-                    *held = Some((after, item.into_value()));
-                }
-                Err(Error::Gap)
-            }
-            Succession::Follows | Succession::Gap => {
-                self.position = after;
+            Succession::Gap => Err(self.gap(item.offset())),
+            Succession::Follows => {
+                self.position.advance(&link, item.offset() + 1);
                 Ok(Some(item.into_value()))
             }
         }

@@ -7,12 +7,12 @@ use {
         host::Host,
         leading,
         predecessor::{self, MARKER},
-        service::{self, Service},
+        service::Service,
     },
     crate::{
         functions::Handler,
         groups::{GroupBuilder, Halted},
-        machines::{Config, Error, Types, raw::Raw, wire},
+        machines::{Config, Error, Stopped, Types, raw::Raw, wire},
         network::Network,
         tickets::Policy,
         topics::Topic,
@@ -23,7 +23,7 @@ use {
     },
     mosaik_machines::{Build, Leader, Replica},
     mosaik_primitives::Digest,
-    mosaik_state::cluster::Level,
+    mosaik_state::cluster::{Level, MachineDescription, grants::Target},
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock, Weak},
     tokio_util::task::AbortOnDropHandle,
@@ -76,7 +76,16 @@ impl Running {
         // A member can propose any entry, so it must meet the rule for keepers.
         let mut gate = config.validators.clone();
         gate.extend(keeper.iter().flat_map(|keeper| keeper.rules.clone()));
+        let description = MachineDescription {
+            name: name.to_owned(),
+            tickets: config
+                .validators
+                .iter()
+                .map(|validator| validator.signature())
+                .collect(),
+        };
         let group = group
+            .with_machine_description(description.encode())
             .with_name(name)
             .with_timings(timings)
             .with_state_machine_fn(adapter)
@@ -114,7 +123,7 @@ impl Running {
             discovery: discovery.clone(),
             functions: network.functions().clone(),
             keeper: keeper.map(Arc::downgrade),
-            target: service::target(name),
+            target: Target::machine(name),
             clients: Policy::new(
                 network.network_id(),
                 "a machine's clients",
@@ -132,7 +141,11 @@ impl Running {
         running.spawn(duties::compact(host.clone(), network.groups().clone()));
         running.spawn(duties::report_disputes(host.clone()));
         if keeper.is_some() {
-            let topic = Topic::with_config(network, &wire::topic(name), config.of_topic());
+            let topic = Topic::with_config(
+                network,
+                &MachineDescription::topic_of(name),
+                config.of_topic(),
+            );
             running.lead(export::task(host.clone(), topic));
             running.spawn(export::withdraw_problem(host));
         }
@@ -219,6 +232,9 @@ impl Running {
     pub(super) async fn stopped(&self) -> Halted {
         let group = &self.service.host.group;
         group.ended().await;
+        if group.shared().is_dropped() {
+            return Halted::Machine(Stopped::Dropped);
+        }
         let closed = || Halted::Other("the network is closed".into());
         group.status().halted.unwrap_or_else(closed)
     }

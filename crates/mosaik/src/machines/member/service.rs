@@ -25,7 +25,7 @@ use {
     mosaik_state::{
         cluster::{
             Stamp,
-            grants::{Kind, Need, Target},
+            grants::{Need, Target},
         },
         request::{self, Class, admit},
         topics::Turn,
@@ -47,13 +47,6 @@ pub(in crate::machines) struct Service {
     pub(super) keeper: Option<Weak<Keeper>>,
     pub(super) target: Target,
     pub(super) clients: Policy,
-}
-
-/// Returns what grants call the machine `name`. Its rights are those of a map.
-pub(super) fn target(name: &str) -> Target {
-    let mut target = Target::collection(&Digest::hash(name.as_bytes()), name);
-    target.kind = Kind::Other;
-    target
 }
 
 /// Checks the current tickets of a client or a member.
@@ -140,6 +133,9 @@ impl request::Request for Incoming<'_> {
 
     async fn execute(&mut self, _: Option<Stamp>) -> Result<Answer, Refusal> {
         let request = self.request.take().expect("a request is executed once");
+        if let Some(keeper) = &self.keeper {
+            keeper.touch(self.service.host.group.id(), false);
+        }
         Ok(self
             .service
             .answer(request, self.types, self.lineage, self.client)

@@ -354,7 +354,7 @@ impl Control {
         };
         let (mut store, from, target) = (disk.store.clone(), disk.directory.clone(), to.clone());
         if let Some(keeper) = &self.keeper
-            && let Err(why) = keeper.shed().await
+            && let Err(why) = keeper.shed(false).await
         {
             tracing::warn!("the backup may contain values that were deleted: {why}");
         }

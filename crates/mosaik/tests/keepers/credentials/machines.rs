@@ -7,7 +7,7 @@ use {
         support::{succeeds, within},
     },
     mosaik::{
-        keepers::Right,
+        keepers::{Cluster, Right},
         machines::{ClientOf, Member, Outputs},
         topics::Topic,
     },
@@ -24,6 +24,7 @@ async fn each_request_needs_its_right_and_ids_belong_to_a_service() {
 
     let bank = ClientOf::<Bank>::new(&shop, "bank");
     let deposit = |bank: &ClientOf<Bank>| bank.execute(Command::Deposit("ada".into(), 1)).id("one");
+    let cluster = Cluster::new(&shop);
     let rights = [
         None,
         Some(Right::Read),
@@ -35,6 +36,7 @@ async fn each_request_needs_its_right_and_ids_belong_to_a_service() {
             network.grant("shop", right, "bank").await;
         }
         let expected = |needed| (granted < needed).then_some(LACKS);
+        comes_to(expected(1), async || cluster.list("bank").await).await;
         comes_to(expected(1), async || bank.types().await).await;
         comes_to(expected(1), async || bank.query("ada".into()).await).await;
         comes_to(expected(2), async || deposit(&bank).await).await;
@@ -57,4 +59,16 @@ async fn each_request_needs_its_right_and_ids_belong_to_a_service() {
         let receipt = succeeds("a receipt", receipts.next()).await;
         assert_eq!(receipt.sender.as_deref(), Some(sender));
     }
+
+    // A drop takes the right to manage both the machine and its outputs.
+    drop(member);
+    network.grant("till", Right::Manage, "bank.outputs").await;
+    for service in [&shop, &till] {
+        comes_to(Some(LACKS), async || {
+            Cluster::new(service).drop("bank").await
+        })
+        .await;
+    }
+    network.grant("shop", Right::Manage, "bank.outputs").await;
+    comes_to(None, async || cluster.drop("bank").await).await;
 }

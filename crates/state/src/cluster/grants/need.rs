@@ -3,7 +3,7 @@
 use {
     super::{MAX_PATTERN_BYTES, Right},
     crate::{
-        cluster::registry::TOPIC_PREFIX,
+        cluster::{MachineDescription, registry::TOPIC_PREFIX},
         collections::{Remark, State, snapshot::Command, succession::Transition},
         topics::root,
     },
@@ -149,10 +149,21 @@ impl Target {
         }
     }
 
+    /// A machine's rights are those of a map.
+    pub fn machine(name: &str) -> Self {
+        Self {
+            kind: Kind::Other,
+            ..Self::collection(&Digest::hash(name.as_bytes()), name)
+        }
+    }
+
     /// Reads the start of an object's description. A group without one goes by its id.
     pub fn described(group: &Digest, description: &[u8]) -> Self {
         if let Some(name) = description.strip_prefix(TOPIC_PREFIX) {
             return Self::topic(&String::from_utf8_lossy(name));
+        }
+        if let Some(machine) = MachineDescription::decode(description) {
+            return Self::machine(&machine.name);
         }
         let Ok((store, label, of)) = postcard::from_bytes::<(Digest, &str, &str)>(description)
         else {

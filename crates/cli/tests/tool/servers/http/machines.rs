@@ -182,6 +182,11 @@ fn the_tool_and_a_gateway_use_a_machine_through_its_upgrade() {
     assert_eq!(misfit["field"], "Add.amount");
     api.ask("GET /machines/other").refused(404, "no running");
     host.fails("machine show % other --timeout 1", 124, "unavailable");
+    host.fails(
+        "machine show % other",
+        124,
+        "waiting for the machine: no server has a member",
+    );
     let document = api.ask("GET /openapi.json").ok();
     let schema = &document["paths"]["/machines/sum/commands"]["post"]["requestBody"];
     assert!(schema.to_string().contains("MachinesSum.Value"), "{schema}");

@@ -272,14 +272,16 @@ impl Keeper {
     }
 
     /// Removes the records and files that only have dropped, deleted or expired values.
-    pub(crate) async fn shed(&self) -> io::Result<()> {
+    pub(crate) async fn shed(&self, is_purge: bool) -> io::Result<()> {
         self.reconcile().await?;
         let unopened = self.unopened(b"");
         let mut groups = kept(&self.node.groups);
-        // Skip programs' own state machines, which may be unable to save their state.
+        // Skip programs' own state machines, which may be unable to save their state. Saving a machine
+        // can pause it, so a backup does not.
         groups.retain(|group| {
             group.shared.topic.get().is_some()
                 || matches!(group.config.hosting_mode, HostingMode::Described(_))
+                || is_purge && self.state.borrow().is_machine(group.config.group_id())
         });
         let shed = stream::iter(groups).map(|group| async move {
             let label = group.config.subject().label();
@@ -444,7 +446,11 @@ impl Keeper {
     ) -> io::Result<()> {
         // Report a failure only at the end, so that one group cannot keep the others from being
         // purged.
-        let shed = if is_purge { self.shed().await } else { Ok(()) };
+        let shed = if is_purge {
+            self.shed(true).await
+        } else {
+            Ok(())
+        };
         if !self.reconcile().await? {
             return Ok(());
         }

@@ -264,8 +264,17 @@ impl Keeper {
             let (groups, keepers) = (kept_of(&self.node.groups, &scope), self.keepers());
             let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
+                if self.awaits_listing(group) {
+                    group.keep(&keepers, Founding::Forbidden);
+                    sweep.again(*group.config.group_id());
+                    self.signals.proposed.notify_one();
+                    continue;
+                }
                 self.find_name_conflicts(group);
-                if let Some(grants) = group.shared.grants() {
+                // A grant on a machine's name admits clients, but no replicas.
+                if let Some(grants) = group.shared.grants()
+                    && super::machines::description(group).is_none()
+                {
                     grants.learn_name(|| self.target(group.config.group_id()));
                 }
                 group.set_peer_policy(self.peer_policy(group));
@@ -447,6 +456,7 @@ impl Keeper {
             self.is_current.store(true, Ordering::Release);
         }
         self.record_recoveries(&scope).await?;
-        self.record_use(evicts).await
+        self.record_use(evicts).await?;
+        self.list_machines(&scope, sweep).await
     }
 }

@@ -22,7 +22,9 @@ fn keys(state: &State) -> Vec<Digest> {
         description.is_none_or(|bytes| !bytes.starts_with(TOPIC_PREFIX))
     });
     let key = |group: &Digest| match state.directory.objects.get(group) {
-        Some(object) if object.standing > Standing::Unwritten => object.name,
+        Some(object) if object.standing > Standing::Unwritten && !state.is_machine(group) => {
+            object.name
+        }
         _ => *group,
     };
     groups.map(key).collect()

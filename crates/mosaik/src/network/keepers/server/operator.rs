@@ -3,7 +3,7 @@
 use {
     super::{Keeper, Refusal, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
     crate::{
-        groups::Overview,
+        groups::{Overview, keeping::HostingMode},
         network::keepers::{KeeperNode, KeepersOverview, KeptGroup},
         peer::PeerInfo,
         util::{
@@ -13,7 +13,7 @@ use {
     },
     core::{fmt, time::Duration},
     mosaik_primitives::{Digest, ShortFmtExt},
-    mosaik_state::cluster::{Level, roster::Amendment},
+    mosaik_state::cluster::{Level, MachineDescription, roster::Amendment},
     std::collections::BTreeMap,
 };
 
@@ -76,9 +76,13 @@ impl Keeper {
                     .voters()
                     .all(|voter| state.keepers.contains(&node(&voter.peer)));
             let has_leader = status.leader.is_some();
+            let kind = match config.hosting_mode {
+                HostingMode::Machine(_) => MachineDescription::KIND,
+                _ => config.kind(),
+            };
             let group = KeptGroup {
                 group: config.subject(),
-                kind: Some(config.kind().to_owned()),
+                kind: Some(kind.to_owned()),
                 exists,
                 has_leader,
                 is_settled: is_settled && has_leader,

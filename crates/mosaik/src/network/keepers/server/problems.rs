@@ -11,7 +11,7 @@ use {
     mosaik_primitives::{Digest, ShortFmtExt},
 };
 
-fn names(nodes: impl Iterator<Item = Digest>) -> Option<String> {
+pub(super) fn names(nodes: impl Iterator<Item = Digest>) -> Option<String> {
     let names: Vec<_> = nodes.take(8).map(|id| id.short().to_string()).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }
@@ -313,6 +313,7 @@ impl Keeper {
             ));
         }
         self.check_room()?;
+        self.check_machine_name(group)?;
         Err(match self.role {
             Role::Adopting { .. } => Refusal::unavailable(
                 "the keepers are adopting, so they found no new group",

@@ -206,12 +206,14 @@ impl Keeper {
     }
 
     /// Returns whether an object is too new to count as missing. One that predates the latest
-    /// change of servers always counts, because a departing server may have its only copy.
+    /// change of servers always counts, because a departing server may have its only copy. So does
+    /// a machine, which no client can create.
     pub(super) fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
         let changed_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
         state.directory.objects.get(group).is_some_and(|object| {
             object.created_at > self.started_at.max(changed_at)
                 && wall_clock() < object.created_at + FOUNDING_MS
+                && !state.is_machine(group)
         })
     }
 
@@ -245,6 +247,7 @@ impl Keeper {
                 .map(ToString::to_string);
             let why = halted
                 .or_else(|| group.shared.blocked.borrow().namesake.clone())
+                .or_else(|| Some(self.check_machine_name(group).err()?.to_string()))
                 .or_else(|| {
                     let is_awaited = !self.exists(id) && !*group.shared.ended.borrow();
                     is_awaited.then(|| {

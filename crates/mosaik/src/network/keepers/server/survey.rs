@@ -96,9 +96,7 @@ impl Survey {
             let lacks = |id: &&GroupId| {
                 self.groups
                     .get(*id)
-                    .map_or(state.descriptions.contains_key(*id), |facts| {
-                        !facts.has_recovery
-                    })
+                    .map_or(state.is_opened_by_servers(id), |facts| !facts.has_recovery)
             };
             state.directory.recoveries.keys().filter(lacks).count() as u32
         };
@@ -143,7 +141,7 @@ impl Keeper {
         let (is_described, is_dropped, is_new, is_founding) = {
             let state = self.state.borrow();
             (
-                state.descriptions.contains_key(id),
+                state.is_opened_by_servers(id),
                 state.fate(id, generation) == Fate::Dropped,
                 self.is_new(&state, id),
                 self.is_founding(&state, id),

@@ -1,0 +1,63 @@
+//! [`MachineDescription`]: how the registry lists a program's machine.
+
+use {
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+};
+
+/// No collection's description starts like this, because the bytes after its 32-byte store id would
+/// be an invalid length.
+const PREFIX: &[u8] = b"mosaik machine\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff";
+
+/// What a server needs to list and drop a machine. Only the program can open one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineDescription {
+    pub name: String,
+    /// The signatures of the validators that clients must satisfy.
+    pub tickets: Vec<Digest>,
+}
+
+impl MachineDescription {
+    pub const KIND: &str = "machine";
+
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(self, PREFIX.to_vec()).expect("text and bytes can be encoded")
+    }
+
+    /// Returns `None` for the description of a topic or a collection.
+    pub fn decode(description: &[u8]) -> Option<Self> {
+        postcard::from_bytes(description.strip_prefix(PREFIX)?).ok()
+    }
+
+    /// Returns the topic of a machine's outputs. Its name differs from the machine's, so that the
+    /// right to execute commands is not the right to publish outputs.
+    pub fn topic_of(machine: &str) -> String {
+        format!("{machine}.outputs")
+    }
+}
+
+#[test]
+fn the_format_is_pinned_and_the_name_is_independent_of_the_rules() {
+    use super::{grants::Target, registry::name_of};
+    let [open, guarded] = [0, 1].map(|rules| {
+        let machine = MachineDescription {
+            name: "l2".to_owned(),
+            tickets: vec![Digest::from_bytes([7; 32]); rules],
+        };
+        machine.encode()
+    });
+    let pinned: [&[u8]; 5] = [
+        b"mosaik machine",
+        &[0; 18],
+        &[255; 11],
+        b"\x02l2\x01",
+        &[7; 32],
+    ];
+    assert_eq!(guarded, pinned.concat());
+    assert!(postcard::from_bytes::<(Digest, &str)>(&guarded).is_err());
+    assert_eq!(name_of(&open), name_of(&guarded));
+    assert_eq!(
+        Target::described(&Digest::zero(), &guarded),
+        Target::machine("l2")
+    );
+}
