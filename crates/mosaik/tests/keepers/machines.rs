@@ -13,8 +13,9 @@ use {
         machines::{
             bank::{NewBank, NewCommand, Receipt},
             converting::{Total, continuing},
+            tally,
         },
-        support::{start_node, succeeds, tickets::Clerks, until, within},
+        support::{isolated, start_node, succeeds, tickets::Clerks, unpacked, until, within},
     },
     core::time::Duration,
     mosaik::{
@@ -209,11 +210,20 @@ async fn a_machine_is_purged_and_restored_but_not_exported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_build_that_forgets_the_conversion_starts_no_empty_machine() {
-    let (_site, server, client) = one_server().await;
+    let (site, server, client) = one_server().await;
+    let plain = tally::group(&server.node)
+        .with_state_machine_fn(tally::start)
+        .join();
+    within("online", plain.when().online()).await;
+    succeeds("a command", plain.execute("four".into())).await;
+    server.stop().await;
+    let server = Running::start(site.keeper("a", 1), Server::new()).await;
     let member = continuing(&server.node);
     within("online", member.when().online()).await;
+    lists(&client, &[]).await;
     succeeds("the conversion", member.convert()).await;
     lists(&client, &["total in use version 1"]).await;
+    assert_eq!(member.query(()).await, Ok(tally::start().0 + 4));
     close(member, &server).await;
 
     let forgetful = Member::<Total>::new(&server.node, "total").unwrap();
@@ -253,4 +263,18 @@ async fn a_machines_ticket_rule_covers_its_outputs_its_listing_and_its_drop() {
     close(member, &server).await;
     fails("ticket", cluster.drop("bank")).await;
     succeeds("a drop", Cluster::new(&server.node).drop("bank")).await;
+}
+
+// Guarantees: R6
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_machine_on_a_released_server_is_listed_once_the_level_is_raised() {
+    let directory = unpacked("../../../cli/tests/fixtures/keys-a4585e67.tgz");
+    let builder = isolated("shop".into()).with_role(Role::Keeper { of: 1 });
+    let server = Running::start(builder.with_data_dir(directory.file("a")), Server::new()).await;
+    let bank = open(&server);
+    assert_eq!(deposit(&bank, 2).await, Some(1));
+    lists(&server.node, &[]).await;
+    succeeds("the upgrade", Cluster::new(&server.node).upgrade()).await;
+    lists(&server.node, &["bank in use version 2"]).await;
+    assert_eq!(deposit(&bank, 2).await, Some(2));
 }

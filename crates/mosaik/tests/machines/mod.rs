@@ -5,7 +5,7 @@ mod clients;
 pub mod converting;
 mod leaders;
 mod outputs;
-mod tally;
+pub mod tally;
 #[cfg(target_os = "linux")]
 mod upgrades;
 
