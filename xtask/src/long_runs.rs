@@ -52,6 +52,7 @@ pub(crate) fn variations(root: &Path) -> Result<()> {
                 "a_swap_is_atomic",
                 "congestion::",
                 "random_messages_and_exports",
+                "changed_messages_entries",
             ])
             .env(testkit::ALL_VARIATIONS, "1"),
     )

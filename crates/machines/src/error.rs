@@ -72,7 +72,7 @@ pub enum Error {
     /// The next output does not follow the reader's position. Outputs were removed before the
     /// reader got them, or the machine has gone back to an earlier state. The next call continues
     /// after the gap.
-    #[error("outputs are missing, or the machine has been restored")]
+    #[error("outputs are missing, or the machine has been restored or dropped")]
     Gap,
 }
 

@@ -177,9 +177,10 @@ impl Position {
     /// Classifies the output at `offset`. Without a topic, that is the number of earlier outputs.
     pub fn succession(&self, next: &Link, offset: u64) -> Succession {
         if self.is_after_gap {
-            // The offset bounds what a reader skips if the new history's clock is behind.
-            let is_earlier = next.time_ms <= self.time_ms;
-            if offset < self.offset && (is_earlier || planted("skips-new-history")) {
+            // These bounds limit what a reader skips if the new history's clock is behind. The count
+            // covers the outputs that a leader stores again after the topic has lost them.
+            let may_be_seen = offset < self.offset || next.count <= self.count;
+            if may_be_seen && (next.time_ms <= self.time_ms || planted("skips-new-history")) {
                 Succession::Seen
             } else {
                 Succession::Follows

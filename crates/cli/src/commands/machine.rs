@@ -125,7 +125,7 @@ impl Target {
 }
 
 fn failure(error: &Error, remark: &str) -> Failure {
-    let message = format!("{}{remark}", safe(&error.to_string()));
+    let message = format!("{}{remark}", safe(error.to_string().trim_end_matches('.')));
     match error {
         Error::Unavailable(_) => Failure::timeout(message),
         Error::Invalid(_)

@@ -130,21 +130,35 @@ pub(crate) fn after_a_restore_a_reader_gets_one_gap_and_then_the_whole_new_histo
             if !keeps_topic {
                 topic.truncate(2);
             }
-            let first = if is_clock_behind {
-                reader.offset()
+            // By a clock that is behind, only outputs with higher numbers can be told from old ones.
+            let skipped = if is_clock_behind {
+                reader.count() - 2
             } else {
-                topic.len() as u64
+                0
             };
+            let first = topic.len() as u64 + skipped;
             topic.extend(links(&mut group, 2));
-            let expected = [None]
+            let gap = (!reader.is_after_gap()).then_some(None);
+            let expected: Vec<_> = gap
                 .into_iter()
-                .chain((first..topic.len() as u64).map(Some));
-            assert_eq!(
-                read(&mut reader, &topic),
-                expected.collect::<Vec<_>>(),
-                "{case}"
-            );
+                .chain((first..topic.len() as u64).map(Some))
+                .collect();
+            assert_eq!(read(&mut reader, &topic), expected, "{case}");
         }
+    }
+}
+
+#[test]
+fn outputs_that_are_stored_again_after_the_topic_has_lost_them_are_not_read_twice() {
+    for kept in 1..4 {
+        let mut group = with_topic();
+        group.execute(&4_u64).unwrap();
+        let mut reader = Position::default();
+        read(&mut reader, &links(&mut group, 0));
+        group.execute(&1_u64).unwrap();
+        let topic = links(&mut group, 0);
+        assert_eq!(read(&mut reader, &topic[..kept]), [None]);
+        assert_eq!(read(&mut reader, &topic), [Some(4)]);
     }
 }
 

@@ -25,8 +25,8 @@ impl Config {
     /// Requires a ticket of the machine's clients and members. A client with this rule also checks
     /// the members that it uses.
     ///
-    /// On servers, the topic of the outputs is created with the same rule, so the servers
-    /// [need the validator](crate::keepers::Server::with_validator).
+    /// On servers, the topic of the outputs gets the same rules in place of its own, so the servers
+    /// [need the validator](crate::keepers::Server::with_validator), and a rule for keepers.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.push(Arc::new(validator));
         self

@@ -34,7 +34,7 @@ impl Site {
 }
 
 /// Starts a server that may never become ready.
-async fn launch(builder: NetworkBuilder) -> Running {
+pub(super) async fn launch(builder: NetworkBuilder) -> Running {
     let node = Arc::new(start_node(builder).await);
     let shared = Arc::clone(&node);
     let task = tokio::spawn(async move { panic!("{:?}", Server::new().run(&shared).await) });

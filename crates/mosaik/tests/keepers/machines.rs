@@ -4,6 +4,7 @@
 use {
     super::{
         Running, Site,
+        clusters::launch,
         drops::{PRIVATE, has_traces},
         kinds::fails,
         problem, ready, three,
@@ -103,6 +104,12 @@ async fn a_closed_machine_is_dropped_with_its_outputs_and_no_absent_server_bring
         close(member, server).await;
     }
     lists(&client, &["bank unavailable "]).await;
+    assert!(
+        problem(&servers[0].node, "has not opened the machine")
+            .await
+            .is_error
+    );
+    assert!(Server::check_ready(&servers[0].node).is_err());
     let doomed = succeeds("a listing", cluster.to_drop("bank".into())).await;
     assert_eq!(names(&doomed), ["bank", "bank.outputs"]);
     assert_eq!(
@@ -116,6 +123,8 @@ async fn a_closed_machine_is_dropped_with_its_outputs_and_no_absent_server_bring
             .objects,
         []
     );
+
+    ready(&servers[0].node).await;
 
     let _members: Vec<_> = servers.iter().map(open).collect();
     assert_eq!(deposit(&bank, 3).await, Some(2));
@@ -139,7 +148,7 @@ async fn a_closed_machine_is_dropped_with_its_outputs_and_no_absent_server_bring
         Halted::Machine(Stopped::Dropped)
     );
     node.close().await;
-    let server = Running::start(site.keeper("c", 3), Server::new()).await;
+    let server = launch(site.keeper("c", 3)).await;
     let member = open(&server);
     succeeds("online", member.online()).await;
     assert_eq!(member.query_local(PRIVATE.into()).await, Ok(2));
@@ -188,23 +197,21 @@ async fn a_machine_is_purged_and_restored_but_not_exported() {
     server.stop().await;
     site.restore("backup", "restored").await;
     control::order_recovery(&file("restored")).unwrap();
-    let node = start_node(site.keeper("restored", 1)).await;
-    let bank = Member::<NewBank>::new(&node, "bank").unwrap();
-    let read = async {
-        // The new history first ends before the reader's position, then at it, and then after it.
-        for count in 1..=3 {
-            deposit(&bank, 11).await;
-            let mut reader = Outputs::<Receipt>::new(&node, "bank").from(receipts.position());
-            assert_eq!(reader.next().await, Err(Error::Gap));
-            for nth in 1..=count {
-                reader = Outputs::new(&node, "bank").from(reader.position());
-                assert_eq!(reader.next().await.unwrap().balance, 1 + 10 * nth);
-            }
+    let server = launch(site.keeper("restored", 1)).await;
+    let bank = open(&server);
+    let from = |position| Outputs::<Receipt>::new(&server.node, "bank").from(position);
+    // The new history first ends before the reader's position, then at it, and then after it.
+    for count in 1..=3 {
+        deposit(&bank, 11).await;
+        let mut reader = from(receipts.position());
+        assert_eq!(within("a gap", reader.next()).await, Err(Error::Gap));
+        for nth in 1..=count {
+            reader = from(reader.position());
+            assert_eq!(
+                succeeds("a receipt", reader.next()).await.balance,
+                1 + 10 * nth
+            );
         }
-    };
-    tokio::select! {
-        failed = Server::new().run(&node) => panic!("{failed:?}"),
-        () = within("the new history", read) => {}
     }
 }
 
@@ -247,28 +254,49 @@ async fn a_machines_ticket_rule_covers_its_outputs_its_listing_and_its_drop() {
         Config::default().require_ticket(Clerks::only()),
     );
 
-    // The rule is added to a machine that is already listed.
+    // The rule is added to a machine that is already listed, and has a topic.
     let member = open(&server);
+    deposit(&member, 2).await;
+    let topic = Topic::<Receipt>::new(&client, "bank.outputs");
+    succeeds("an output", topic.reader(Start::First).next()).await;
     lists(&client, &["bank in use version 2"]).await;
     close(member, &server).await;
     let member = Member::<NewBank>::with_config(&server.node, "bank", &rule).unwrap();
     lists(&client, &[]).await;
+    within("the topic is closed", async {
+        while topic.status().await.is_ok() {}
+    })
+    .await;
 
     deposit(&member, 5).await;
     let mut receipts = Outputs::<Receipt>::with_config(&server.node, "bank", &rule);
-    assert_eq!(succeeds("a receipt", receipts.next()).await.balance, 4);
-    let topic = Topic::<Receipt>::new(&client, "bank.outputs");
+    for balance in [1, 5] {
+        assert_eq!(
+            succeeds("a receipt", receipts.next()).await.balance,
+            balance
+        );
+    }
     fails("ticket", topic.reader(Start::First).next()).await;
     fails("ticket", Outputs::<Receipt>::new(&client, "bank").next()).await;
     close(member, &server).await;
     fails("ticket", cluster.drop("bank")).await;
     succeeds("a drop", Cluster::new(&server.node).drop("bank")).await;
+
+    // A new machine's topic has the rule from its start.
+    let member = Member::<NewBank>::with_config(&server.node, "bank", &rule).unwrap();
+    deposit(&member, 5).await;
+    fails("ticket", topic.reader(Start::First).next()).await;
+
+    let (_site, unguarded, _) = one_server().await;
+    let refused = Member::<NewBank>::with_config(&unguarded.node, "bank", &rule);
+    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
 }
 
 // Guarantees: R6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_on_a_released_server_is_listed_once_the_level_is_raised() {
-    let directory = unpacked("../../../cli/tests/fixtures/keys-a4585e67.tgz");
+    // That release's `mosaik server -n shop --data-dir a` wrote this directory, without any object.
+    let directory = unpacked("server-a4585e67.tgz");
     let builder = isolated("shop".into()).with_role(Role::Keeper { of: 1 });
     let server = Running::start(builder.with_data_dir(directory.file("a")), Server::new()).await;
     let bank = open(&server);

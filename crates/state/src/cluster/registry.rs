@@ -460,11 +460,6 @@ impl State {
         description.is_some_and(|bytes| MachineDescription::decode(bytes).is_some())
     }
 
-    /// Returns whether `group` is a topic or a collection, which servers open from its description.
-    pub fn is_opened_by_servers(&self, group: &GroupId) -> bool {
-        self.descriptions.contains_key(group) && !self.is_machine(group)
-    }
-
     /// Returns the objects that a limit covers.
     fn covered<'a>(
         &'a self,

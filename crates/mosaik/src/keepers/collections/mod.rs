@@ -305,10 +305,18 @@ impl CollectionHost for CollectionServer {
         };
         let mut found = self.unopened.lock().find(&self.groups, all, 1, |id| {
             let (state, held) = (self.keeper.state.borrow(), self.held.lock());
-            let is_topic = state.descriptions.get(id)?.starts_with(TOPIC_PREFIX);
+            let description = state.descriptions.get(id)?;
+            if let Some(machine) = MachineDescription::decode(description) {
+                // Visit the machine again in any case, because the program can close it at any time.
+                let is_missing = state.origins.contains_key(id) && !self.groups.has_joined(id);
+                return Some(Vec::from_iter(
+                    is_missing.then(|| refusals::unopened_machine(&machine.name)),
+                ));
+            }
+            let is_topic = description.starts_with(TOPIC_PREFIX);
             let refusal = match held.get(id) {
                 Some(held) => Some(held.as_ref().err()?.clone()),
-                None if is_topic && self.groups.has_joined(id) || state.is_machine(id) => {
+                None if is_topic && self.groups.has_joined(id) => {
                     return None;
                 }
                 None => state

@@ -72,6 +72,7 @@ pub(in crate::machines) struct Connection {
     own: Weak<Service>,
     /// Whether this node has a role, and so uses only its servers.
     needs_servers: bool,
+    is_server: bool,
     known: Mutex<Known>,
 }
 
@@ -110,6 +111,7 @@ impl Connection {
             ),
             own,
             needs_servers: network.groups().has_role(),
+            is_server: network.keeper().is_some(),
             known: Mutex::default(),
         })
     }
@@ -266,13 +268,14 @@ impl Connection {
         refusals.sort_by_key(|refusal| refusal.kind == Kind::Unreachable);
         let refusal = foreign.map(Refusal::from).or(refusals.into_iter().next());
         Err(refusal.unwrap_or_else(|| {
-            if self.needs_servers && !self.locator.sees_servers() && self.own.strong_count() == 0 {
-                return Refusal::unreachable(
-                    "no server was found; start the servers, or see `mosaik doctor`",
-                );
-            }
-            let node = if self.needs_servers { "server" } else { "node" };
-            Refusal::unreachable(format!("no {node} has a member of {:?}", self.name))
+            let name = &self.name;
+            Refusal::unreachable(if self.is_server || self.locator.sees_servers() {
+                format!("no server has a member of {name:?}; `mosaik ls` lists the machines")
+            } else if self.needs_servers {
+                "no server was found; start the servers, or see `mosaik doctor`".to_owned()
+            } else {
+                format!("no server was found, and no node has a member of {name:?}")
+            })
         }))
     }
 

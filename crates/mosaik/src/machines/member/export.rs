@@ -32,6 +32,27 @@ pub(super) fn task(host: Host, topic: Topic<Raw>) -> Task {
     Box::new(move |era| Box::pin(export(host.clone(), topic.clone(), era)))
 }
 
+/// Returns the task that gives the machine's ticket rules to a topic that predates them.
+pub(super) fn protect(topic: Topic<Raw>, rules: topics::Config) -> Task {
+    Box::new(move |_| {
+        let (topic, rules) = (topic.clone(), rules.clone());
+        Box::pin(async move {
+            let protected = match topic.status().await {
+                // A server is refused only if it declares other rules than the topic has.
+                Err(topics::Error::NotAllowed(_)) => topic.configure(rules).await,
+                Err(topics::Error::NotFound) => Ok(()),
+                status => status.map(drop),
+            };
+            protected.map_err(|why| {
+                format!(
+                    "the topic {:?} may lack the machine's ticket rules: {why}",
+                    topic.name()
+                )
+            })
+        })
+    })
+}
+
 #[mosaik_macros::precompiled]
 async fn export(host: Host, topic: Topic<Raw>, era: u64) -> Result<(), String> {
     let stored = watch::Sender::new(0);
@@ -109,7 +130,7 @@ async fn publish(
                     problem_kind::UNSTORED_OUTPUTS,
                     false,
                     format!("the topic {:?} takes no outputs: {why}", topic.name()),
-                    "Run a `mosaik::keepers::Server` in the members' program, and check the topic with `mosaik inspect topics`. \
+                    "Check that the members' program runs a `mosaik::keepers::Server` with the machine's validators, and see `mosaik inspect topics`. \
                      The machine refuses commands once 16,384 outputs or 16 MiB are waiting.",
                 );
                 return Err(why.to_string());

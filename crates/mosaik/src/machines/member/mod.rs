@@ -62,7 +62,8 @@ impl<M: Machine> Member<M> {
     ///
     /// # Errors
     /// Fails if the name or the machine's types are invalid, if this node has the role of a client,
-    /// or if it already has a member of this name.
+    /// or if it already has a member of this name. A ticket rule fails on a server without a rule for
+    /// keepers.
     pub fn new(network: &Network, name: &str) -> Result<Self, Error> {
         Self::with_config(network, name, &Config::default())
     }

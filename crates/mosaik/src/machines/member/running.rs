@@ -53,6 +53,12 @@ impl Running {
                 "a client of servers cannot be a member of a machine; give the node a server's role, or open a client".to_owned(),
             ));
         }
+        if !config.validators.is_empty() && keeper.is_some_and(|keeper| !keeper.is_gated()) {
+            return Err(Error::Invalid(
+                "the machine requires a ticket, but any node could pose as a server and get its outputs; \
+                 give servers and clients credentials, `require_keeper_ticket` or `with_keeper_ids`".to_owned(),
+            ));
+        }
         let timings = config.timings(group.consensus())?;
         // The handler comes first, so that a second member of this name never joins the group.
         let serving = Arc::new(OnceLock::new());
@@ -146,6 +152,9 @@ impl Running {
                 &MachineDescription::topic_of(name),
                 config.of_topic(),
             );
+            if !config.validators.is_empty() {
+                running.lead(export::protect(topic.clone(), config.of_topic()));
+            }
             running.lead(export::task(host.clone(), topic));
             running.spawn(export::withdraw_problem(host));
         }

@@ -41,6 +41,14 @@ pub(crate) fn unguarded(who: &str) -> Refusal {
     )
 }
 
+pub(crate) fn unopened_machine(name: &str) -> Refusal {
+    Refusal::unavailable(
+        format!("this server's program has not opened the machine {name:?}"),
+        "Start the program that has the machine, or remove the machine with `mosaik drop`. \
+         Replace no server meanwhile, because the new one would get no copy.",
+    )
+}
+
 /// Explains a call from a node that the server does not admit to the network. A new ticket may be
 /// on its way, so this is not final.
 pub(super) fn not_admitted<F>(error: &CallError<F>) -> Option<Refusal> {

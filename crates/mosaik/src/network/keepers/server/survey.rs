@@ -96,7 +96,9 @@ impl Survey {
             let lacks = |id: &&GroupId| {
                 self.groups
                     .get(*id)
-                    .map_or(state.is_opened_by_servers(id), |facts| !facts.has_recovery)
+                    .map_or(state.descriptions.contains_key(*id), |facts| {
+                        !facts.has_recovery
+                    })
             };
             state.directory.recoveries.keys().filter(lacks).count() as u32
         };
@@ -138,10 +140,10 @@ impl Keeper {
     fn facts(&self, group: &Overview, keepers: &[Digest], before: Option<&Facts>) -> Facts {
         let (id, shared) = (group.config.group_id(), &group.shared);
         let (status, generation) = (shared.status.lock().clone(), self.copies.generation(id));
-        let (is_described, is_dropped, is_new, is_founding) = {
+        let (is_hosted, is_dropped, is_new, is_founding) = {
             let state = self.state.borrow();
             (
-                state.is_opened_by_servers(id),
+                state.descriptions.contains_key(id) && !state.is_machine(id),
                 state.fate(id, generation) == Fate::Dropped,
                 self.is_new(&state, id),
                 self.is_founding(&state, id),
@@ -152,9 +154,7 @@ impl Keeper {
         }
         let has = |kind: &str| status.problems.iter().any(|problem| problem.kind == kind);
         let mut facts = Facts {
-            is_programs: !is_described
-                && !group.config.naming.is_internal
-                && id != self.registry.id(),
+            is_programs: !is_hosted && !group.config.naming.is_internal && id != self.registry.id(),
             is_broken: has(problem_kind::STALLED_DISK)
                 || matches!(status.halted, Some(Halted::Storage(_))),
             is_full: has(problem_kind::NO_ROOM_FOR_ITEMS)
