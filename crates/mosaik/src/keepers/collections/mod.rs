@@ -316,9 +316,7 @@ impl CollectionHost for CollectionServer {
             let is_topic = description.starts_with(TOPIC_PREFIX);
             let refusal = match held.get(id) {
                 Some(held) => Some(held.as_ref().err()?.clone()),
-                None if is_topic && self.groups.has_joined(id) => {
-                    return None;
-                }
+                None if is_topic && self.groups.has_joined(id) => return None,
                 None => state
                     .origins
                     .get(id)

@@ -242,6 +242,10 @@ impl Running {
         let group = &self.service.host.group;
         group.ended().await;
         if group.shared().is_dropped() {
+            // Let the erasure finish. A program that exited sooner would stop again at its next start.
+            if let Some(keeper) = self.service.keeper.as_ref().and_then(Weak::upgrade) {
+                drop(keeper.lifecycle.lock().await);
+            }
             return Halted::Machine(Stopped::Dropped);
         }
         let closed = || Halted::Other("the network is closed".into());
