@@ -98,11 +98,11 @@ async fn main() -> Outcome {
         ["node"] => node::<2>(&network).await,
         ["node", "1"] => node::<1>(&network).await,
         ["send", from, to, amount] => send(&network, from, to, amount.parse()?).await,
-        ["index"] => index(&network, "0-0-0", u64::MAX).await,
+        ["index"] => index(&network, "0-0-0-0", u64::MAX).await,
         ["index", position] => index(&network, position, u64::MAX).await,
         [] => tokio::select! {
             stopped = node::<2>(&network) => stopped,
-            done = send(&network, "ada", "bob", 5).and_then(|()| index(&network, "0-0-0", 5)) => done,
+            done = send(&network, "ada", "bob", 5).and_then(|()| index(&network, "0-0-0-0", 5)) => done,
         },
         _ => Err("usage: sequencer [node [1] | send FROM TO AMOUNT | index [POSITION]]".into()),
     };
