@@ -7,19 +7,24 @@ case " $* " in
 # Each codegen unit compiles its own copy of the inline functions that it calls.
 *" --crate-name "*) set -- "$@" -C codegen-units=4 ;;
 esac
-case "${CARGO_PKG_NAME:-}: $* " in
-# Cargo's questions about the compiler, and builds that a profile optimises.
-*" --print"* | *" opt-level="*) ;;
-# The whole test suite repays optimising the core libraries, but not their unit tests. Optimising turns
-# assertions off by default.
-mosaik:*" --crate-type lib "* | mosaik-primitives:*" --crate-type lib "* | mosaik-protocol:*" --crate-type lib "* | \
-    mosaik-state:*" --crate-type lib "* | mosaik-storage:*" --crate-type lib "* | \
-    mosaik-machines:*" --crate-type lib "* | mosaik-image:*" --crate-type lib "* | mosaik-jwt:*" --crate-type lib "*)
-    case "$*" in
-    *debug-assertions=*) set -- "$@" -C opt-level=z ;;
-    *) set -- "$@" -C opt-level=z -C debug-assertions=on ;;
+case " $* " in
+# Cargo's questions about the compiler, and release builds.
+*" --print"* | *" opt-level=3 "*) ;;
+# The whole test suite repays optimising the core libraries, but not their unit tests. Level 2 takes
+# twice as long to compile as "z" and runs three times as fast, which pays only for the busiest crates.
+*" --crate-type lib "*)
+    case ${CARGO_PKG_NAME:-} in
+    mosaik-primitives | mosaik-protocol | mosaik-sim | mosaik-storage) level=2 ;;
+    mosaik | mosaik-attest | mosaik-image | mosaik-jwt | mosaik-machines | mosaik-state) level=z ;;
+    *) exec "$@" ;;
     esac
+    set -- "$@" -C opt-level=$level
+    # Nothing is inlined across codegen units.
+    if [[ $level == 2 && " $* " != *" incremental="* ]]; then set -- "$@" -C codegen-units=1; fi
+    # Optimising turns assertions off by default.
+    if [[ " $* " != *" debug-assertions="* ]]; then set -- "$@" -C debug-assertions=on; fi
     ;;
+*" opt-level="*) ;;
 *" --test "* | *" --crate-type bin "*)
     # The tests start thousands of processes, and each would relocate megabytes.
     if [ "$(uname)" = Linux ]; then set -- "$@" -C relocation-model=static; fi
