@@ -9,6 +9,7 @@ mod machines;
 mod objects;
 mod oversight;
 mod released;
+mod shared;
 mod values;
 
 use {

@@ -1,7 +1,9 @@
 //! Types, names, conditions, leases and repetitions, alike for every kind of object.
 
 use {
-    super::{Api, Order, Shop, gateway, order, order_json, program, single, succeeds},
+    super::{
+        Api, Order, Shop, gateway, order, order_json, program, shared::Shared, single, succeeds,
+    },
     mosaik::{
         collections::{Lock, Map, PriorityQueue},
         functions::handler::ClaimedCalls,
@@ -28,12 +30,11 @@ const WRITES: [&str; 4] = [
     "POST /functions/orders/calls",
 ];
 
-#[test]
-fn values_keep_their_types_and_digits_and_a_misfit_names_its_field() {
-    let (_shell, server, api) = single();
+pub(super) fn values_keep_their_types_and_digits_and_a_misfit_names_its_field(shared: &Shared) {
+    let Shared { server, api, .. } = shared;
     let Shop {
         runtime, network, ..
-    } = &Shop::start(&server);
+    } = &Shop::start(server);
     api.wait_for_function("orders");
     let (large, mut wrong) = (order_json(u64::MAX.to_string()), order_json(1));
     wrong["lines"][0]["count"] = json!(256);
@@ -96,16 +97,17 @@ fn values_keep_their_types_and_digits_and_a_misfit_names_its_field() {
     );
 }
 
-#[test]
-fn a_value_that_is_written_back_keeps_its_integers_and_its_strings_where_the_type_tells_neither() {
+pub(super) fn a_value_that_is_written_back_keeps_its_integers_and_its_strings_where_the_type_tells_neither(
+    shared: &Shared,
+) {
     #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
     #[serde(tag = "type")]
     enum Event {
         Made { id: u64, name: String },
     }
-    let (_shell, server, api) = single();
+    let Shared { server, api, .. } = shared;
     let runtime = Runtime::new().unwrap();
-    let (network, digits) = (program(&runtime, &server), u64::MAX.to_string());
+    let (network, digits) = (program(&runtime, server), u64::MAX.to_string());
     let made = Event::Made {
         id: u64::MAX,
         name: digits.clone(),
@@ -263,10 +265,11 @@ fn names_and_keys_address_exactly_their_object() {
     api.ask("GET /maps/%FF/entries").refused(400, "UTF-8");
 }
 
-#[test]
-fn conditions_lose_no_update_and_pages_no_entry() {
-    let (shell, _server, first) = single();
-    let (_gateway, second) = gateway(&shell, "");
+pub(super) fn conditions_lose_no_update_and_pages_no_entry(shared: &Shared) {
+    let Shared {
+        shell, api: first, ..
+    } = shared;
+    let (_gateway, second) = gateway(shell, "");
     let (put, absent) = ("PUT /maps/counts/entries/n", first.with("If-None-Match: *"));
     first
         .with("If-Match: *")
@@ -275,7 +278,7 @@ fn conditions_lose_no_update_and_pages_no_entry() {
     absent.send(put, 0).ok();
     absent.send(put, 9).refused(412, "exists");
     thread::scope(|scope| {
-        for api in [&first, &second, &first, &second] {
+        for api in [first, &second, first, &second] {
             scope.spawn(move || {
                 for _ in 0..10 {
                     until("an increment wins", || {
@@ -330,7 +333,7 @@ fn conditions_lose_no_update_and_pages_no_entry() {
     keys.sort();
     for (filter, count) in [("", 40), ("0", 20)] {
         let (mut listed, mut after) = (Vec::new(), Some(String::new()));
-        for api in [&first, &second].into_iter().cycle() {
+        for api in [first, &second].into_iter().cycle() {
             let Some(key) = after else { break };
             let page = api
                 .ask(&format!(
@@ -349,7 +352,7 @@ fn conditions_lose_no_update_and_pages_no_entry() {
         assert_eq!(listed, keys[..count]);
 
         let (mut offsets, mut page) = (Vec::new(), json!({ "next": "first", "is_last": false }));
-        for api in [&first, &second].into_iter().cycle() {
+        for api in [first, &second].into_iter().cycle() {
             if page["is_last"] == true {
                 break;
             }
@@ -696,9 +699,8 @@ fn a_waiting_claim_undoes_no_removal() {
     }
 }
 
-#[test]
-fn a_publish_with_a_key_says_whether_it_is_a_repeat() {
-    let (_shell, _server, api) = single();
+pub(super) fn a_publish_with_a_key_says_whether_it_is_a_repeat(shared: &Shared) {
+    let Shared { api, .. } = shared;
     for is_repeat in [false, true] {
         let response = api
             .with("Idempotency-Key: cart 17")

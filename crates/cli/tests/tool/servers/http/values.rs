@@ -1,7 +1,7 @@
 //! A value means the same to a program, the tool and the API.
 
 use {
-    super::{program, single, succeeds},
+    super::{program, shared::Shared, succeeds},
     mosaik::{
         collections::{Map, PriorityQueue},
         topics::{Start, Topic},
@@ -17,10 +17,10 @@ enum Metric {
     Gauge { value: i32 },
 }
 
-#[test]
-fn similar_variants_keep_their_numbers() {
-    let ((shell, server, api), runtime) = (single(), Runtime::new().unwrap());
-    let (network, gauge) = (program(&runtime, &server), Metric::Gauge { value: -5 });
+pub(super) fn similar_variants_keep_their_numbers(shared: &Shared) {
+    let Shared { shell, server, api } = shared;
+    let runtime = Runtime::new().unwrap();
+    let (network, gauge) = (program(&runtime, server), Metric::Gauge { value: -5 });
     let (map, queue, topic) = succeeds(&runtime, async {
         let map = Map::<u8, Metric>::client(&network, "m");
         let queue = PriorityQueue::<u8, u8, Metric>::client(&network, "m");
@@ -64,9 +64,10 @@ fn similar_variants_keep_their_numbers() {
     );
 }
 
-#[test]
-fn the_api_refuses_the_numbers_that_the_tool_refuses_and_knows_a_seeded_type() {
-    let (shell, _server, api) = single();
+pub(super) fn the_api_refuses_the_numbers_that_the_tool_refuses_and_knows_a_seeded_type(
+    shared: &Shared,
+) {
+    let Shared { shell, api, .. } = shared;
     let writes = [
         "PUT /maps/any/entries/a",
         "PUT /queues/any/jobs/a",
