@@ -103,20 +103,25 @@ pub(crate) fn wait_id(tool: &Process) -> String {
 /// Returns deterministic pseudo-random bytes, including line feeds.
 pub(crate) fn noise(len: usize) -> Vec<u8> {
     let mut random = mosaik_primitives::prng::Prng::new(0);
-    let words = core::iter::repeat_with(|| random.next().to_le_bytes());
-    words.flatten().take(len).collect()
+    // Unoptimised iterators would take seconds for a large file.
+    let mut bytes = Vec::with_capacity(len);
+    while bytes.len() < len {
+        bytes.extend_from_slice(&random.next().to_le_bytes());
+    }
+    bytes.truncate(len);
+    bytes
 }
 
 /// Asserts that the file contains exactly `expected`, reporting the first difference.
 pub(crate) fn assert_holds(path: &Path, expected: &[u8]) {
     let bytes = fs::read(path).expect("readable");
-    let differs = bytes.iter().zip(expected).position(|(a, b)| a != b);
-    assert_eq!(differs, None, "the first difference of {}", path.display());
-    assert_eq!(
+    assert!(
+        bytes == expected,
+        "{} has {} bytes of {}, and the first difference at {:?}",
+        path.display(),
         bytes.len(),
         expected.len(),
-        "the length of {}",
-        path.display()
+        bytes.iter().zip(expected).position(|(a, b)| a != b),
     );
 }
 

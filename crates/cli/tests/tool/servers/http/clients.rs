@@ -114,7 +114,8 @@ fn a_generated_client_and_a_page_miss_nothing_while_a_gateway_and_a_server_are_k
         "node_modules/openapi-typescript/bin/cli.js",
         "openapi.json",
         "--output",
-        "api.d.ts",
+        // `skipLibCheck` would leave out a file named `api.d.ts`.
+        "api.ts",
     ]));
     finish(run(&["node_modules/typescript/bin/tsc", "--strict"]));
 
