@@ -27,7 +27,8 @@ pub(crate) fn faults(root: &Path, minutes: f64) -> Result<()> {
     call(
         soak::extend_timeouts(&mut cargo_test(root))
             .args(["--test=integration", "--", "--exact", test, "--nocapture"])
-            .env("MOSAIK_FAULTS_MINUTES", minutes.to_string()),
+            .env("MOSAIK_FAULTS_MINUTES", minutes.to_string())
+            .env(testkit::ALL_VARIATIONS, "1"),
     )
 }
 
@@ -38,6 +39,7 @@ pub(crate) fn lifecycles(root: &Path, runs: u32, histories: u32) -> Result<()> {
         cargo_test(root)
             .args(["--release", "--test=tool", "--", "--nocapture"])
             .args(["keep_one_history", "--test-threads=3"])
+            .env(testkit::ALL_VARIATIONS, "1")
             .env("MOSAIK_LIFECYCLE_RUNS", runs.to_string())
             .env("MOSAIK_LIFECYCLE_HISTORIES", histories.to_string()),
     )
@@ -47,12 +49,24 @@ pub(crate) fn lifecycles(root: &Path, runs: u32, histories: u32) -> Result<()> {
 pub(crate) fn variations(root: &Path) -> Result<()> {
     call(
         cargo_test(root)
-            .args(["--lib", "--test=swap", "--"])
+            .args(["--lib", "--test=swap", "--test=integration", "--test=tool"])
+            .args([
+                "--test=processes",
+                "--test=service",
+                "--",
+                "--test-threads=2",
+            ])
             .args([
                 "a_swap_is_atomic",
                 "congestion::",
                 "random_messages_and_exports",
                 "changed_messages_entries",
+                "nodes_and_their_replacements",
+                "processes::faults::",
+                "processes::shapes::",
+                "or_say_why_they_wait_across_machines",
+                "kills::",
+                "with_16_clients",
             ])
             .env(testkit::ALL_VARIATIONS, "1"),
     )

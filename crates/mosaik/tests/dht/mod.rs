@@ -8,7 +8,7 @@ use {
     },
     n0_mainline::Testnet,
     std::time::{Duration, Instant},
-    testkit::seconds,
+    testkit::{all_variations, seconds},
 };
 
 async fn dht() -> Testnet {
@@ -50,7 +50,13 @@ async fn grow(nodes: &mut Vec<Network>, count: usize, network: Digest, dht: &Tes
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_and_their_replacements_find_each_other_by_network_name() {
     let dht = dht().await;
-    for count in [2, 10, 35] {
+    // `nodes_converge_by_name_and_again_after_churn` has up to 200 nodes, on a virtual clock.
+    let counts: &[_] = if all_variations() {
+        &[2, 10, 35]
+    } else {
+        &[2, 10]
+    };
+    for &count in counts {
         let network = network_id();
         let mut nodes = Vec::new();
         let first = grow(&mut nodes, count, network, &dht).await;

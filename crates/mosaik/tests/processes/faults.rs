@@ -213,7 +213,7 @@ fn a_group_resumes_after_all_its_data_is_moved() {
 // Guarantees: G1
 #[test]
 fn compacting_members_lose_nothing_when_killed_or_wiped() {
-    let mut cluster = Cluster::compacting(3);
+    let mut cluster = Cluster::compacting(3, None);
     for member in 0..3 {
         cluster.wait_compacted(member);
     }

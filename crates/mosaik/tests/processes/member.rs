@@ -28,7 +28,7 @@ use {
     },
     testkit::router,
     tokio::{
-        sync::{mpsc, watch},
+        sync::{Semaphore, mpsc, watch},
         task::JoinHandle,
     },
 };
@@ -60,7 +60,7 @@ pub(crate) struct Identity {
     pub(crate) routed: bool,
     /// Whether the state machine has snapshots, which enables log compaction.
     pub(crate) compacts: bool,
-    /// How long each client pauses between operations, so that the test has fewer of them to check.
+    /// How long each client pauses between operations, except during a [burst](Order::Burst).
     pub(crate) pause: Duration,
     /// The host to run on if this process is a copy of a member. A copy runs no clients.
     pub(crate) copy_on: Option<usize>,
@@ -91,6 +91,8 @@ pub(crate) enum Report {
 /// A message from the test to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
+    /// Start this many operations without a pause.
+    Burst(usize),
     Stop,
     /// Report all applied commands.
     Show,
@@ -230,16 +232,20 @@ async fn work<M: RegisterMachine>(
     orders: &mut mpsc::Receiver<Order>,
 ) {
     let stop = Arc::new(AtomicBool::new(false));
+    let burst = Arc::new(Semaphore::new(0));
     let mut clients = None;
     loop {
         let order = tokio::select! {
             () = group.when().online(), if clients.is_none() && identity.copy_on.is_none() => {
-                clients = Some(start_clients(identity, group, &stop));
+                clients = Some(start_clients(identity, group, &stop, &burst));
                 continue;
             }
             order = orders.recv() => order,
         };
         match order {
+            Some(Order::Burst(operations)) => {
+                burst.add_permits(operations.saturating_sub(burst.available_permits()));
+            }
             Some(Order::Stop) => {
                 stop.store(true, Ordering::Relaxed);
                 for client in clients.replace(Vec::new()).unwrap_or_default() {
@@ -341,6 +347,7 @@ fn start_clients<M: RegisterMachine>(
     identity: &Identity,
     group: &Group<M>,
     stop: &Arc<AtomicBool>,
+    burst: &Arc<Semaphore>,
 ) -> Vec<JoinHandle<()>> {
     let next = Arc::new(AtomicU64::new(1));
     let first = (u64::from(identity.number) << 56) | (identity.incarnation << 40);
@@ -348,12 +355,15 @@ fn start_clients<M: RegisterMachine>(
     (0..CLIENTS)
         .map(|client| {
             let (group, stop, next) = (group.clone(), Arc::clone(stop), Arc::clone(&next));
+            let burst = Arc::clone(burst);
             tokio::spawn(async move {
                 let mut random = Prng::new(first ^ (client << 32) ^ now());
                 while !stop.load(Ordering::Relaxed) {
                     let id = first + next.fetch_add(1, Ordering::Relaxed);
                     operate(&group, id, &mut random).await;
-                    tokio::time::sleep(pause).await;
+                    if let Ok(permit) = tokio::time::timeout(pause, burst.acquire()).await {
+                        permit.expect("the semaphore stays open").forget();
+                    }
                 }
             })
         })

@@ -17,7 +17,7 @@ use {
         time::Instant,
     },
     testkit::{
-        ChildGuard, TempDir, for_each_line, or_skip,
+        ChildGuard, TempDir, all_variations, for_each_line, or_skip,
         router::{Router, Way},
         seconds, test_command,
     },
@@ -25,10 +25,11 @@ use {
 
 /// How many operations must succeed for a test to conclude that the group makes progress.
 pub(crate) const PROGRESS_OPS: usize = 100;
-/// With this pause between a client's operations, any fault interrupts some of them.
+/// The pause between a client's operations where a test needs a large log, and in long runs.
 const BUSY: Duration = Duration::from_millis(1);
-/// The pause for tests about connections, in which operations only show that the group works.
-const CALM: Duration = Duration::from_millis(40);
+/// The pause otherwise. Busy clients would take all processors while the members wait for their
+/// timeouts, so the clients are busy only in a [burst](Cluster::burst).
+const CALM: Duration = Duration::from_millis(150);
 
 /// Replaces the directory `to` with a copy of the files in `from`.
 fn replace(from: &Path, to: &Path) {
@@ -137,48 +138,36 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts members on loopback, and waits until all are online voters.
     pub(crate) fn start(members: usize, durable: bool) -> Self {
-        Self::begin(members, durable, false, None)
+        Self::new(members, durable, false, None).started()
     }
 
-    /// Starts two calm clusters on disk, on different networks, whose members have the same keys.
+    /// Starts two clusters on disk, on different networks, whose members have the same keys.
     pub(crate) fn two_with_same_keys(members: usize) -> [Self; 2] {
-        let [first, mut second] = [(); 2].map(|()| Self::new(members, true, false, None).calm());
+        let [first, mut second] = [(); 2].map(|()| Self::new(members, true, false, None));
         second.keys = first.keys;
         [first, second].map(Self::started)
     }
 
     /// Starts members connected through a router. Returns `None` if the test must be skipped.
     pub(crate) fn routed(members: usize, durable: bool) -> Option<Self> {
-        Self::router(members).map(|router| Self::begin(members, durable, false, Some(router)))
+        Self::router(members)
+            .map(|router| Self::new(members, durable, false, Some(router)).started())
     }
 
     /// Like [`routed`](Self::routed), but members store their data on disk, and there is one
     /// extra host on which no member runs.
     pub(crate) fn with_spare_host(members: usize) -> Option<Self> {
         let router = Self::router(members + 1);
-        router.map(|router| {
-            Self::new(members, true, false, Some(router))
-                .calm()
-                .started()
-        })
+        router.map(|router| Self::new(members, true, false, Some(router)).started())
     }
 
-    /// Starts on-disk members that compact their logs. Uses network namespaces if available.
-    pub(crate) fn compacting(members: usize) -> Self {
-        Self::begin(members, true, true, Self::router(members))
+    /// Starts on-disk members that compact their logs, on loopback unless there is a router.
+    pub(crate) fn compacting(members: usize, router: Option<Router>) -> Self {
+        Self::new(members, true, true, router).started()
     }
 
-    fn router(members: usize) -> Option<Router> {
+    pub(crate) fn router(members: usize) -> Option<Router> {
         or_skip("network namespaces", Router::new(members))
-    }
-
-    fn begin(members: usize, durable: bool, compacts: bool, router: Option<Router>) -> Self {
-        Self::new(members, durable, compacts, router).started()
-    }
-
-    fn calm(mut self) -> Self {
-        self.pause = CALM;
-        self
     }
 
     fn started(mut self) -> Self {
@@ -207,7 +196,11 @@ impl Cluster {
             keys: if router.is_some() { 0 } else { keys },
             durable,
             compacts,
-            pause: BUSY,
+            pause: if compacts || all_variations() {
+                BUSY
+            } else {
+                CALM
+            },
             router,
             incarnations: vec![0; members],
             damaged: vec![false; members],
@@ -465,10 +458,17 @@ impl Cluster {
         })
     }
 
-    fn tell(&mut self, member: usize, order: Order) {
-        let process = running(self.processes[member].as_mut());
+    fn tell(&self, member: usize, order: Order) {
+        let process = running(self.processes[member].as_ref());
         let line = serde_json::to_string(&order).expect("it encodes");
-        writeln!(process.orders, "{line}").expect("it listens");
+        writeln!(&process.orders, "{line}").expect("it listens");
+    }
+
+    /// Makes the clients of each running member start this many operations without a pause.
+    pub(crate) fn burst(&self, operations: usize) {
+        for member in (0..self.len()).filter(|member| self.is_running(*member)) {
+            self.tell(member, Order::Burst(operations));
+        }
     }
 
     /// Waits until `find` returns a value for the reports so far.
@@ -528,7 +528,10 @@ impl Cluster {
     }
 
     /// Waits until this many more operations succeed on the given members.
+    ///
+    /// Each member starts that many in a burst, so a fault that follows at once interrupts some.
     pub(crate) fn wait_progress_of(&self, members: &[usize], operations: usize) {
+        self.burst(operations);
         let sum = |answers: &[usize]| members.iter().map(|at| answers[*at]).sum::<usize>();
         let before = sum(&self.observed().answers);
         self.wait(&format!("members {members:?} go on"), |observed| {

@@ -110,7 +110,7 @@ impl<'a> Injector<'a> {
     ) -> [usize; 3] {
         let kept = || Cluster::routed(MEMBERS, true);
         let cluster = if compacts {
-            Cluster::compacting(MEMBERS)
+            Cluster::compacting(MEMBERS, Cluster::router(MEMBERS))
         } else {
             kept().unwrap_or_else(|| Cluster::start(MEMBERS, true))
         };
@@ -125,6 +125,9 @@ impl<'a> Injector<'a> {
         while Instant::now() < deadline {
             injector.pass(50, 1_500);
             if injector.repairs.len() < MAX_CONCURRENT_FAULTS {
+                // The fault must meet operations that are under way.
+                injector.cluster.burst(PROGRESS_OPS / 2);
+                injector.pass(5, 25);
                 injector.inject();
                 faults += 1;
             }

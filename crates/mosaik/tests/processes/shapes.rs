@@ -2,9 +2,15 @@
 
 use {
     super::process::{Cluster, PROGRESS_OPS},
-    std::{collections::BTreeSet, time::Instant},
+    std::{
+        collections::BTreeSet,
+        time::{Duration, Instant},
+    },
     testkit::router::Way,
 };
+
+/// Longer than the members' limit of missed heartbeats and their election timeout together.
+const UNTIL_ELECTIONS: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
@@ -79,14 +85,11 @@ fn check_partition(cluster: &mut Cluster, shape: Shape) {
         cluster.wait_online(*member, false);
         cluster.wait_failure(*member);
     }
-    // If no member has to go offline, the loop above did not wait. Run more operations then, so
-    // that the partition lasts long enough for members to miss heartbeats.
-    let operations = if silent.is_empty() {
-        20 * PROGRESS_OPS
-    } else {
-        2 * PROGRESS_OPS
-    };
-    cluster.wait_progress_of(&shape.working(members), operations);
+    // If no member has to go offline, no report shows that members have missed heartbeats.
+    if silent.is_empty() {
+        std::thread::sleep(UNTIL_ELECTIONS);
+    }
+    cluster.wait_progress_of(&shape.working(members), 2 * PROGRESS_OPS);
     let divided = begun.elapsed();
     cluster.cut(&BTreeSet::new());
     let mended = Instant::now();

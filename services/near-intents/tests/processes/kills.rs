@@ -24,13 +24,16 @@ use {
 
 const ACCOUNTS: usize = 20;
 const PUBLISHERS: usize = 16;
-/// The deals that start for each kill. Two deals are three intents, and each step has two kills.
-const DEALS_PER_KILL: usize = 42;
 /// The calls that a relayer makes for a settlement.
 const METHODS: [&str; 4] = ["simulate_intents", "send_tx", "tx", "block"];
 /// At these steps, the other relayer has to take over. That takes 5 s, so elsewhere the killed
 /// relayer returns at once.
 const TAKEOVERS: [Step; 2] = [Step::Before("send_tx"), Step::After("send_tx")];
+
+/// Returns how many deals start for each kill. Two deals are three intents, and each step has two kills.
+fn deals_per_kill() -> usize {
+    if testkit::all_variations() { 42 } else { 10 }
+}
 
 /// The acknowledged intents, and the latest status that each was reported to have.
 struct Book<'t> {
@@ -89,6 +92,13 @@ fn statuses_agree_with_an_unreliable_chain_while_relayers_and_leaders_are_killed
         });
     }
 
+    // Chance alone may have let every settlement succeed.
+    chain.set_conditions(&json!({ "timeouts": 0, "lag": 0, "failures": 100 }));
+    book.publish(&sign(&accounts[0], transfer(&accounts[1], USDC, 1)));
+    until("the settlement to fail", || {
+        (book.poll() == 0).then_some(())
+    });
+
     chain.set_conditions(&json!({ "timeouts": 0, "lag": 0, "failures": 0 }));
     book.assert_outcomes_match_the_chain();
     book.assert_balances_are_right_and_free(&accounts);
@@ -117,7 +127,7 @@ fn kill_at_every_step(market: &mut Market, proxy: &Proxy, book: &Book<'_>, deals
         } else {
             step
         });
-        (0..DEALS_PER_KILL).for_each(|_| deals.send(()).unwrap());
+        (0..deals_per_kill()).for_each(|_| deals.send(()).unwrap());
         let mut relayer = trap.wait();
         if is_lookup {
             // A relayer is certain to look up a transaction only if it has missed the outcome.
@@ -136,7 +146,7 @@ fn kill_at_every_step(market: &mut Market, proxy: &Proxy, book: &Book<'_>, deals
             let ended = intents.values().filter(|(_, status)| status.is_final());
             (ended.count() > due).then_some(())
         });
-        due += DEALS_PER_KILL * 3 / 2;
+        due += deals_per_kill() * 3 / 2;
     };
     for step in METHODS
         .into_iter()
@@ -226,7 +236,7 @@ impl Book<'_> {
             );
         }
         eprintln!("{} of {} intents are settled", settled.len(), intents.len());
-        assert!(intents.len() >= 1000);
+        assert!(intents.len() > 16 * deals_per_kill() * 3 / 2);
         assert!((intents.len() * 8 / 10..intents.len()).contains(&settled.len()));
     }
 

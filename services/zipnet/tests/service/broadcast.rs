@@ -170,7 +170,8 @@ async fn a_constant_configuration_works_on_the_universe_and_silent_clients_cover
 
 // Guarantees: Z1
 #[tokio::test(flavor = "multi_thread")]
-async fn in_200_rounds_with_16_clients_two_readers_get_every_message_once_in_one_order() {
+async fn with_16_clients_two_readers_get_every_message_once_in_one_order() {
+    let rounds = if testkit::all_variations() { 200 } else { 40 };
     let cluster = Cluster::new(16).await;
     let config = config(&[1, 2, 3]).with_window(ShuffleWindow {
         round_period: Duration::from_millis(100),
@@ -187,7 +188,7 @@ async fn in_200_rounds_with_16_clients_two_readers_get_every_message_once_in_one
     let talk = async |(client, node): (u64, _)| {
         let mut submitter = Notes::submit(node, &config).await.unwrap();
         let mut landed = Vec::new();
-        while servers[0].published_round() < 200 {
+        while servers[0].published_round() < rounds {
             let note = Note(client << 32 | landed.len() as u64);
             let receipt = within("a receipt", submitter.publish(note)).await.unwrap();
             assert_eq!(receipt.outcome, Outcome::Landed);

@@ -1,6 +1,6 @@
 //! Everyday situations with one to three processes.
 //!
-//! Each case runs both on one machine and on a simulated LAN. On a LAN, a crash looks like a
+//! Each kind of case runs both on one machine and on a simulated LAN. On a LAN, a crash looks like a
 //! partition, so the group may stall. It must then report the reason and suggest a command that
 //! recovers it without losing data.
 
@@ -15,7 +15,7 @@ use {
         },
     },
     std::time::Instant,
-    testkit::{Process, seconds},
+    testkit::{Process, all_variations, seconds},
 };
 
 type Case = (&'static str, fn(&World));
@@ -26,34 +26,38 @@ macro_rules! cases {
     };
 }
 
-/// All test cases, slowest first.
+/// The cases that always run in both layouts, slowest first.
 const CASES: &[Case] = cases![
     old_keepers_return_after_a_restore(),
     a_lock_is_taken_over_from_a_dead_holder(),
     a_server_reads_what_the_last_script_wrote(Exit::Return),
-    a_server_reads_what_the_last_script_wrote(Exit::Close),
     three_durable_keepers_scale_down_to_one(),
     a_durable_keeper_is_replaced("KILL"),
     the_survivor_of_three_keepers_is_continued(),
     a_third_keeper_gets_the_content(0, "KILL"),
     a_job_is_taken_over_from_a_dead_worker(),
     a_durable_service_outlives_a_script(Exit::Kill),
-    a_durable_service_outlives_a_script(Exit::Return),
     a_merge_keeps_transactions_and_reports_conflicts(),
     a_merge_does_not_bring_finished_jobs_back(),
     readers_are_told_that_the_keepers_are_gone("KILL"),
-    readers_are_told_that_the_keepers_are_gone("TERM"),
     a_watcher_keeps_the_content_while_the_keeper_restarts("KILL"),
+    a_watcher_does_not_undo_a_restore(),
+    a_writer_without_a_ticket_is_not_allowed(),
+    a_dropped_lock_goes_to_the_other_durable_node(),
+    a_new_keeper_waits_for_a_suspended_copy("keep"),
+    a_map_is_writable_once_its_durable_leader_has_left(),
+];
+
+/// Variations of those cases, and a case of a single process. They run on a LAN only in long runs.
+const VARIATIONS: &[Case] = cases![
+    a_server_reads_what_the_last_script_wrote(Exit::Close),
+    a_durable_service_outlives_a_script(Exit::Return),
+    readers_are_told_that_the_keepers_are_gone("TERM"),
     a_watcher_keeps_the_content_while_the_keeper_restarts("TERM"),
     a_third_keeper_gets_the_content(1, "KILL"),
     a_third_keeper_gets_the_content(1, "HUP"),
-    a_watcher_does_not_undo_a_restore(),
-    a_writer_without_a_ticket_is_not_allowed(),
     a_durable_keeper_is_replaced("TERM"),
-    a_dropped_lock_goes_to_the_other_durable_node(),
-    a_new_keeper_waits_for_a_suspended_copy("keep"),
     a_new_keeper_waits_for_a_suspended_copy("watch"),
-    a_map_is_writable_once_its_durable_leader_has_left(),
     adding_min_keepers_warns_about_the_stored_map(),
 ];
 
@@ -71,7 +75,9 @@ fn small_groups_keep_one_history_or_say_why_they_wait_across_machines() {
 
 fn run_cases(layout: Layout) {
     let filter: String = setting("CASE").unwrap_or_default();
-    let runs = (0..setting("RUNS").unwrap_or(1)).flat_map(|_| CASES);
+    let is_sample = matches!(layout, Layout::Lan) && filter.is_empty() && !all_variations();
+    let variations = if is_sample { &[] } else { VARIATIONS };
+    let runs = (0..setting("RUNS").unwrap_or(1)).flat_map(|_| CASES.iter().chain(variations));
     let runs = runs.filter(|(name, _)| name.contains(&filter));
     run_all(
         runs.map(|&(name, case)| (name.to_owned(), layout, case))
