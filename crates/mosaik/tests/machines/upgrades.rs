@@ -10,6 +10,7 @@ use {
     core::time::Duration,
     mosaik::{
         Digest, Network,
+        inspect::GroupReport,
         iroh::EndpointAddr,
         keepers::{Role, Server},
         machines::{ClientOf, Error, Machine, Member, Outputs},
@@ -53,8 +54,23 @@ async fn server() {
             Build::EarlyField => run::<NewBank<1, true>>(&node).await,
         }
     };
-    let (failed, ()) = tokio::join!(Server::new().run(&node), member);
+    let (failed, (), ()) = tokio::join!(Server::new().run(&node), member, report_copies(&node));
     panic!("{failed:?}");
+}
+
+/// Says when all three servers vote for the topic of outputs, which may have begun while one was down.
+async fn report_copies(node: &Network) {
+    let is_whole = |group: &GroupReport| {
+        let voters = group
+            .members
+            .iter()
+            .filter(|member| member.standing == "voter");
+        group.topic.is_some() && voters.count() == 3
+    };
+    while !node.inspect().groups.iter().any(is_whole) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    eprintln!("bank: the outputs have three copies");
 }
 
 async fn run<M: Machine>(node: &Network) {
@@ -186,6 +202,8 @@ async fn a_second_version_rolls_out_and_back_and_leaves_the_history_unchanged() 
     assert_eq!(new.query("fees".into()).await, Ok(101));
     assert!(matches!(new.activate(1).await, Err(Error::Invalid(_))));
 
+    // Only then may a server lose its data (R7).
+    (0..3).for_each(|nth| cluster.expect(nth, "three copies"));
     cluster.restart(2, Build::First);
     cluster.expect(2, "needs version 2, but this build runs only version 1");
     // The others have compacted their logs, so a new member never meets version 1.
