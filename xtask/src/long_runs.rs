@@ -62,11 +62,13 @@ pub(crate) fn variations(root: &Path) -> Result<()> {
                 "random_messages_and_exports",
                 "changed_messages_entries",
                 "nodes_and_their_replacements",
+                "processes::copies::",
                 "processes::faults::",
                 "processes::shapes::",
                 "or_say_why_they_wait_across_machines",
                 "kills::",
                 "with_16_clients",
+                "topics_move_under_load",
             ])
             .env(testkit::ALL_VARIATIONS, "1"),
     )

@@ -5,6 +5,7 @@ mod credentials;
 mod http;
 mod levels;
 mod many;
+mod moves;
 mod objects;
 mod offsite;
 mod one_truth;

@@ -322,7 +322,7 @@ impl<M: StateMachine> Group<M> {
     /// leader to spread their load. That lasts until this node closes the group.
     pub fn transfer_leadership(&self, peer: Option<PeerId>) {
         // A topic calls this only to escape a bad disk.
-        if self.0.shared.topic.get().is_none() {
+        if self.0.shared.topics.get().is_none() {
             self.0
                 .shared
                 .with_leading(|leading| leading.is_pinned = true);

@@ -10,11 +10,15 @@ use {
     },
     crate::{
         credentials::Access,
-        util::{PeerId, inspection::report::TopicReport},
+        util::{
+            GroupId, PeerId,
+            inspection::report::{Problem, Subject, TopicReport},
+        },
     },
     bytes::Bytes,
     core::sync::atomic::AtomicBool,
     mosaik_protocol::consensus::Keeping,
+    mosaik_state::cluster::Generation,
     parking_lot::Mutex,
     std::{
         collections::{BTreeMap, HashMap},
@@ -54,19 +58,46 @@ pub(crate) struct Signals {
     pub(crate) requested: Notify,
 }
 
-/// What lower layers need from the topic that a group holds. `keepers/topics/replica.rs` implements
-/// it.
-pub(crate) trait HeldTopic: Send + Sync {
+/// One topic of a group, for reports.
+pub(crate) struct TopicSummary {
+    pub(crate) subject: Subject,
+    /// The number of the topic's commands that this member has applied.
+    pub(crate) version: u64,
+    /// Who may use the topic.
+    pub(crate) access: String,
+    pub(crate) report: TopicReport,
+}
+
+/// Returns whether this generation of an object has been dropped.
+pub(crate) type IsDropped<'a> = &'a dyn Fn(&GroupId, Generation) -> bool;
+
+/// What lower layers need from the topics that a group holds. `keepers/topics/log/attachment.rs`
+/// implements it.
+pub(crate) trait HeldTopics: Send + Sync {
+    /// Returns whether the group is a shared log, rather than one topic's own.
+    fn is_shared(&self) -> bool;
+
     /// Locks the group's status.
-    fn report(&self, group: &Shared) -> TopicReport;
+    fn summaries(&self, group: &Shared) -> Vec<TopicSummary>;
 
-    /// Says who may use the topic.
-    fn describe_access(&self) -> String;
+    /// Returns the topics' problems. The group's status has only one of each kind.
+    fn problems(&self) -> Vec<Problem>;
 
-    /// Ends the writes to the topic's files. May block.
+    /// Names a topic of which this member may lack items. Empty topics count if `includes_empty`.
+    fn incomplete(&self, includes_empty: bool) -> Option<String>;
+
+    /// Returns whether the group has taken this topic over from the topic's own group.
+    fn has_taken_over(&self, topic: &GroupId) -> bool;
+
+    fn has_dropped(&self, is_dropped: IsDropped<'_>) -> bool;
+
+    /// Removes the files of the dropped topics that the group no longer has. May block.
+    fn erase_files(&self, is_dropped: IsDropped<'_>) -> io::Result<()>;
+
+    /// Ends the writes to the topics' files. May block.
     fn close_files(&self);
 
-    /// Removes the files that the state no longer lists. May block.
+    /// Removes the files that the topics' states no longer list. May block.
     fn sweep_files(&self) -> io::Result<()>;
 }
 
@@ -148,6 +179,22 @@ impl Shared {
 
     pub(crate) fn peer_policy(&self) -> Option<PeerPolicy> {
         *self.kept.as_ref()?.peer_policy.lock()
+    }
+
+    /// Returns the group's topics if it is a shared log.
+    pub(crate) fn shared_log(&self) -> Option<&dyn HeldTopics> {
+        Some(&**self.topics.get()?).filter(|topics| topics.is_shared())
+    }
+
+    /// Describes the group's topics, if it has any. Locks `status`.
+    pub(crate) fn topic_summaries(&self) -> Vec<TopicSummary> {
+        let topics = self.topics.get();
+        topics.map_or_else(Vec::new, |topics| topics.summaries(self))
+    }
+
+    /// Names one of the group's topics of which this member may lack items.
+    pub(crate) fn incomplete_topic(&self) -> Option<String> {
+        self.topics.get()?.incomplete(true)
     }
 
     pub(crate) fn grants(&self) -> Option<&Grants> {

@@ -54,6 +54,7 @@ mod watcher;
 mod when;
 
 pub(crate) use {
+    driver::problems::log_problem,
     driver::setup::Shared,
     registry::Overview,
     replica::{

@@ -70,6 +70,7 @@ const CACHE_BYTES: usize = 24 << 20;
 const DUPLICATE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 const PAUSE_PER_GROUP: Duration = Duration::from_micros(200);
+const PAUSE_PER_TOPIC: Duration = Duration::from_micros(50);
 
 const EMPTY_SECRET: &str = "the collection's secret is empty";
 const OTHER_MACHINE: &str = "this node has joined the group with a state machine of another type";
@@ -336,9 +337,11 @@ impl Groups {
         look(&self.0.joined.lock())
     }
 
-    /// Returns how long to pause after a pass over all groups, so that such passes take little of the time.
+    /// Returns how long to pause after a pass over all groups and topics, so that such passes take
+    /// little of the time.
     pub(crate) fn pause_after_pass(&self) -> Duration {
         PAUSE_PER_GROUP * self.0.joined.lock().len() as u32
+            + PAUSE_PER_TOPIC * self.0.changes.shared_topics() as u32
     }
 
     pub(crate) fn overview_of(&self, scope: &Scope) -> Vec<Overview> {

@@ -21,7 +21,7 @@ use {
 
 /// A task that falls behind by more changes looks at all groups.
 const MAX_CHANGES: usize = 16_384;
-/// With up to this many groups, every round looks at all.
+/// With up to this many groups and topics, every round looks at all.
 const FEW: usize = 16;
 /// Unchanged groups are visited `FEW` per step, or more if a whole cycle would otherwise take
 /// longer than `CYCLE`.
@@ -72,6 +72,8 @@ struct Log {
     groups: VecDeque<GroupId>,
     /// No sweep has read beyond this position.
     read: u64,
+    /// The number of topics in shared logs. They are no groups, but their changes are noted too.
+    shared_topics: usize,
 }
 
 impl Log {
@@ -101,6 +103,14 @@ impl Changes {
     pub(crate) fn note_all(&self) {
         let mut log = self.0.lock();
         (log.first, log.groups) = (log.end() + 1, VecDeque::new());
+    }
+
+    pub(crate) fn set_shared_topics(&self, count: usize) {
+        self.0.lock().shared_topics = count;
+    }
+
+    pub(super) fn shared_topics(&self) -> usize {
+        self.0.lock().shared_topics
     }
 
     pub(super) fn of(&self, group: GroupId) -> OwnChanges {
@@ -203,19 +213,24 @@ impl Sweep {
 
     fn next_scope(&mut self, groups: &Groups) -> Scope {
         let changed = groups.changes().since(&mut self.position);
-        groups.with_joined(|joined| self.widen(changed, joined, Instant::now()))
+        let topics = groups.changes().shared_topics();
+        groups.with_joined(|joined| {
+            let is_few = joined.len() + topics <= FEW;
+            let changed = if is_few { Scope::All } else { changed };
+            self.widen(changed, joined, Instant::now())
+        })
     }
 
     /// Adds the unchanged groups whose turn it is.
     fn widen<V>(&mut self, changed: Scope, joined: &BTreeMap<GroupId, V>, now: Instant) -> Scope {
         let (last, at) = self.visited.get_or_insert((GroupId::zero(), now));
-        let (Scope::Only(mut ids), true) = (changed, joined.len() > FEW) else {
+        let Scope::Only(mut ids) = changed else {
             *at = now;
             return Scope::All;
         };
         if now - *at >= STEP {
             let share = (now - *at).div_duration_f64(CYCLE) * joined.len() as f64;
-            let count = (share.ceil() as usize).clamp(FEW, joined.len());
+            let count = (share.ceil() as usize).max(FEW).min(joined.len());
             let later = joined
                 .range(*last..)
                 .skip(usize::from(joined.contains_key(last)));

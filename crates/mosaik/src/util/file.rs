@@ -31,6 +31,15 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     }
 }
 
+/// Removes a directory with its content, if it exists, and blocks until that is durable.
+pub(crate) fn remove_directory(path: &Path) -> io::Result<()> {
+    match (fs::remove_dir_all(path), path.parent()) {
+        (Err(error), _) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        (Ok(()), Some(parent)) if cfg!(unix) => sync_file(&File::open(parent)?),
+        (removed, _) => removed,
+    }
+}
+
 #[cfg(all(test, unix))]
 mod tests {
     use {super::*, std::os::unix::fs::PermissionsExt};

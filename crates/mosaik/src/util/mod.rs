@@ -30,7 +30,7 @@ pub(crate) use {
     debug::impl_debug,
     doubt::{warn_if_doubtful, warn_of_doubtful_keys},
     example::example,
-    file::replace_file,
+    file::{remove_directory, replace_file},
     late::{ByReason, metrics},
     log_once::LogOnce,
     meter::{label, meter},

@@ -19,7 +19,7 @@ pub struct Epoch {
 }
 
 /// The place in the registry's history at which an object was created.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Generation {
     pub epoch: u64,
     pub index: u64,

@@ -1,14 +1,15 @@
 //! The rules by which servers own their data (ADR 49).
 //!
 //! `identity` says which servers are the same cluster, and `locator` chooses one of them. The
-//! `registry` lists the objects, `names` decides which of them has a name, and `shares` divides a
-//! server among its clients. The `level` says which formats are in use. The `planner` replaces
+//! `registry` lists the objects and their `logs`, `names` decides which object has a name, and `shares`
+//! divides a server among its clients. The `level` says which formats are in use. The `planner` replaces
 //! servers, from their roles in the `roster`, and `spreading` moves leaders.
 
 pub mod grants;
 mod identity;
 mod level;
 mod locator;
+pub mod logs;
 mod machine;
 pub mod names;
 pub mod namesakes;

@@ -5,6 +5,7 @@ use {
     super::{
         Epoch, Generation, Level, MachineDescription,
         grants::{Change, Grants, Target},
+        logs::Logs,
         roster::{Amendment, Roster},
     },
     crate::{
@@ -125,6 +126,19 @@ pub enum Command {
     /// Like `Grants`, but the warning after a restore stays.
     AmendGrants(Change),
     Roster(Amendment),
+    /// Like `Describe` or `Sketch`, for a topic in a shared log.
+    Share {
+        topic: GroupId,
+        description: Vec<u8>,
+        limit: u32,
+        is_tentative: bool,
+        log: GroupId,
+    },
+    /// Lists a shared log, and records that it has taken these topics over from their own groups.
+    Move {
+        log: GroupId,
+        topics: Vec<(GroupId, Generation)>,
+    },
 }
 
 /// How far a keeper has erased its files.
@@ -217,6 +231,8 @@ pub struct State {
     pub level: Level,
     #[serde(skip)]
     pub roster: Roster,
+    #[serde(skip)]
+    pub logs: Logs,
 }
 
 /// Returns the hash of the kind and name in a description.
@@ -232,8 +248,16 @@ pub fn name_of(description: &[u8]) -> Digest {
     }
 }
 
+/// Decodes the last part of a snapshot, which an earlier version did not write.
+fn decode_optional<'a, T: Default + Deserialize<'a>>(bytes: &'a [u8]) -> postcard::Result<T> {
+    if bytes.is_empty() {
+        return Ok(T::default());
+    }
+    postcard::from_bytes(bytes)
+}
+
 impl Directory {
-    const fn position(&self) -> Generation {
+    pub const fn position(&self) -> Generation {
         Generation {
             epoch: self.epoch.id,
             index: self.index,
@@ -386,7 +410,11 @@ impl State {
                 &self.grants,
                 &self.roster,
             );
-            postcard::to_extend(&parts, RAISED.to_vec())
+            let bytes = postcard::to_extend(&parts, RAISED.to_vec())?;
+            if self.logs.all.is_empty() {
+                return Ok(bytes);
+            }
+            postcard::to_extend(&self.logs, bytes)
         } else if self.is_upgraded() {
             postcard::to_extend(&(self, &self.directory, &self.grants), UPGRADED.to_vec())
         } else {
@@ -403,14 +431,8 @@ impl State {
 
     pub fn decode(bytes: &[u8]) -> postcard::Result<Self> {
         if let Some(bytes) = bytes.strip_prefix(RAISED) {
-            let (level, state, directory, tentative, grants, roster): (
-                _,
-                Self,
-                Directory,
-                _,
-                _,
-                _,
-            ) = postcard::from_bytes(bytes)?;
+            let ((level, state, directory, tentative, grants, roster), rest) =
+                postcard::take_from_bytes::<(_, Self, Directory, _, _, _)>(bytes)?;
             return Ok(Self {
                 directory: Directory {
                     tentative,
@@ -419,19 +441,15 @@ impl State {
                 grants,
                 level,
                 roster,
+                logs: decode_optional(rest)?,
                 ..state
             });
         }
         if let Some(bytes) = bytes.strip_prefix(UPGRADED) {
             let ((state, directory), rest): ((Self, _), _) = postcard::take_from_bytes(bytes)?;
-            let grants = if rest.is_empty() {
-                Grants::default()
-            } else {
-                postcard::from_bytes(rest)?
-            };
             return Ok(Self {
                 directory,
-                grants,
+                grants: decode_optional(rest)?,
                 ..state
             });
         }
@@ -694,6 +712,26 @@ impl State {
                 description,
                 limit,
             } => self.sketch(object, description, limit, now),
+            Command::Share {
+                topic,
+                description,
+                limit,
+                is_tentative,
+                log,
+            } => {
+                if is_tentative {
+                    self.sketch(topic, description, limit, now);
+                } else {
+                    self.describe(topic, description, limit as usize, now);
+                }
+                self.share(topic, log, now);
+            }
+            Command::Move { log, topics } => {
+                self.logs.list(log, now);
+                for (topic, generation) in topics {
+                    self.record_move(topic, generation, log);
+                }
+            }
             Command::Redescribe {
                 group,
                 from,
@@ -778,7 +816,9 @@ impl State {
     /// Records a group's origin, unless the registry is full. A full registry also bootstraps
     /// nothing, so an unrecorded group is never created twice.
     fn record(&mut self, group: GroupId, genesis: Option<Vec<u8>>) {
-        if self.origins.len() < MAX_GROUPS && self.origins.entry(group).or_insert(genesis).is_none()
+        if self.origins.len() < MAX_GROUPS
+            && !self.logs.homes.contains_key(&group)
+            && self.origins.entry(group).or_insert(genesis).is_none()
         {
             self.directory.keep(&group, u32::MAX);
         }
@@ -789,6 +829,7 @@ impl State {
         self.descriptions.remove(group);
         self.directory.recoveries.remove(group);
         self.directory.tentative.remove(group);
+        self.logs.remove(group, self.directory.index);
         let directory = &mut self.directory;
         let Some(object) = directory.objects.remove(group) else {
             return;

@@ -9,7 +9,7 @@ use {
         primitives::ShortFmtExt,
     },
     std::{
-        collections::BTreeSet,
+        collections::{BTreeMap, BTreeSet},
         path::{Path, PathBuf},
     },
 };
@@ -97,7 +97,8 @@ impl NodeArgs {
         Ok(nodes)
     }
 
-    /// Returns the matching members of the group with this name or prefix of its id. Fails if none.
+    /// Returns the matching members of the group with this name or prefix of its id, or of the shared log
+    /// that holds such a topic. Fails if none.
     pub(crate) async fn members(
         &self,
         directory: Option<&Path>,
@@ -105,9 +106,15 @@ impl NodeArgs {
     ) -> Result<Vec<Member>, Failure> {
         let nodes = self.nodes(directory).await?;
         let groups = nodes.iter().flat_map(|(_, node)| &node.groups);
-        let named = groups
+        // A topic stands for the shared log that holds it.
+        let logs: BTreeMap<_, _> = groups
             .clone()
-            .filter(|it| !it.name.is_empty() && it.name == group.trim());
+            .flat_map(|log| log.topics.iter().map(|topic| (topic.id, log.id)))
+            .collect();
+        let named = groups.clone().filter(|it| {
+            let mut names = it.topics.iter().map(|topic| &topic.name).chain([&it.name]);
+            names.any(|name| !name.is_empty() && name == group.trim())
+        });
         let named: BTreeSet<_> = named.map(|it| it.id).collect();
         let prefix = &match (named.first(), named.len()) {
             (Some(id), 1) => id.to_string(),
@@ -119,16 +126,19 @@ impl NodeArgs {
             (None, _) => parse_id(group)
                 .map_err(|why| Failure::usage(format!("{group}: {why}, or a group's name")))?,
         };
-        let id = complete(groups.map(|group| group.id), prefix, "group")?.ok_or_else(|| {
-            let has = if directory.is_some() {
-                "the node has"
-            } else {
-                "the nodes here have"
-            };
-            Failure::new(format!(
-                "{has} no group whose id begins with {prefix}; `mosaik group status` lists them"
-            ))
-        })?;
+        let ids = groups.map(|group| group.id).chain(logs.keys().copied());
+        let id = complete(ids, prefix, "group")?
+            .map(|id| logs.get(&id).copied().unwrap_or(id))
+            .ok_or_else(|| {
+                let has = if directory.is_some() {
+                    "the node has"
+                } else {
+                    "the nodes here have"
+                };
+                Failure::new(format!(
+                    "{has} no group whose id begins with {prefix}; `mosaik group status` lists them"
+                ))
+            })?;
         let members = nodes.into_iter().filter_map(|(target, node)| {
             let group = node.groups.iter().find(|group| group.id == id)?.clone();
             Some(Member {

@@ -24,7 +24,7 @@ mod member;
 pub(super) mod membership;
 mod outputs;
 mod permits;
-mod problems;
+pub(super) mod problems;
 pub(super) mod proposing;
 mod publishing;
 mod run;

@@ -6,19 +6,28 @@ use {
     core::sync::atomic::Ordering,
 };
 
+pub(crate) fn log_problem(problem: &Problem) {
+    let (group, kind) = (problem.subject.id, &problem.kind);
+    let (detail, remedy) = (&problem.detail, &problem.remedy);
+    if problem.is_error {
+        tracing::error!(?group, "{kind}: {detail}. {remedy}");
+    } else {
+        tracing::warn!(?group, "{kind}: {detail}. {remedy}");
+    }
+}
+
 impl Shared {
     /// Reports a problem, in place of any earlier one of its kind.
     pub(crate) fn raise(&self, problem: Problem) {
         if self.status.lock().problems.contains(&problem) {
             return;
         }
-        let (group, kind) = (problem.subject.id, &problem.kind);
-        let (detail, remedy) = (&problem.detail, &problem.remedy);
-        if problem.is_error {
-            tracing::error!(?group, "{kind}: {detail}. {remedy}");
-        } else {
-            tracing::warn!(?group, "{kind}: {detail}. {remedy}");
-        }
+        log_problem(&problem);
+        self.raise_silently(problem);
+    }
+
+    /// Like [`Self::raise`], for a problem that has been logged.
+    pub(crate) fn raise_silently(&self, problem: Problem) {
         self.change_problems(|problems| {
             problems.retain(|known| known.kind != problem.kind);
             problems.push(problem);

@@ -23,10 +23,7 @@ use {
         transport::close::Cancelled,
         util::{
             GroupId, PeerId, impl_debug,
-            inspection::{
-                FailedWrites,
-                report::{GroupReport, TopicReport},
-            },
+            inspection::{FailedWrites, report::GroupReport},
         },
     },
     bytes::Bytes,
@@ -180,7 +177,7 @@ pub(crate) struct Shared {
     pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
     /// Adds a collection's jobs or lock holders, or a machine's versions, to its report.
     pub(crate) describe: OnceLock<Box<Describe>>,
-    pub(crate) topic: OnceLock<Box<dyn crate::groups::keeping::HeldTopic>>,
+    pub(crate) topics: OnceLock<Box<dyn crate::groups::keeping::HeldTopics>>,
     pub(crate) writes: FailedWrites,
     pub(crate) origin: Mutex<Option<crate::groups::origins::Origin>>,
     /// Whether a majority of the voters has another state than this member.
@@ -211,7 +208,7 @@ impl Shared {
             other_machine: Mutex::default(),
             can_discard: OnceLock::new(),
             describe: OnceLock::new(),
-            topic: OnceLock::new(),
+            topics: OnceLock::new(),
             writes: FailedWrites::default(),
             origin: Mutex::default(),
             is_outvoted: false.into(),
@@ -254,11 +251,6 @@ impl Shared {
             (blocked.refused_by, blocked.refused_tickets) = (by, tickets);
             is_changed
         });
-    }
-
-    /// Returns a report if the group holds a topic. Locks `status`.
-    pub(crate) fn topic(&self) -> Option<TopicReport> {
-        Some(self.topic.get()?.report(self))
     }
 
     pub(crate) fn is_refused(&self) -> bool {

@@ -296,18 +296,20 @@ pub fn export_backup(
     let chosen = selection.apply(all.collect::<Result<_, Error>>()?, "the backup")?;
     let chosen = without_machines(chosen, selection)?;
     let (mut writer, mut exported) = (Writer::create(file)?, Vec::new());
+    let mut logs = topics::stored::Logs::default();
     for object in chosen {
         let (id, bytes) = (object.id, &registry.descriptions[&object.id]);
+        let group = registry.group_of(&id);
         if registry
             .directory
             .objects
             .get(&id)
             .is_none_or(|listed| listed.standing == Standing::Unwritten)
-            || !registry.origins.contains_key(&id)
+            || !registry.origins.contains_key(&group)
         {
             continue;
         }
-        if !has_history(&mut store, id).map_err(|why| unreadable(&why))? {
+        if !has_history(&mut store, group).map_err(|why| unreadable(&why))? {
             return Err(unreadable(&format_args!(
                 "the server had no copy of the {object}"
             )));
@@ -325,7 +327,7 @@ pub fn export_backup(
             Details::Collection(description) => {
                 description.visit(CollectionConfig::default(), Stored(&mut store, id, sink))?
             }
-            Details::Topic => topics::stored::export(&mut store, id, sink),
+            Details::Topic => logs.export(&mut store, &registry, &object.name, sink),
         };
         written.map_err(|why| Error::File(format!("cannot export the {object}: {why}")))?;
         exported.extend(head.is_none().then_some(object));

@@ -313,18 +313,18 @@ impl CollectionHost for CollectionServer {
                     is_missing.then(|| refusals::unopened_machine(&machine.name)),
                 ));
             }
-            let is_topic = description.starts_with(TOPIC_PREFIX);
+            let (is_topic, group) = (description.starts_with(TOPIC_PREFIX), state.group_of(id));
             let refusal = match held.get(id) {
                 Some(held) => Some(held.as_ref().err()?.clone()),
-                None if is_topic && self.groups.has_joined(id) => return None,
+                None if is_topic && self.groups.has_joined(&group) => return None,
                 None => state
                     .origins
-                    .get(id)
+                    .get(&group)
                     .map(|_| Refusal::temporary("the server is starting")),
             };
-            let due = refusal.filter(|_| !self.keeper.is_new(&state, id));
+            let due = refusal.filter(|_| !self.keeper.is_new(&state, &group));
             Some(Vec::from_iter(due.map(|refusal| Refusal {
-                detail: format!("group {} is not open: {}", id.short(), refusal.detail),
+                detail: format!("group {} is not open: {}", group.short(), refusal.detail),
                 ..refusal
             })))
         });

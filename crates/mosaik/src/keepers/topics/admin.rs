@@ -1,10 +1,7 @@
 //! Lists, exports and imports a server's topics, and says who may drop them.
 
 use {
-    super::{
-        TopicServer,
-        replica::{Replica, group_id},
-    },
+    super::{TopicServer, log::topic_id, replica::Replica},
     crate::{
         keepers::admin::{Error, Object, ObjectState, Outlet, rule_names},
         peer::PeerInfo,
@@ -17,7 +14,6 @@ use {
     },
     bytes::Bytes,
     mosaik_state::cluster::grants::Need,
-    std::sync::Arc,
 };
 
 pub(super) fn encode(step: &Import) -> Vec<u8> {
@@ -45,7 +41,7 @@ impl From<Refusal> for Error {
 }
 
 impl TopicServer {
-    async fn current(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
+    async fn current(&self, name: &str) -> Result<Replica, Refusal> {
         let replica = self.find(name).await?.ok_or(topics::Error::NotFound)?;
         replica.refresh().await?;
         Ok(replica)
@@ -166,7 +162,7 @@ impl TopicServer {
     ) -> Result<(), Error> {
         let (Import::Begin(settings), true) = (
             decode(command)?,
-            check_name(name).is_ok() && group_id(name) == *id,
+            check_name(name).is_ok() && topic_id(name) == *id,
         ) else {
             return Err(Error::Invalid("the export is malformed".to_owned()));
         };

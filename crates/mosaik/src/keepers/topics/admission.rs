@@ -19,7 +19,6 @@ use {
         },
         request::{self, Class, admit},
     },
-    std::sync::Arc,
 };
 
 /// One request, as admission sees it.
@@ -35,7 +34,7 @@ struct Incoming<'a> {
     target: Target,
     is_alone: bool,
     /// `None` before the topic is open, and for a listing.
-    replica: Option<Arc<Replica>>,
+    replica: Option<Replica>,
     /// Whether an earlier attempt at the request has succeeded.
     is_done: bool,
 }
@@ -49,8 +48,15 @@ impl request::Request for Incoming<'_> {
     }
 
     fn stamp(&self, expected: Option<Stamp>, is_handshake: bool) -> Result<Option<Stamp>, Refusal> {
-        let group = self.replica.as_ref().map(|replica| replica.group.id());
-        Ok(self.host.node.keeper.stamp(group, expected, is_handshake)?)
+        let copy = self
+            .replica
+            .as_ref()
+            .map(|replica| (&replica.store.id, replica.generation));
+        Ok(self
+            .host
+            .node
+            .keeper
+            .stamp_copy(copy, expected, is_handshake)?)
     }
 
     async fn check_grants(&mut self) -> Result<(), Refusal> {
@@ -77,7 +83,13 @@ impl request::Request for Incoming<'_> {
             topic,
             ..
         } = &*self;
-        let replica = match (host.find(topic).await?, &self.request) {
+        // A moving topic still supplies its files, which the move may be waiting for.
+        let is_fetch = matches!(self.request, Some(Request::Fetch { .. }));
+        let found = match host.get(topic) {
+            Some(replica) if is_fetch || !replica.store.has_ended() => Some(replica),
+            _ => Box::pin(host.find(topic)).await?,
+        };
+        let replica = match (found, &self.request) {
             (Some(replica), _) => replica,
             (
                 None,
@@ -137,7 +149,7 @@ impl request::Request for Incoming<'_> {
         self.host
             .node
             .keeper
-            .touch(replica.group.id(), matches!(request, Request::Fetch { .. }));
+            .touch(&replica.store.id, matches!(request, Request::Fetch { .. }));
         self.host
             .answer(replica, request, self.client, self.is_alone)
             .await
@@ -184,7 +196,7 @@ impl TopicServer {
         if let Some(replica) = &incoming.replica {
             let state = replica.store.state.read();
             reply.is_preferred =
-                replica.group.is_leader() && replica.store.files.trouble.lock().is_none();
+                replica.log.group.is_leader() && replica.store.files.trouble.lock().is_none();
             reply.version = state.version;
             reply.types =
                 (types != state.types_version).then(|| (state.types_version, state.types.clone()));

@@ -37,6 +37,9 @@ pub(super) enum Question {
     Trouble(Option<String>),
     /// Verifies these segments of a topic, and lists all that the server lacks.
     Missing(String, Vec<Segment>),
+    /// Makes a closed topic's files durable, and lists the segments that the server may lack. Needs
+    /// the second feature level.
+    Park(String),
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -159,13 +162,18 @@ impl TopicServer {
                     ..Account::default()
                 })
             }
+            Question::Park(topic) => Ok(Account {
+                missing: self.park(&topic).await?,
+                ..Account::default()
+            }),
         }
     }
 }
 
 impl Replica {
     pub(super) fn voters(&self) -> Vec<PeerId> {
-        self.group
+        self.log
+            .group
             .shared()
             .status
             .lock()
@@ -176,7 +184,7 @@ impl Replica {
 
     /// Returns the other voters that are connected and have room for items.
     pub(super) fn others_with_room(&self) -> Vec<PeerId> {
-        let (mut voters, bonds) = (self.voters(), self.group.bonds());
+        let (mut voters, bonds) = (self.voters(), self.log.group.bonds());
         voters.retain(|voter| {
             bonds.contains_peer(voter) && !self.node.disks.others.lock().contains_key(voter)
         });
@@ -190,12 +198,17 @@ impl Replica {
             .node
             .keeper
             .access()
-            .and_then(|access| access.exceeded(&Target::topic(&self.name), 1))
+            .and_then(|access| access.exceeded(&Target::topic(&self.store.name), 1))
         {
             return Err(Error::DiskFull(format!(
                 "{why}; lower the retention of its topics, or raise it with `mosaik limit`"
             )));
         }
+        self.check_disks()
+    }
+
+    /// Like [`Self::check_room`], without the limit of the topic's prefix.
+    pub(super) fn check_disks(&self) -> Result<(), Error> {
         if let Some(why) = self.store.files.trouble_text() {
             return Err(Error::DiskFull(why));
         }
@@ -204,8 +217,8 @@ impl Replica {
             return Ok(());
         }
         let voters = self.voters();
-        let with_room =
-            self.others_with_room().len() + usize::from(voters.contains(&self.group.local_id()));
+        let with_room = self.others_with_room().len()
+            + usize::from(voters.contains(&self.log.group.local_id()));
         match troubled.iter().find(|(peer, _)| voters.contains(peer)) {
             Some((peer, why)) if 2 * with_room <= voters.len() => {
                 let (all, peer) = (voters.len(), peer.fmt_short());
@@ -220,7 +233,8 @@ impl Replica {
     /// Refuses an item or an atomic batch that alone exceeds the room under its prefix's limit.
     pub(super) fn check_size(&self, operation: &Operation) -> Result<(), Error> {
         let access = self.node.keeper.access();
-        let Some(room) = access.and_then(|access| access.room(&Target::topic(&self.name))) else {
+        let Some(room) = access.and_then(|access| access.room(&Target::topic(&self.store.name)))
+        else {
             return Ok(());
         };
         let bytes = operation.indivisible_bytes()?;

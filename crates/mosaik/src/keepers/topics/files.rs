@@ -12,10 +12,11 @@ use {
         sync_file,
     },
     parking_lot::Mutex,
+    serde::{Deserialize, Serialize},
     std::{
         collections::{BTreeMap, BTreeSet, VecDeque},
         fs::{self, File},
-        io::{self, ErrorKind, Read, Seek, SeekFrom, Write},
+        io::{self, ErrorKind, IoSlice, Read, Seek, SeekFrom, Write},
         path::{Path, PathBuf},
         sync::OnceLock,
     },
@@ -43,11 +44,23 @@ const CHECKED_BYTES: usize = 96 << 10;
 /// The topic's directory, that of all topics, and the data directory.
 const DEPTH: usize = 3;
 
-#[derive(Clone)]
-struct Part {
+/// Records that are not in their file yet. A shelf has one part.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Part {
     segment: u64,
     position: u64,
     records: Bytes,
+}
+
+impl From<Appended> for Part {
+    fn from(mut appended: Appended) -> Self {
+        appended.records.shrink_to_fit();
+        Self {
+            segment: appended.segment,
+            position: appended.position,
+            records: appended.records.into(),
+        }
+    }
 }
 
 impl Part {
@@ -58,7 +71,7 @@ impl Part {
 
 #[derive(Default)]
 struct Writer {
-    /// Whether the topic has been dropped. Its directory may already be a later topic's.
+    /// Whether writes have ended, because the directory may belong to another topic or log by now.
     is_closed: bool,
     unsynced: BTreeSet<u64>,
     /// How many directories, from the topic's upwards, have entries that may not be durable.
@@ -86,6 +99,25 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Writes small parts together, so that they do not take a system call each.
+fn write_parts(file: &mut File, parts: &[Part]) -> io::Result<()> {
+    let mut slices: Vec<_> = parts
+        .iter()
+        .map(|part| IoSlice::new(&part.records))
+        .collect();
+    let mut rest = &mut slices[..];
+    IoSlice::advance_slices(&mut rest, 0);
+    while !rest.is_empty() {
+        match file.write_vectored(rest) {
+            Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            Ok(len) => IoSlice::advance_slices(&mut rest, len),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
 impl Files {
     pub(super) fn new(directory: PathBuf) -> Self {
         Self {
@@ -103,6 +135,10 @@ impl Files {
         }
     }
 
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     pub(super) fn path(&self, segment: u64) -> PathBuf {
         self.directory.join(format!("{segment:020}"))
     }
@@ -112,24 +148,12 @@ impl Files {
     }
 
     /// Queues records without blocking.
-    pub(super) fn append(
-        &self,
-        Appended {
-            segment,
-            position,
-            mut records,
-        }: Appended,
-    ) {
-        records.shrink_to_fit();
-        if segment >= SHELF_POSITIONS {
-            self.shelves.lock().insert(segment, records.into());
-            return;
+    pub(super) fn append(&self, part: Part) {
+        if part.segment >= SHELF_POSITIONS {
+            self.shelves.lock().insert(part.segment, part.records);
+        } else {
+            self.unwritten.lock().push_back(part);
         }
-        self.unwritten.lock().push_back(Part {
-            segment,
-            position,
-            records: records.into(),
-        });
     }
 
     /// Returns the size of all queued records.
@@ -175,7 +199,10 @@ impl Files {
             .open(self.path(segment))?;
         file.seek(SeekFrom::Start(position - segment))?;
         writer.unsynced.insert(segment);
-        writer.unsynced_directories = writer.unsynced_directories.max(1);
+        // Only a segment's first write creates its file.
+        if position == segment {
+            writer.unsynced_directories = writer.unsynced_directories.max(1);
+        }
         Ok(file)
     }
 
@@ -193,21 +220,22 @@ impl Files {
 
     fn write_queued(&self, writer: &mut Writer) -> io::Result<()> {
         if writer.is_closed {
-            return Err(io::Error::other("the topic has been dropped"));
+            return Err(io::Error::other("the topic has been dropped or moved"));
         }
         let parts: Vec<_> = self.unwritten.lock().iter().cloned().collect();
         for run in parts.chunk_by(|a, b| a.segment == b.segment) {
             let mut file = self.open(run[0].segment, run[0].position, writer)?;
-            for part in run {
-                file.write_all(&part.records)?;
-            }
+            write_parts(&mut file, run)?;
             // Truncate the file, because a restored backup may have later records and a seal from
             // another history.
             let len = file.stream_position()?;
             if file.metadata()?.len() > len {
                 file.set_len(len)?;
             }
-            self.unwritten.lock().drain(..run.len());
+            let mut unwritten = self.unwritten.lock();
+            unwritten.drain(..run.len());
+            // An idle topic keeps no buffer.
+            unwritten.shrink_to(0);
         }
         let shelves = self.shelves.lock().clone();
         for (id, records) in shelves {
@@ -224,10 +252,12 @@ impl Files {
 
     /// Writes the queued records. After a failure, they stay queued and `trouble` has the cause.
     pub(super) fn flush(&self) {
-        let failure = self
-            .write_queued(&mut self.writer.lock())
-            .err()
-            .map(Trouble::Failed);
+        let mut writer = self.writer.lock();
+        if writer.is_closed {
+            return;
+        }
+        let failure = self.write_queued(&mut writer).err().map(Trouble::Failed);
+        drop(writer);
         let trouble = failure.or_else(|| self.low_space());
         *self.trouble.lock() = trouble;
     }
@@ -254,6 +284,33 @@ impl Files {
     pub(super) fn sync(&self) -> io::Result<()> {
         let mut writer = self.writer.lock();
         self.write_queued(&mut writer)?;
+        self.sync_written(&mut writer)
+    }
+
+    /// Like [`Self::sync`], but returns the records before `end` that cannot be written, so that a
+    /// shared log can keep them in its snapshot.
+    pub(super) fn sync_or_return(&self, end: u64) -> io::Result<Vec<Part>> {
+        let mut writer = self.writer.lock();
+        // The next flush reports the cause.
+        let is_written = self.write_queued(&mut writer).is_ok();
+        if let Some(why) = self.failure.get() {
+            return Err(io::Error::other(why.clone()));
+        }
+        self.sync_written(&mut writer)?;
+        if is_written {
+            return Ok(Vec::new());
+        }
+        let mut tail = Vec::from(self.unwritten.lock().clone());
+        tail.retain(|part| part.position < end);
+        tail.extend(self.shelves.lock().iter().map(|(id, records)| Part {
+            segment: *id,
+            position: *id,
+            records: records.clone(),
+        }));
+        Ok(tail)
+    }
+
+    fn sync_written(&self, writer: &mut Writer) -> io::Result<()> {
         let files = writer.unsynced.iter().map(|segment| self.path(*segment));
         let directories = self
             .directory

@@ -1,10 +1,10 @@
-//! The tasks of a topic's leader: advancing the clock, and handing over if it cannot store items.
+//! The duties of a topic's leader: advancing the clock, and handing over if it cannot store items.
 
 use {
     super::{
-        idle::{INTERVAL, Wakeup},
-        machine::wall_clock,
+        agenda::{INTERVAL, LEADING_INTERVAL},
         replica::Replica,
+        store::wall_clock,
     },
     crate::{
         topics::{state::Operation, wire::POLL},
@@ -14,8 +14,10 @@ use {
     tokio::time::Instant,
 };
 
-/// Longer than an attempt to hand over takes.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
+/// The shortest time between two ticks for due items, so that one serves many.
+const TICK_GAP: Duration = Duration::from_millis(5);
+/// The longest wait for a due item without a look at the clock, which may have been set.
+const MAX_WAIT: Duration = Duration::from_mins(1);
 /// How far a topic's time may be ahead of its leader's clock before that is a problem.
 const MAX_AHEAD_MS: u64 = 60_000;
 
@@ -35,63 +37,80 @@ fn ahead(time: u64, clock: u64) -> Option<String> {
     ))
 }
 
+pub(super) fn time_until_due(due: u64) -> Duration {
+    Duration::from_millis(due.saturating_sub(wall_clock())).clamp(TICK_GAP, MAX_WAIT)
+}
+
 impl Replica {
-    /// Returns how long the topic needs no tick, unless a command comes.
-    fn time_to_tick(&self) -> Option<Duration> {
+    /// Commits a tick if a lease, a delay or the retention time has run out. Only a delay is timed
+    /// exactly; the others can be late by `INTERVAL`.
+    pub(super) async fn tick(self) -> Option<Duration> {
+        let is_due = {
+            let (state, now) = (self.store.state.read(), wall_clock());
+            let ticked_at = *self
+                .store
+                .progress
+                .lock()
+                .ticked_at
+                .get_or_insert_with(Instant::now);
+            // If an earlier leader's clock was ahead, tick periodically, because only a command
+            // reveals the group's current time.
+            let is_blind = now < state.now && ticked_at.elapsed() > POLL;
+            state.needs_tick(if is_blind { u64::MAX - 1 } else { now })
+        };
+        if is_due {
+            self.store.progress.lock().ticked_at = Some(Instant::now());
+            if let Err(refusal) = self.commit(Operation::Tick).await {
+                tracing::debug!(?refusal, "cannot advance a topic's clock");
+                return Some(INTERVAL);
+            }
+        }
         let (state, now) = (self.store.state.read(), wall_clock());
         let left = Duration::from_millis(state.next_tick()?.saturating_sub(now));
-        Some(if now < state.now { INTERVAL } else { left })
+        let left = if now < state.now {
+            INTERVAL
+        } else {
+            left.max(INTERVAL)
+        };
+        Some(
+            state
+                .next_due()
+                .map_or(left, |due| left.min(time_until_due(due))),
+        )
     }
 
-    /// Commits a tick whenever a lease, a delay or the retention time has run out.
-    pub(super) async fn tick(&self) {
-        let (mut ticked_at, mut wakeup) = (Instant::now(), Wakeup::new(&self.store));
-        loop {
-            let limit = self.time_to_tick().filter(|_| self.group.is_leader());
-            wakeup.wait(INTERVAL, limit).await;
-            let is_due = {
-                let (state, now) = (self.store.state.read(), wall_clock());
-                // If an earlier leader's clock was ahead, tick periodically, because only a command
-                // reveals the group's current time.
-                state.needs_tick(if now < state.now && ticked_at.elapsed() > POLL {
-                    u64::MAX - 1
-                } else {
-                    now
-                })
-            };
-            if is_due && self.group.is_leader() {
-                ticked_at = Instant::now();
-                if let Err(refusal) = self.commit(Operation::Tick).await {
-                    tracing::debug!(?refusal, "cannot advance a topic's clock");
-                }
-            }
+    /// Asks a server with room to lead, unless another topic of the log has just done so.
+    fn hand_over(&self) {
+        let (attempts, tried_at) = &mut *self.log.table.handovers.lock();
+        if tried_at.is_none_or(|at| at.elapsed() >= LEADING_INTERVAL.saturating_sub(INTERVAL))
+            && let Some(successor) = self
+                .others_with_room()
+                .iter()
+                .cycle()
+                .nth(*attempts % 1_024)
+        {
+            self.log.group.transfer_leadership(Some(*successor));
+            (*attempts, *tried_at) = (*attempts + 1, Some(Instant::now()));
         }
     }
 
     /// Hands the leadership over if this server cannot store items, and reports a time that is
     /// ahead of the clock.
-    pub(super) async fn review_leading(&self) {
-        let (mut attempts, mut is_busy, mut wakeup) = (0, true, Wakeup::new(&self.store));
-        loop {
-            wakeup.pause(REVIEW_INTERVAL, is_busy).await;
-            let leads = self.group.is_leader();
-            let is_unfit = leads && self.store.files.trouble.lock().is_some();
-            if is_unfit
-                && let Some(successor) =
-                    self.others_with_room().iter().cycle().nth(attempts % 1_024)
-            {
-                self.group.transfer_leadership(Some(*successor));
-                attempts += 1;
-            }
-            let time = Some(self.store.state.read())
-                .filter(|state| leads && state.exists)
-                .map(|state| state.now);
-            let remedy = "Correct the servers' clocks. Times never decrease, so the difference shrinks by only 3 hours a day. \
-                      Meanwhile start readers by offset, or copy the items to a topic with another name and delete this one.";
-            let detail = time.and_then(|time| ahead(time, wall_clock()));
-            is_busy = is_unfit || detail.is_some();
-            self.show(problem_kind::CLOCK_AHEAD, false, detail, remedy);
+    pub(super) fn review_leading(&self) -> Option<Duration> {
+        let leads = self.log.group.is_leader();
+        let is_unfit = leads && self.store.files.trouble.lock().is_some();
+        if is_unfit {
+            self.hand_over();
         }
+        let time = Some(self.store.state.read())
+            .filter(|state| leads && state.exists)
+            .map(|state| state.now);
+        let remedy = "Correct the servers' clocks. Times never decrease, so the difference shrinks by only 3 hours a day. \
+                      Meanwhile start readers by offset, or copy the items to a topic with another name and delete this one.";
+        let detail = time.and_then(|time| ahead(time, wall_clock()));
+        let is_busy = is_unfit || detail.is_some();
+        self.show(problem_kind::CLOCK_AHEAD, false, detail, remedy);
+        is_busy.then_some(LEADING_INTERVAL)
     }
 }
 

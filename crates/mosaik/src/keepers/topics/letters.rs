@@ -2,11 +2,7 @@
 
 use {
     super::{
-        TopicServer,
-        idle::{INTERVAL, Wakeup},
-        reading::PAGE_BYTES,
-        replica::Replica,
-        scanning::MAX_PAGES,
+        TopicServer, agenda::INTERVAL, reading::PAGE_BYTES, replica::Replica, scanning::MAX_PAGES,
     },
     crate::{
         collections::state::Raw,
@@ -24,7 +20,6 @@ use {
     core::time::Duration,
     mosaik_state::work::{Stage, Standing},
     mosaik_storage::segments::Record,
-    std::sync::Weak,
     tokio::time::Instant,
 };
 
@@ -103,7 +98,7 @@ impl TopicServer {
         from: Option<u64>,
         end: Option<u64>,
     ) -> Result<Search, Refusal> {
-        let Some(dead) = self.find(&format!("{}{DEAD}", replica.name)).await? else {
+        let Some(dead) = self.find(&format!("{}{DEAD}", replica.store.name)).await? else {
             return Ok(Search::default());
         };
         dead.refresh().await?;
@@ -151,39 +146,37 @@ impl TopicServer {
 }
 
 impl Replica {
-    pub(super) async fn move_dead_letters(&self, host: &Weak<TopicServer>) {
-        let (mut failing_since, mut wakeup) = (None, Wakeup::new(&self.store));
-        loop {
-            let mut failure = None;
-            while failure.is_none()
-                && self.group.is_leader()
-                && !self.store.state.read().is_importing()
-                && let Some((group, letters, closed)) = self.dead_letters()
-                && let Some(host) = host.upgrade()
-            {
-                failure = Box::pin(self.move_letters(&host, group, letters, &closed))
-                    .await
-                    .err();
-            }
-            failing_since = failure
-                .as_ref()
-                .and(failing_since.or_else(|| Some(Instant::now())));
-            let detail = failure
-                .filter(|_| failing_since.is_some_and(|at| at.elapsed() > GRACE))
-                .map(|refusal| {
-                    format!(
-                        "dead letters cannot be moved to their topic: {}",
-                        Error::from(refusal)
-                    )
-                });
-            self.show(
-                problem_kind::STUCK_DEAD_LETTERS,
-                false,
-                detail,
-                "Remove the cause. Until then, they count as unacknowledged.",
-            );
-            wakeup.pause(INTERVAL, failing_since.is_some()).await;
+    pub(super) async fn move_dead_letters(self, host: &TopicServer) -> Option<Duration> {
+        let mut failure = None;
+        while failure.is_none()
+            && self.log.group.is_leader()
+            && !self.store.state.read().is_importing()
+            && let Some((group, letters, closed)) = self.dead_letters()
+        {
+            failure = Box::pin(self.move_letters(host, group, letters, &closed))
+                .await
+                .err();
         }
+        let failing_since = {
+            let since = &mut self.store.progress.lock().letters_failing_since;
+            *since = failure.as_ref().and(since.or_else(|| Some(Instant::now())));
+            *since
+        };
+        let detail = failure
+            .filter(|_| failing_since.is_some_and(|at| at.elapsed() > GRACE))
+            .map(|refusal| {
+                format!(
+                    "dead letters cannot be moved to their topic: {}",
+                    Error::from(refusal)
+                )
+            });
+        self.show(
+            problem_kind::STUCK_DEAD_LETTERS,
+            false,
+            detail,
+            "Remove the cause. Until then, they count as unacknowledged.",
+        );
+        failing_since.and(Some(INTERVAL))
     }
 
     /// Returns a group's next dead letters, with the letters that it had closed at the same moment.
@@ -245,7 +238,7 @@ impl Replica {
         letters: Vec<Burial>,
         closed: &Closed,
     ) -> Result<(), Refusal> {
-        let target = host.create(&format!("{}{DEAD}", self.name)).await?;
+        let target = host.create(&format!("{}{DEAD}", self.store.name)).await?;
         target.refresh().await?;
         if !target.store.state.read().exists {
             let checked = target.store.state.read().settings.rules.clone();

@@ -36,12 +36,15 @@ impl Replica {
     /// that every keeper knows the command, which 0.6.0 would ignore.
     async fn survey(&self, suspects: Vec<Segment>) -> Result<Vec<(Segment, bool)>, Refusal> {
         let mut lists = vec![self.missing(&suspects).await?];
-        let bonds = self.group.bonds();
+        let bonds = self.log.group.bonds();
         let mut peers = [self.voters(), bonds.all_peers()].concat();
         peers.sort_unstable();
         peers.dedup();
-        for peer in peers.iter().filter(|peer| **peer != self.group.local_id()) {
-            let question = Question::Missing(self.name.clone(), suspects.clone());
+        for peer in peers
+            .iter()
+            .filter(|peer| **peer != self.log.group.local_id())
+        {
+            let question = Question::Missing(self.store.name.clone(), suspects.clone());
             let account = if bonds.contains_peer(peer) {
                 self.node
                     .disks
@@ -94,7 +97,7 @@ impl Replica {
         let operation = self.store.state.read().loss_of(lost);
         let outcome = self.execute(Some(turn), operation).await?;
         tracing::warn!(
-            topic = self.name,
+            topic = self.store.name,
             segments,
             "a client has accepted the loss of items"
         );

@@ -1,11 +1,7 @@
 //! Keeps a topic's files equal to its state: writes, seals, checks, fetches and removes segments.
 
 use {
-    super::{
-        idle::{INTERVAL, Wakeup},
-        machine::Store,
-        replica::Replica,
-    },
+    super::{TopicServer, agenda::INTERVAL, replica::Replica, store::Store},
     crate::{
         topics::{
             Error,
@@ -13,7 +9,7 @@ use {
         },
         util::inspection::{node, problem_kind},
     },
-    core::{pin::pin, time::Duration},
+    core::{convert::Infallible, pin::pin, time::Duration},
     mosaik_primitives::Digest,
     std::{io, sync::Arc},
     tokio::time::{sleep, timeout},
@@ -24,8 +20,6 @@ use {
 const POLLING_TOPICS: usize = 16;
 /// How often a server verifies one more segment. Its topics take turns.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a few records stay in memory, so that one write takes many. The log has them meanwhile.
-const WRITE_DELAY: Duration = Duration::from_secs(1);
 /// How long writing may take before other servers get the items.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// From this number of holders on, those that have left the group are removed. Otherwise the state
@@ -58,7 +52,11 @@ fn departed(holders: &[(Digest, u64)], members: &[Digest]) -> Option<Digest> {
 impl Store {
     /// Removes the files that the state does not list, and marks the segments whose files are too
     /// short as missing.
-    pub(super) fn sweep(&self) -> io::Result<()> {
+    pub(super) fn sweep(self: &Arc<Self>) -> io::Result<()> {
+        // The directory of a closed group may have the files of its successor.
+        if self.has_ended() {
+            return Ok(());
+        }
         let (segments, first) = {
             let state = self.state.read();
             let written = state.end.position - self.files.unwritten_bytes();
@@ -88,7 +86,7 @@ impl Store {
     }
 
     /// Verifies a segment unless it has a seal, and seals it if it is complete.
-    fn check(&self, segment: &Segment) -> io::Result<()> {
+    fn check(self: &Arc<Self>, segment: &Segment) -> io::Result<()> {
         let is_missing = self
             .unverified
             .lock()
@@ -120,73 +118,36 @@ impl Store {
     }
 }
 
-impl Replica {
-    pub(super) async fn maintain_files(&self) {
-        tokio::join!(
-            self.catch_up(),
-            self.write(),
-            self.tidy(),
-            self.scrub(),
-            self.repair(),
-            self.announce()
-        );
-    }
-
-    async fn catch_up(&self) {
-        let mut changed = self.store.changed.subscribe();
+impl TopicServer {
+    /// Finds damage that no reader comes across, and adds the seals that a full disk or a repair
+    /// has left out.
+    pub(super) async fn scrub(&self) -> Infallible {
+        let has_files =
+            |store: &Store| store.is_current() && store.state.read().file_from(0).is_some();
+        let mut last = String::new();
         loop {
-            if self.store.is_current() || self.group.leader().is_none() {
-                // `self` keeps the channel open.
-                let _ = changed.changed().await;
-            } else if Box::pin(self.refresh()).await.is_err() {
-                sleep(INTERVAL).await;
-            }
-            if self.store.is_current() {
-                // Pause, so that this task does not wake for each command.
-                sleep(INTERVAL).await;
+            sleep(SCRUB_INTERVAL).await;
+            let Some(replica) = self.next_in_turn(&mut last, has_files) else {
+                continue;
+            };
+            let store = &replica.store;
+            let next = store.progress.lock().scrubbed;
+            let segment = [next, 0]
+                .into_iter()
+                .find_map(|id| store.state.read().file_from(id));
+            if let Some(segment) = segment {
+                replica.verify(segment).await;
+                replica.seal(segment).await;
+                store.progress.lock().scrubbed = segment.end.position;
             }
         }
     }
+}
 
-    /// Waits until the state is current. With an old state, maintenance would report expired files
-    /// as missing, and remove new ones.
-    async fn caught_up(&self) {
-        // `self` keeps the channel open.
-        drop(
-            self.store
-                .changed
-                .subscribe()
-                .wait_for(|()| self.store.is_current())
-                .await,
-        );
-    }
-
+impl Replica {
     async fn seal(&self, segment: Segment) {
         if let Err(error) = self.blocking(move |store| store.check(&segment)).await {
             tracing::debug!(%error, "a segment stays unsealed until it is verified again");
-        }
-    }
-
-    /// Finds damage that no reader comes across, and adds the seals that a full disk or a repair
-    /// has left out.
-    async fn scrub(&self) {
-        let (mut next, mut changed) = (0, self.store.changed.subscribe());
-        loop {
-            self.caught_up().await;
-            while self.store.state.read().file_from(0).is_none() {
-                // `self` keeps the channel open.
-                let _ = changed.changed().await;
-            }
-            let _permit = self.node.scrubbing.lock().await;
-            sleep(SCRUB_INTERVAL).await;
-            let segment = [next, 0]
-                .into_iter()
-                .find_map(|id| self.store.state.read().file_from(id));
-            if let Some(segment) = segment {
-                Box::pin(self.verify(segment)).await;
-                self.seal(segment).await;
-                next = segment.end.position;
-            }
         }
     }
 
@@ -194,7 +155,7 @@ impl Replica {
         let files = &self.store.files;
         let trouble = files.trouble_text();
         let failure = files.failure.get().cloned();
-        if self.node.disks.note(&self.name, trouble.clone()) {
+        if self.node.disks.note(&self.store.name, trouble.clone()) {
             self.store.wake();
         }
         self.show(
@@ -212,96 +173,86 @@ impl Replica {
     }
 
     /// Writes queued records to the files, and reports a slow or failing disk.
-    async fn write(&self) {
-        let (files, mut wakeup) = (&self.store.files, Wakeup::new(&self.store));
-        loop {
-            if wakeup.takes_review(&self.store)
-                || files.backlog_bytes() > 0
-                || files.trouble.lock().is_some()
-            {
-                let mut flushed = pin!(self.blocking(|store| store.files.flush()));
-                if timeout(WRITE_TIMEOUT, &mut flushed).await.is_err() {
-                    *files.trouble.lock() = Some(super::files::Trouble::Slow(WRITE_TIMEOUT));
-                    self.show_trouble();
-                    flushed.await;
-                }
+    pub(super) async fn write(self) -> Option<Duration> {
+        let files = &self.store.files;
+        let is_measured = core::mem::replace(&mut self.store.progress.lock().is_measured, true);
+        if !is_measured || files.backlog_bytes() > 0 || files.trouble.lock().is_some() {
+            let mut flushed = pin!(self.blocking(|store| store.files.flush()));
+            if timeout(WRITE_TIMEOUT, &mut flushed).await.is_err() {
+                *files.trouble.lock() = Some(super::files::Trouble::Slow(WRITE_TIMEOUT));
                 self.show_trouble();
+                flushed.await;
             }
-            let is_troubled = files.trouble.lock().is_some();
-            let pause = if is_troubled { INTERVAL } else { WRITE_DELAY };
-            let rounds = self.node.disks.troubled().div_ceil(POLLING_TOPICS);
-            tokio::select! {
-                () = wakeup.wait(pause, is_troubled.then(|| pause * rounds as u32)) => {}
-                () = self.store.should_flush.notified() => {}
-            }
+            self.show_trouble();
         }
+        let rounds = self.node.disks.troubled().div_ceil(POLLING_TOPICS).max(1);
+        let is_troubled = files.trouble.lock().is_some();
+        is_troubled.then(|| INTERVAL * rounds as u32)
     }
 
     /// Verifies and seals segments, and removes the files that the state no longer lists.
-    async fn tidy(&self) {
-        let mut swept = [0; 3];
-        let mut sealed = 0;
-        let mut wakeup = Wakeup::new(&self.store);
-        loop {
-            self.caught_up().await;
-            let mut unchecked = self.store.unverified_segments(false);
-            let mut outcome = None;
-            let removals = {
-                let state = self.store.state.read();
-                sealed = state.end.position.min(sealed);
-                while let Some(segment) = state
-                    .segment_from(sealed)
-                    .filter(|segment| segment.end != state.end)
-                {
-                    unchecked.push(segment);
-                    sealed = segment.end.position;
-                }
-                state.removals()
-            };
-            for batch in unchecked.chunks(64).map(<[_]>::to_vec) {
-                outcome = outcome.or(self
-                    .blocking(move |store| {
-                        batch.iter().try_for_each(|segment| store.check(segment))
-                    })
-                    .await
-                    .err());
-            }
-            let is_review = wakeup.takes_review(&self.store);
-            if is_review {
-                self.store.marks.forget_part();
-            }
-            // A running backup may still need the files of removed items.
-            if (is_review || removals != swept)
-                && let Ok(hold) = Arc::clone(&self.node.keeper.item_files).try_read_owned()
+    pub(super) async fn tidy(self) -> Option<Duration> {
+        let store = &self.store;
+        // The server measures the sizes of the objects that have changed.
+        self.node.groups.changes().note([store.id]);
+        let mut unchecked = store.unverified_segments(false);
+        let (removals, is_swept, is_review) = {
+            let (state, mut progress) = (store.state.read(), store.progress.lock());
+            progress.sealed = state.end.position.min(progress.sealed);
+            while let Some(segment) = state
+                .segment_from(progress.sealed)
+                .filter(|segment| segment.end != state.end)
             {
-                outcome = outcome.or(self
-                    .blocking(move |store| (store.sweep(), hold).0)
-                    .await
-                    .err());
-                swept = removals;
+                unchecked.push(segment);
+                progress.sealed = segment.end.position;
             }
-            if is_review || outcome.is_some() {
-                self.show(
-                    problem_kind::FAILING_DISK,
-                    false,
-                    outcome.map(|error| format!("the topic's files cannot be maintained: {error}")),
-                    DISK,
-                );
-            }
-            let is_busy = removals != swept || !self.store.unverified_segments(false).is_empty();
-            wakeup.pause(INTERVAL, is_busy).await;
+            let is_review = !core::mem::replace(&mut progress.is_listed, true);
+            (
+                state.removals(),
+                state.removals() == progress.swept,
+                is_review,
+            )
+        };
+        let mut failure = None;
+        for batch in unchecked.chunks(64).map(<[_]>::to_vec) {
+            let checked = self
+                .blocking(move |store| batch.iter().try_for_each(|segment| store.check(segment)));
+            failure = failure.or(checked.await.err());
         }
+        if is_review {
+            store.marks.forget_part();
+        }
+        let mut is_busy = !is_swept;
+        // A running backup may still need the files of removed items.
+        if (is_review || !is_swept)
+            && let Ok(hold) = Arc::clone(&self.node.keeper.item_files).try_read_owned()
+        {
+            failure = failure.or(self
+                .blocking(move |store| (store.sweep(), hold).0)
+                .await
+                .err());
+            (store.progress.lock().swept, is_busy) = (removals, false);
+        }
+        if is_review || failure.is_some() {
+            self.show(
+                problem_kind::FAILING_DISK,
+                false,
+                failure.map(|error| format!("the topic's files cannot be maintained: {error}")),
+                DISK,
+            );
+        }
+        (is_busy || !store.unverified_segments(false).is_empty()).then_some(INTERVAL)
     }
 
     /// Returns this member as the topic's holders list it.
     fn as_holder(&self) -> (Digest, u64) {
-        let incarnation = self.group.shared().status.lock().incarnation;
-        (node(&self.group.local_id()), incarnation)
+        let incarnation = self.log.group.shared().status.lock().incarnation;
+        (node(&self.log.group.local_id()), incarnation)
     }
 
     /// Returns whether at most a bare majority of the voters is connected and has all items.
     fn is_endangered(&self) -> bool {
-        let (status, bonds) = (self.group.status(), self.group.bonds());
+        let (status, bonds) = (self.log.group.status(), self.log.group.bonds());
         let holders = self.store.state.read().holders.clone();
         let complete = status.voters().filter(|voter| {
             bonds.contains_peer(&voter.peer)
@@ -311,106 +262,96 @@ impl Replica {
     }
 
     /// Fetches missing and damaged segments from the other keepers.
-    async fn repair(&self) {
-        let mut was_complete = false;
-        let (mut had_failed, mut wakeup) = (false, Wakeup::new(&self.store));
-        loop {
-            self.caught_up().await;
-            let missing = self.store.unverified_segments(true);
-            let mut lost = Vec::new();
-            let own = self.as_holder();
-            was_complete |= self.store.state.read().holders.contains(&own);
-            if !missing.is_empty() {
-                // Trigger a readiness check, because a server that lacks items is not ready.
-                self.group.shared().note_change();
+    pub(super) async fn repair(self) -> Option<Duration> {
+        let missing = self.store.unverified_segments(true);
+        let mut lost = Vec::new();
+        let own = self.as_holder();
+        let is_holder = self.store.state.read().holders.contains(&own);
+        let (was_complete, had_failed) = {
+            let mut progress = self.store.progress.lock();
+            progress.was_complete |= is_holder;
+            (progress.was_complete, progress.has_failed_repair)
+        };
+        if !missing.is_empty() {
+            // Trigger a readiness check, because a server that lacks items is not ready.
+            self.log.group.shared().note_change();
+        }
+        if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
+            let (topic, segments) = (&self.store.name, missing.len());
+            if was_complete {
+                tracing::warn!(
+                    topic,
+                    segments,
+                    "fetching missing or damaged items from other keepers"
+                );
+            } else {
+                tracing::info!(topic, segments, "copying items from other keepers");
             }
-            if !missing.is_empty() && !had_failed && self.store.files.trouble.lock().is_none() {
-                let (topic, segments) = (&self.name, missing.len());
-                if was_complete {
-                    tracing::warn!(
-                        topic,
-                        segments,
-                        "fetching missing or damaged items from other keepers"
-                    );
-                } else {
-                    tracing::info!(topic, segments, "copying items from other keepers");
-                }
+        }
+        let (throttle, mut precedence) = (&self.node.fetching, None);
+        for segment in missing {
+            // Give up precedence after a failure, so that items that may be lost for good do
+            // not hold up other topics.
+            precedence = (!had_failed && lost.is_empty() && self.is_endangered())
+                .then(|| throttle.precedence());
+            let _permit = throttle.take(precedence.as_ref()).await;
+            if self.store.files.trouble.lock().is_some() || self.store.is_retired() {
+                break;
             }
-            let (throttle, mut precedence) = (&self.node.fetching, None);
-            for segment in missing {
-                // Give up precedence after a failure, so that items that may be lost for good do
-                // not hold up other topics.
-                precedence = (!had_failed && lost.is_empty() && self.is_endangered())
-                    .then(|| throttle.precedence());
-                let _permit = throttle.take(precedence.as_ref()).await;
-                if self.store.files.trouble.lock().is_some() {
-                    break;
-                }
-                match Box::pin(self.whole(segment, false)).await {
-                    Ok(_) => self.seal(segment).await,
-                    Err(_) if self.store.state.read().segment(segment.id()).is_none() => {}
-                    Err(error) => lost.push((error, segment)),
-                }
+            match Box::pin(self.whole(segment, false)).await {
+                Ok(_) => self.seal(segment).await,
+                Err(_) if self.store.state.read().segment(segment.id()).is_none() => {}
+                Err(error) => lost.push((error, segment)),
             }
-            drop(precedence);
-            let failure = describe_loss(&lost);
-            // Report only a repeated failure, because the first attempt may precede the connections
-            // to the other keepers.
-            let has_lasted = core::mem::replace(&mut had_failed, failure.is_some());
-            let remedy = "Start the other keepers, or copy the topic's files from a backup. A restart writes the latest \
+        }
+        drop(precedence);
+        let failure = describe_loss(&lost);
+        // Report only a repeated failure, because the first attempt may precede the connections
+        // to the other keepers.
+        let has_failed = failure.is_some();
+        self.store.progress.lock().has_failed_repair = has_failed;
+        let remedy = "Start the other keepers, or copy the topic's files from a backup. A restart writes the latest \
                           items again from the log. If nothing helps, run `mosaik topic accept-loss`.";
-            self.show(
-                problem_kind::MISSING_ITEMS,
-                true,
-                failure.filter(|_| has_lasted),
-                remedy,
-            );
-            let pause = if had_failed { 8 * INTERVAL } else { INTERVAL };
-            let is_busy = had_failed || !self.store.unverified_segments(true).is_empty();
-            wakeup.pause(pause, is_busy).await;
+        self.show(
+            problem_kind::MISSING_ITEMS,
+            true,
+            failure.filter(|_| had_failed),
+            remedy,
+        );
+        if has_failed {
+            return Some(8 * INTERVAL);
         }
-    }
-
-    /// Waits until the topic exists. A command that is proposed earlier could land in the middle of
-    /// an import.
-    async fn created(&self) {
-        let mut changes = self.store.changed.subscribe();
-        while !self.store.state.read().exists {
-            changes.changed().await.expect("the store has the sender");
-        }
+        (!self.store.unverified_segments(true).is_empty()).then_some(INTERVAL)
     }
 
     /// Tells the other keepers whether this one has every item.
-    async fn announce(&self) {
-        let mut wakeup = Wakeup::new(&self.store);
-        loop {
-            self.created().await;
-            self.caught_up().await;
-            let own = self.as_holder();
-            let is_listed = self.store.state.read().holders.contains(&own);
-            let has_changed = {
-                let unverified = self.store.unverified.lock();
-                if is_listed {
-                    unverified.values().any(|mark| mark.is_missing)
-                } else {
-                    unverified.is_empty()
-                }
-            };
-            let is_due = has_changed && self.group.leader().is_some();
-            if is_due {
-                let members = self.group.status().members;
-                let members: Vec<_> = members.iter().map(|member| node(&member.peer)).collect();
-                let departed = departed(&self.store.state.read().holders, &members);
-                let operation = match departed {
-                    Some(holder) if !is_listed => Operation::Holds(holder, None),
-                    _ => Operation::Holds(own.0, (!is_listed).then_some(own.1)),
-                };
-                if let Err(refusal) = self.commit(operation).await {
-                    tracing::debug!(?refusal, "cannot tell the keepers about this copy");
-                }
+    pub(super) async fn announce(self) -> Option<Duration> {
+        let own = self.as_holder();
+        let is_listed = {
+            // Wait until the topic exists. An earlier command could land in the middle of an import.
+            let state = Some(self.store.state.read()).filter(|state| state.exists)?;
+            state.holders.contains(&own)
+        };
+        let has_changed = {
+            let unverified = self.store.unverified.lock();
+            if is_listed {
+                unverified.values().any(|mark| mark.is_missing)
+            } else {
+                unverified.is_empty()
             }
-            wakeup.pause(INTERVAL, is_due).await;
+        };
+        self.log.group.leader().filter(|_| has_changed)?;
+        let members = self.log.group.status().members;
+        let members: Vec<_> = members.iter().map(|member| node(&member.peer)).collect();
+        let departed = departed(&self.store.state.read().holders, &members);
+        let operation = match departed {
+            Some(holder) if !is_listed => Operation::Holds(holder, None),
+            _ => Operation::Holds(own.0, (!is_listed).then_some(own.1)),
+        };
+        if let Err(refusal) = self.commit(operation).await {
+            tracing::debug!(?refusal, "cannot tell the keepers about this copy");
         }
+        Some(INTERVAL)
     }
 }
 

@@ -1,33 +1,37 @@
 //! A server's topics (ADR 41).
 //!
-//! The keepers' registry lists the topics, and each has a group. Its `machine` applies commands to
-//! the state and queues records for the `files`. Clients do not join that group: they send
-//! `requests`.
+//! The keepers' registry lists the topics, and assigns each to a `log`. The log applies commands to
+//! the topic's `store`, which queues records for the `files`, and the `agenda` runs the background
+//! duties. Clients do not join a log: they send `requests`.
 
 mod admin;
 mod admission;
+mod agenda;
 mod bundles;
 mod delaying;
 mod disks;
 mod files;
 mod grants;
-mod idle;
 mod leading;
 mod letters;
+mod log;
 mod losses;
-mod machine;
 mod maintenance;
 mod marks;
+mod moving;
+mod opening;
 mod pending;
 mod polling;
 mod quotas;
 mod reading;
+mod reconciling;
 mod repairs;
 mod replica;
 mod report;
 mod requests;
 mod rules;
 mod scanning;
+mod store;
 pub(crate) mod stored;
 mod throttle;
 
@@ -38,35 +42,29 @@ use {
         discovery::Discovery,
         functions::Functions,
         groups::{
-            Groups, WAKING,
+            Groups,
             naming::{BUNDLES, DISKS, TOPIC_PREFIX, TOPICS},
-            sweep::{Scope, Sweep},
+            sweep::Sweep,
         },
         network::{
             Network,
             keepers::{Keeper, RoleError},
         },
         tickets::{Policy, TicketValidator},
-        topics::{
-            Error,
-            wire::{self, Call, Calls, Refusal},
-        },
+        topics::wire::{self, Call, Calls, Refusal},
         util::inspection::report::Subject,
     },
+    agenda::{Agenda, Duty},
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
+    log::Site,
     mosaik_primitives::Digest,
     mosaik_state::topics::Rules,
     mosaik_storage::segments,
-    parking_lot::Mutex,
-    replica::Replica,
-    std::{
-        collections::BTreeMap,
-        path::PathBuf,
-        sync::{Arc, Weak},
-    },
-    tokio::{sync::Semaphore, time::timeout},
-    tokio_util::task::AbortOnDropHandle,
+    opening::Logs,
+    parking_lot::RwLock,
+    std::{collections::BTreeMap, sync::Arc},
+    tokio::sync::Semaphore,
 };
 
 /// The most concurrent calls. Each waiting reader or worker is one.
@@ -83,24 +81,20 @@ struct Node {
     calls: Calls,
     functions: Functions,
     disks: Disks,
-    directory: PathBuf,
+    site: Arc<Site>,
     reads: Semaphore,
     /// Whether the server has reached its limit on data in memory.
     is_full: AtomicBool,
-    scrubbing: tokio::sync::Mutex<()>,
     fetching: throttle::FetchThrottle,
 }
 
-/// A topic with its background task.
-type Running = (Arc<Replica>, AbortOnDropHandle<()>);
-
 pub(super) struct TopicServer {
-    this: Weak<Self>,
     node: Arc<Node>,
     /// The server's validators, by signature.
     policies: BTreeMap<Digest, Policy>,
     max_groups: u32,
-    topics: Mutex<BTreeMap<String, Running>>,
+    logs: RwLock<Logs>,
+    agenda: Arc<Agenda>,
 }
 
 fn topic_names<'a>(
@@ -148,6 +142,10 @@ pub(super) fn host(
             ]
         })
         .collect();
+    let (directory, agenda) = (
+        network.groups().directory().ok_or_else(closed)?,
+        Agenda::new(),
+    );
     let node = Arc::new(Node {
         keeper: Arc::clone(keeper),
         discovery: network.discovery().clone(),
@@ -155,22 +153,17 @@ pub(super) fn host(
         calls: wire::caller(network.functions()),
         functions: network.functions().clone(),
         disks: Disks::new(network.functions()),
-        directory: network
-            .groups()
-            .directory()
-            .ok_or_else(closed)?
-            .join(segments::DIRECTORY),
+        site: Site::new(directory.join(segments::DIRECTORY), Some(&agenda)),
         reads: Semaphore::new(MAX_DISK_READS),
         is_full: false.into(),
-        scrubbing: tokio::sync::Mutex::new(()),
         fetching: throttle::FetchThrottle::default(),
     });
-    Ok(Arc::new_cyclic(|this| TopicServer {
-        this: this.clone(),
+    Ok(Arc::new(TopicServer {
         node,
         policies,
         max_groups: settings.max_collections,
-        topics: Mutex::default(),
+        logs: RwLock::default(),
+        agenda,
     }))
 }
 
@@ -231,6 +224,14 @@ pub(super) async fn run(
         .zip(bundles.ok())
         .zip(disks.ok())
         .ok_or_else(|| RoleError("the node already runs a server".into()))?;
+    let _duties = Duty::ALL.map(|duty| {
+        let host = Arc::clone(host);
+        network.discovery().tasks().spawn_owned(async move {
+            host.agenda
+                .serve(duty, &|store| host.step(duty, store))
+                .await;
+        })
+    });
     let opening = async {
         let (mut registry, mut copies) = (keeper.state.clone(), keeper.changed.subscribe());
         let mut sweep = Sweep::default();
@@ -249,130 +250,8 @@ pub(super) async fn run(
         stopped = opening => Err(stopped),
         never = Box::pin(host.follow_disks()) => match never {},
         never = Box::pin(host.review_in_turn()) => match never {},
-    }
-}
-
-impl TopicServer {
-    /// Like `open_recorded`, but a few topics at a time. A request opens its topic at once.
-    async fn open_in_turn(&self, scope: &Scope) {
-        let Node { keeper, groups, .. } = &*self.node;
-        let closed = keeper.openable(scope, |id, bytes| {
-            !bytes.starts_with(TOPIC_PREFIX) || groups.has_joined(id)
-        });
-        for batch in closed.chunks_exact(WAKING) {
-            let batch = Scope::Only(batch.iter().map(|(id, _)| *id).collect());
-            self.open_recorded(&batch).await;
-            keeper.pace(&batch).await;
-        }
-        self.open_recorded(scope).await;
-    }
-
-    async fn open_recorded(&self, scope: &Scope) {
-        let _lifecycle = self.node.keeper.lifecycle.lock().await;
-        self.open_while_locked(scope);
-    }
-
-    fn open_while_locked(&self, scope: &Scope) {
-        let is_dropped = |(replica, _): &Running| replica.group.shared().is_dropped();
-        if *scope == Scope::All {
-            self.topics.lock().retain(|_, running| !is_dropped(running));
-        }
-        let keeper = &self.node.keeper;
-        let listed = keeper.openable(scope, |_, bytes| !bytes.starts_with(TOPIC_PREFIX));
-        for name in topic_names(listed.iter().map(|(id, bytes)| (id, bytes))) {
-            if self.topics.lock().get(&name).is_some_and(is_dropped) {
-                self.topics.lock().remove(&name);
-            }
-            self.topics.lock().entry(name).or_insert_with_key(|name| {
-                let replica = Arc::new(Replica::open(&self.node, name));
-                let (own, host) = (Arc::clone(&replica), self.this.clone());
-                let task = self.node.discovery.tasks().spawn_owned(async move {
-                    tokio::join!(
-                        own.follow_leadership(),
-                        own.maintain_files(),
-                        own.tick(),
-                        own.tick_when_due(),
-                        own.free_the_log(),
-                        own.review_leading(),
-                        own.move_dead_letters(&host)
-                    );
-                });
-                (replica, task)
-            });
-        }
-    }
-
-    /// Returns every topic that any keeper has recorded.
-    async fn all(&self) -> Result<Vec<Arc<Replica>>, Refusal> {
-        self.node.keeper.refresh().await?;
-        let (mut names, mut all) = (
-            topic_names(&self.node.keeper.state.borrow().descriptions),
-            Vec::new(),
-        );
-        names.sort();
-        for name in names {
-            all.extend(self.find(&name).await?);
-        }
-        Ok(all)
-    }
-
-    fn get(&self, name: &str) -> Option<Arc<Replica>> {
-        let replica = Arc::clone(&self.topics.lock().get(name)?.0);
-        (self.node.keeper.is_listed(replica.group.id()) && !replica.group.shared().is_dropped())
-            .then_some(replica)
-    }
-
-    async fn find(&self, name: &str) -> Result<Option<Arc<Replica>>, Refusal> {
-        if let Some(replica) = self.get(name) {
-            return Ok(Some(replica));
-        }
-        let keeper = &self.node.keeper;
-        keeper.refresh().await?;
-        let (id, mut copies) = (replica::group_id(name), keeper.changed.subscribe());
-        let opened = timeout(wire::POLL, async {
-            while keeper.state.borrow().descriptions.contains_key(&id) {
-                self.open_recorded(&Scope::Only([id].into())).await;
-                if let Some(replica) = self.get(name) {
-                    return Some(replica);
-                }
-                copies.changed().await.ok()?;
-            }
-            None
-        });
-        opened
-            .await
-            .map_err(|_| Refusal::offline("the server is opening the topic"))
-    }
-
-    async fn create(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
-        if self.get(name).is_none() {
-            let description = [TOPIC_PREFIX, name.as_bytes()].concat();
-            self.node
-                .keeper
-                .describe(replica::group_id(name), description, self.max_groups)
-                .await?;
-        }
-        let replica = self.find(name).await?.ok_or(Error::NotFound)?;
-        self.give_slot(&replica).await?;
-        Ok(replica)
-    }
-
-    /// Creates a topic that holds no slot yet, because a worker's mistyped name must not use up
-    /// those of publishers.
-    async fn create_tentatively(&self, name: &str) -> Result<Arc<Replica>, Refusal> {
-        let description = [TOPIC_PREFIX, name.as_bytes()].concat();
-        self.node
-            .keeper
-            .describe_tentatively(replica::group_id(name), description, self.max_groups)
-            .await?;
-        Ok(self.find(name).await?.ok_or(Error::NotFound)?)
-    }
-
-    async fn give_slot(&self, replica: &Replica) -> Result<(), Refusal> {
-        let given = self
-            .node
-            .keeper
-            .give_slot(replica.group.id(), self.max_groups);
-        Ok(given.await?)
+        never = Box::pin(host.scrub()) => match never {},
+        never = Box::pin(host.follow_registry()) => match never {},
+        never = Box::pin(host.move_own_topics()) => match never {},
     }
 }

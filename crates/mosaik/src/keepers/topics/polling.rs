@@ -1,7 +1,7 @@
 //! The requests that wait for items: reads and claims.
 
 use {
-    super::{machine::wall_clock, reading::PAGE_BYTES, replica::Replica},
+    super::{reading::PAGE_BYTES, replica::Replica, store::wall_clock},
     crate::topics::{
         Error,
         state::{Claim, Filter, Operation, Outcome, Place, Scan, Turn},
@@ -21,7 +21,7 @@ impl Replica {
     pub(super) async fn read(&self, at: Place) -> Result<Answer, Refusal> {
         let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
         while self.store.state.read().end.offset <= at.offset {
-            if timeout_at(deadline, changed.changed()).await.is_err() {
+            if self.store.has_ended() || timeout_at(deadline, changed.changed()).await.is_err() {
                 // Confirm the majority, so that a keeper that is cut off does not report an idle
                 // topic.
                 self.refresh().await?;
@@ -110,9 +110,10 @@ impl Replica {
                 _ if is_confirmed || !may_wait => return Ok(Answer::Nothing),
                 Step::Wait
                     if Instant::now() < deadline
+                        && !self.store.has_ended()
                         && timeout_at(deadline, changed.changed()).await.is_ok() =>
                 {
-                    waking = Some(self.waking.lock().await);
+                    waking = Some(self.store.waking.lock().await);
                 }
                 _ => {
                     self.refresh().await?;

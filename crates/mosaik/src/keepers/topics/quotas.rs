@@ -53,7 +53,7 @@ impl Replica {
         // Count only a session's first request, because the state never records an idle worker's
         // polls.
         let is_new = turn.number == 1 && !self.store.state.read().sessions.contains(turn.session);
-        self.sessions.lock().admit(*peer, is_new, Instant::now()).then_some(()).ok_or_else(|| {
+        self.store.sessions.lock().admit(*peer, is_new, Instant::now()).then_some(()).ok_or_else(|| {
             Refusal::offline(format!("this node has used its share of {MAX_NEW_SESSIONS} new sessions in {PERIOD:?}; reuse its publishers and workers"))
         })
     }
@@ -62,11 +62,11 @@ impl Replica {
     /// because draining a full topic may need a new consumer group.
     fn is_full(&self) -> bool {
         self.node.is_full.load(Relaxed)
-            || self
-                .node
-                .keeper
-                .access()
-                .is_some_and(|access| access.exceeded(&Target::topic(&self.name), 2).is_some())
+            || self.node.keeper.access().is_some_and(|access| {
+                access
+                    .exceeded(&Target::topic(&self.store.name), 2)
+                    .is_some()
+            })
     }
 
     pub(super) fn check_memory(&self, operation: &Operation) -> Result<(), Error> {
@@ -99,7 +99,7 @@ impl TopicServer {
         let sizes = names.iter().filter_map(|name| {
             let replica = self.get(name)?;
             let state = replica.store.state.read();
-            Some((*replica.group.id(), (state.memory_bytes(), state.bytes())))
+            Some((replica.store.id, (state.memory_bytes(), state.bytes())))
         });
         sizes.collect()
     }
@@ -110,9 +110,9 @@ impl TopicServer {
         if !self.node.is_full.swap(full.is_some(), Relaxed) && full.is_none() {
             return;
         }
-        for (replica, _) in self.topics.lock().values() {
+        for replica in self.replicas() {
             let (detail, remedy) = full
-                .filter(|(id, _)| id == replica.group.id())
+                .filter(|(id, _)| *id == replica.store.id)
                 .map(|(_, (_, detail, remedy))| (detail.clone(), *remedy))
                 .unzip();
             replica.show(

@@ -73,7 +73,7 @@ impl Replica {
             .identity()
             .map(|identity| identity.stamp(None));
         let call = Call {
-            topic: self.name.clone(),
+            topic: self.store.name.clone(),
             types,
             request: Request::Fetch {
                 segment,
@@ -91,7 +91,7 @@ impl Replica {
 
     /// Returns a verified copy of the segment from another keeper.
     async fn fetch(&self, segment: &Segment, is_urgent: bool) -> Option<Vec<u8>> {
-        let (mut peers, id) = (self.group.bonds().all_peers(), segment.id());
+        let (mut peers, id) = (self.log.group.bonds().all_peers(), segment.id());
         while !peers.is_empty() {
             // The first keeper to send the last byte is alive, near and up to date.
             let probes = peers.iter().map(|&peer| {
@@ -143,7 +143,7 @@ impl Replica {
         if let Some(bytes) = self.verify(segment).await {
             return Ok(bytes.into());
         }
-        let _permit = self.repairing.lock().await;
+        let _permit = self.store.repairing.lock().await;
         if let Some(bytes) = self.verify(segment).await {
             return Ok(bytes.into());
         }

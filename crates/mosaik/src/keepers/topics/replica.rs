@@ -1,163 +1,67 @@
-//! [`Replica`]: a keeper's member of one topic's group.
+//! [`Replica`]: a server's copy of one topic, together with the log that holds it.
 
 use {
     super::{
         Node,
-        machine::{Machine, Store, wall_clock},
+        log::{self, Label, Log},
+        report,
+        store::{PROPOSED_BYTES, Store},
     },
     crate::{
         compat::topics as released,
-        groups::{ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Shared},
         topics::{
             state::{Command, Entry, Operation, Outcome, Turn},
             wire::Refusal,
         },
-        util::{
-            GroupId,
-            inspection::{
-                node,
-                report::{Problem, TopicReport},
-            },
+        util::inspection::{
+            node,
+            report::{Problem, Subject, TopicReport},
         },
     },
-    core::sync::atomic::Ordering,
-    mosaik_primitives::Digest,
-    mosaik_state::cluster::Level,
-    std::{io, path::PathBuf, sync::Arc},
-    tokio::sync::Mutex,
+    mosaik_state::cluster::{Generation, Level},
+    std::sync::Arc,
 };
 
-fn key(name: &str) -> GroupKey {
-    GroupKey::new(Digest::hash(b"mosaik topic").derive(name.as_bytes()))
+pub(super) fn has_ended() -> Refusal {
+    Refusal::offline("the topic is being dropped, or moved to a shared log")
 }
 
-/// Returns the group's settings. Forks never merge, because two items would get the same offset.
-fn consensus() -> ConsensusConfig {
-    ConsensusConfig {
-        merge_policy: MergePolicy::Refuse,
-        ..ConsensusConfig::default()
-    }
-}
-
-/// Returns the id of a topic's group, which depends only on the name.
-pub(super) fn group_id(name: &str) -> GroupId {
-    let machine = Machine::new(Arc::new(Store::new(PathBuf::new())));
-    *GroupConfig::new(key(name), consensus(), &machine, Vec::new()).group_id()
-}
-
+#[derive(Clone)]
 pub(super) struct Replica {
-    pub(super) name: String,
     pub(super) node: Arc<Node>,
-    pub(super) group: Group<Machine>,
+    pub(super) log: Log,
     pub(super) store: Arc<Store>,
-    pub(super) sessions: parking_lot::Mutex<super::quotas::SessionQuota>,
-    /// Held while a segment is fetched, so that many readers fetch it once.
-    pub(super) repairing: Mutex<()>,
-    /// Held while a worker that had to wait claims, so that one item does not cost a command for
-    /// each idle worker.
-    pub(super) waking: Mutex<()>,
-}
-
-fn report(name: &str, store: &Store, shared: &Shared, local: Digest) -> TopicReport {
-    let status = shared.status.lock().clone();
-    let state = store.state.read();
-    let others = status
-        .voters()
-        .map(|voter| (node(&voter.peer), voter.incarnation));
-    let others = others.filter(|voter| {
-        voter.0 != local
-            && state.exists
-            && state.file_from(0).is_some()
-            && !state.holders.contains(voter)
-    });
-    let own = (!store.is_current() || !store.unverified.lock().is_empty()).then_some(local);
-    TopicReport {
-        incomplete: others.map(|(id, _)| id).chain(own).collect(),
-        ..super::report::of_topic(&state, name, wall_clock())
-    }
-}
-
-impl Drop for Replica {
-    fn drop(&mut self) {
-        // Withdraw the topic's disk problem, which dropping the topic may have solved.
-        self.node.disks.note(&self.name, None);
-    }
-}
-
-/// The part of a topic that its group refers to. A reference to the [`Replica`] would form a cycle.
-struct Attachment {
-    name: String,
-    store: Arc<Store>,
-    local: Digest,
-    access: Option<Arc<crate::credentials::Access>>,
-}
-
-impl crate::groups::keeping::HeldTopic for Attachment {
-    fn report(&self, group: &Shared) -> TopicReport {
-        report(&self.name, &self.store, group, self.local)
-    }
-
-    fn describe_access(&self) -> String {
-        if mosaik_state::topics::root(&self.name) != self.name {
-            return "as its topic".to_owned();
-        }
-        let rules = self.store.state.read().settings.rules.clone();
-        super::grants::summary(
-            &rules.unwrap_or_default(),
-            self.access.as_ref().is_some_and(|access| access.enforces()),
-        )
-    }
-
-    fn close_files(&self) {
-        self.store.files.close();
-    }
-
-    fn sweep_files(&self) -> io::Result<()> {
-        if self.store.is_current() {
-            self.store.sweep()
-        } else {
-            Err(io::Error::other("a topic is catching up"))
-        }
-    }
+    pub(super) generation: Generation,
 }
 
 impl Replica {
-    pub(super) fn open(local: &Arc<Node>, name: &str) -> Self {
-        let store = Arc::new(Store::new(local.directory.join(group_id(name).to_string())));
-        let group = local
-            .groups
-            .with_key(key(name))
-            .with_name(name)
-            .with_kind("topic", Default::default())
-            // Servers of 0.6.0 find each other's topics only in their discovery entries.
-            .unlisted(local.keeper.state.borrow().is_upgraded())
-            .with_consensus_config(consensus())
-            .with_state_machine(Machine::new(Arc::clone(&store)))
-            .join_gated(&local.keeper.rules);
-        group.shared().topic.get_or_init(|| {
-            Box::new(Attachment {
-                name: name.to_owned(),
-                store: Arc::clone(&store),
-                local: node(&group.local_id()),
-                access: local.keeper.access().cloned(),
-            })
-        });
+    pub(super) fn new(node: &Arc<Node>, log: Log, store: Arc<Store>) -> Self {
+        let generation = store.label.lock().generation;
         Self {
-            name: name.to_owned(),
-            sessions: parking_lot::Mutex::default(),
-            node: Arc::clone(local),
-            group,
+            node: Arc::clone(node),
+            log,
             store,
-            repairing: Mutex::new(()),
-            waking: Mutex::new(()),
+            generation,
         }
     }
 
+    pub(super) fn label(&self) -> Label {
+        self.store.label.lock().clone()
+    }
+
+    /// Returns whether the registry lists this generation of the topic, in this log.
+    pub(super) fn is_listed(&self) -> bool {
+        let (state, store) = (self.node.keeper.state.borrow(), &self.store);
+        let listed = state.directory.objects.get(&store.id);
+        listed.is_some_and(|object| object.generation == self.generation)
+            && state.group_of(&store.id) == store.log
+            && !store.is_retired()
+    }
+
     pub(super) fn report(&self) -> TopicReport {
-        self.group
-            .shared()
-            .topic()
-            .expect("`open` has set the function")
+        let group = &self.log.group;
+        let voters = report::voters(&group.shared());
+        report::of_store(&self.store, &voters, node(&group.local_id()))
     }
 
     /// Returns whether every server can apply the commands that 0.6.0 does not know.
@@ -166,29 +70,13 @@ impl Replica {
         is_extended || self.node.keeper.state.borrow().is_upgraded()
     }
 
-    fn offline(&self) -> String {
-        let known = self.group.status().obstacle();
-        known.unwrap_or_else(|| "the servers have no leader or no majority".to_owned())
-    }
-
     /// Waits until the state has every acknowledged command.
     pub(super) async fn refresh(&self) -> Result<(), Refusal> {
-        self.group
-            .query((), Consistency::Strong)
-            .await
-            .map_err(|_| Refusal::offline(self.offline()))?;
-        if !self.store.is_current.swap(true, Ordering::AcqRel) {
-            self.store.wake();
+        self.log.refresh().await?;
+        if self.store.has_ended() {
+            return Err(has_ended());
         }
         Ok(())
-    }
-
-    /// Like `refresh`, but free for a member that has caught up and has a leader.
-    pub(super) async fn follow(&self) -> Result<(), Refusal> {
-        if self.store.is_current() && self.group.leader().is_some() {
-            return Ok(());
-        }
-        self.refresh().await
     }
 
     pub(super) async fn execute(
@@ -231,26 +119,37 @@ impl Replica {
         self.submit(Command(turn, operation).into()).await
     }
 
-    /// Executes a command that must precede a request. If that fails, the request has had no
-    /// effect.
+    fn command(&self, entry: Entry) -> log::Command {
+        if self.store.is_shared() {
+            log::Command::For(self.store.label.lock().key, entry)
+        } else {
+            entry.into()
+        }
+    }
+
     async fn prepare(&self, operation: Operation) -> Result<(), Refusal> {
-        let executed = self.group.execute(Command(None, operation).into()).await;
-        executed
-            .map(drop)
-            .map_err(|_| Refusal::offline(self.offline()))
+        Box::pin(self.log.prepare(self.command(Entry::Own(operation)))).await
     }
 
     pub(super) async fn submit(&self, entry: Entry) -> Result<Outcome, Refusal> {
-        match self.group.execute_with_result(entry).await {
-            Ok(Some(outcome)) => Ok(outcome),
-            Err(error) if error.is_surely_not_done() => Err(Refusal::offline(self.offline())),
-            _ => Err(Refusal::unconfirmed(self.offline())),
+        let bytes = match &entry {
+            Entry::Request(_, Operation::Publish(drafts) | Operation::Append(drafts, _)) => {
+                drafts.len()
+            }
+            _ => 0,
+        };
+        let permits = PROPOSED_BYTES.min(bytes.try_into().unwrap_or(u32::MAX));
+        let _permits = self.store.proposing.acquire_many(permits).await;
+        // Propose nothing for a dropped topic, so that no values follow its erasure.
+        if self.store.has_ended() {
+            return Err(has_ended());
         }
+        let outcome = self.log.submit(self.command(entry)).await?;
+        outcome.ok_or_else(has_ended)
     }
 
     /// Executes a keeper's own command, which is safe to repeat.
     pub(super) async fn commit(&self, operation: Operation) -> Result<(), Refusal> {
-        // Boxed, so that the tasks of an idle topic do not carry the size of this future.
         match Box::pin(self.execute(None, operation)).await? {
             Outcome::Refused(error) | Outcome::Published(_, Some(error)) => Err(error.into()),
             Outcome::Undeclared => Err(Refusal::offline("the topic's types have changed")),
@@ -262,7 +161,7 @@ impl Replica {
     /// the directory's unlocking.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Store) -> T + Send + 'static,
+        work: impl FnOnce(&Arc<Store>) -> T + Send + 'static,
     ) -> T {
         let (store, (running, ended)) = (
             Arc::clone(&self.store),
@@ -280,27 +179,26 @@ impl Replica {
     }
 
     /// Raises the problem if there is a `detail`, and withdraws it otherwise.
-    pub(super) fn show(&self, kind: &str, is_error: bool, detail: Option<String>, remedy: &str) {
-        let Some(detail) = detail else {
-            return self.group.shared().withdraw(kind);
-        };
-        let (kind, remedy, subject) = (
-            kind.to_owned(),
-            remedy.to_owned(),
-            self.group.config().subject(),
-        );
-        self.group.shared().raise(Problem {
+    pub(super) fn show(
+        &self,
+        kind: &'static str,
+        is_error: bool,
+        detail: Option<String>,
+        remedy: &str,
+    ) {
+        let Store { id, name, .. } = &*self.store;
+        let problem = detail.map(|detail| Problem {
             is_error,
-            kind,
-            subject,
+            kind: kind.to_owned(),
+            subject: Subject {
+                id: *id,
+                name: name.clone(),
+            },
             peers: Vec::new(),
             detail,
-            remedy,
+            remedy: remedy.to_owned(),
         });
+        let Log { group, table } = &self.log;
+        table.show(&group.shared(), (kind, *id), problem);
     }
-}
-
-#[test]
-fn the_id_is_pinned() {
-    crate::util::pinned::bytes("a topic's id", [group_id("orders").as_bytes()]);
 }

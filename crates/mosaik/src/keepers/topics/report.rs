@@ -1,11 +1,41 @@
 //! Describes a topic's state for reports.
 
-use crate::{
-    topics::state::{Consumers, State},
-    util::inspection::report::{ConsumerGroupReport, TopicReport},
+use {
+    super::store::{Store, wall_clock},
+    crate::{
+        groups::Shared,
+        topics::state::{Consumers, State},
+        util::inspection::{
+            node,
+            report::{ConsumerGroupReport, TopicReport},
+        },
+    },
+    mosaik_primitives::Digest,
 };
 
-pub(super) fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
+/// Returns a group's voters as a topic's holders would list them. Locks the group's status.
+pub(super) fn voters(group: &Shared) -> Vec<(Digest, u64)> {
+    let status = group.status.lock();
+    let voters = status.voters();
+    voters
+        .map(|voter| (node(&voter.peer), voter.incarnation))
+        .collect()
+}
+
+pub(super) fn of_store(store: &Store, voters: &[(Digest, u64)], local: Digest) -> TopicReport {
+    let state = store.state.read();
+    let has_items = state.exists && state.file_from(0).is_some();
+    let others = voters
+        .iter()
+        .filter(|voter| voter.0 != local && has_items && !state.holders.contains(voter));
+    let own = (!store.is_complete()).then_some(local);
+    TopicReport {
+        incomplete: others.map(|(id, _)| *id).chain(own).collect(),
+        ..of_topic(&state, &store.name, wall_clock())
+    }
+}
+
+fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
     TopicReport {
         name: name.to_owned(),
         exists: state.exists,

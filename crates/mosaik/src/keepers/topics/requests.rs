@@ -1,7 +1,9 @@
 //! Answers the requests to a topic that `admission` has let through.
 
 use {
-    super::{TopicServer, grants, machine::wall_clock, reading::PAGE_BYTES, replica::Replica},
+    super::{
+        TopicServer, grants, log::Log, reading::PAGE_BYTES, replica::Replica, store::wall_clock,
+    },
     crate::{
         compat::topics::encode_end,
         peer::PeerInfo,
@@ -15,6 +17,7 @@ use {
     bytes::Bytes,
     futures::future::try_join_all,
     mosaik_state::cluster::grants::Need,
+    std::collections::BTreeMap,
 };
 
 /// Returns whether a client may send this operation at all. The servers commit the others by
@@ -104,7 +107,7 @@ impl TopicServer {
                     let keeper = &self.node.keeper;
                     keeper.audit(
                         client,
-                        format_args!("{action} the topic {:?}", replica.name),
+                        format_args!("{action} the topic {:?}", replica.store.name),
                     );
                 }
                 answer
@@ -126,7 +129,7 @@ impl TopicServer {
                 });
                 if !fits
                     || len as usize > PAGE_BYTES
-                    || !replica.group.bonds().contains_peer(client.id())
+                    || !replica.log.group.bonds().contains_peer(client.id())
                 {
                     return Err(Error::NotFound.into());
                 }
@@ -153,7 +156,7 @@ impl TopicServer {
         replica.check_memory(&operation)?;
         if let Operation::Configure(settings) = &operation {
             self.check_settings(settings)?;
-            if settings.rules.is_some() && root(&replica.name) != replica.name {
+            if settings.rules.is_some() && root(&replica.store.name) != replica.store.name {
                 return Err(
                     Error::invalid("dead letters have the access rules of their topic").into(),
                 );
@@ -182,7 +185,7 @@ impl TopicServer {
             let qualifier = if outcome.is_ok() { "" } else { "may have " };
             self.node.keeper.audit(
                 client,
-                format_args!("{qualifier}{action} the topic {:?}", replica.name),
+                format_args!("{qualifier}{action} the topic {:?}", replica.store.name),
             );
         }
         let end = replica.store.state.read().sessions.end_before(&turn);
@@ -196,10 +199,10 @@ impl TopicServer {
     /// limits can remove items. Before the first item, a publisher may set them too, in case a
     /// worker has created the topic.
     async fn may_limit(&self, replica: &Replica, client: &PeerInfo) -> bool {
-        let name = &replica.name;
+        let name = &replica.store.name;
         let is_fresh = root(name) == name && replica.store.state.read().is_fresh();
         let need = if is_fresh { Need::Write } else { Need::Manage };
-        self.node.keeper.allows(client, need, replica.group.id())
+        self.node.keeper.allows(client, need, &replica.store.id)
             && self.authorize(name, need, client).await.is_ok()
     }
 
@@ -218,7 +221,9 @@ impl TopicServer {
                 let state = replica.store.state.read();
                 (state.exists, state.settings.clone())
             };
-            let rules = self.authorize(&replica.name, Need::See, client).await?;
+            let rules = self
+                .authorize(&replica.store.name, Need::See, client)
+                .await?;
             if rules
                 .as_ref()
                 .zip(declared.rules.as_ref())
@@ -230,7 +235,7 @@ impl TopicServer {
             }
             // Ignore the declared limits unless the client may set them. A topic's creator always
             // may, except for a topic of dead letters.
-            if (exists || root(&replica.name) != replica.name)
+            if (exists || root(&replica.store.name) != replica.store.name)
                 && settings.or(&declared) != settings
                 && !self.may_limit(replica, client).await
             {
@@ -256,7 +261,7 @@ impl TopicServer {
                     format_args!(
                         "{} the topic {:?}",
                         grants::configured(&declared),
-                        replica.name
+                        replica.store.name
                     ),
                 );
             }
@@ -266,14 +271,18 @@ impl TopicServer {
     pub(super) async fn list(&self, client: &PeerInfo) -> Result<Answer, Refusal> {
         let mut replicas = self.all().await?;
         replicas.retain(|replica| {
-            self.node.keeper.exists(replica.group.id())
+            self.node.keeper.exists(&replica.store.id)
                 && self
                     .node
                     .keeper
-                    .allows(client, Need::See, replica.group.id())
+                    .allows(client, Need::See, &replica.store.id)
         });
+        let logs: BTreeMap<_, _> = replicas
+            .iter()
+            .map(|replica| (replica.store.log, &replica.log))
+            .collect();
+        try_join_all(logs.into_values().map(Log::refresh)).await?;
         let reports = replicas.iter().map(async |replica| {
-            replica.refresh().await?;
             match self.require(replica, Need::See, client).await {
                 Ok(()) => Ok(Vec::from_iter(
                     Some(replica.report()).filter(|report| report.exists),

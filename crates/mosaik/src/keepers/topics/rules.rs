@@ -86,10 +86,23 @@ impl TopicServer {
         need: Need,
         client: &PeerInfo,
     ) -> Result<Option<Rules>, Refusal> {
-        let owner = self.find(root(topic)).await?.ok_or(Error::NotFound)?;
-        owner.follow().await?;
+        let owner = match self.get(root(topic)) {
+            Some(owner) => owner,
+            None => self.find(root(topic)).await?.ok_or(Error::NotFound)?,
+        };
+        self.authorize_by(&owner, need, client).await
+    }
+
+    /// Like [`Self::authorize`], by the topic that has the rules.
+    async fn authorize_by(
+        &self,
+        owner: &Replica,
+        need: Need,
+        client: &PeerInfo,
+    ) -> Result<Option<Rules>, Refusal> {
+        owner.log.follow().await?;
         let rules = owner.store.state.read().settings.rules.clone();
-        if let Some(rules) = &rules
+        if let Some(rules) = rules.as_ref().filter(|rules| rules.all().next().is_some())
             && let Err(refusal) = Box::pin(self.check_rules(rules, need, client)).await
         {
             // Admit keepers regardless. They have the files anyway, and can then replace rules that
@@ -161,8 +174,13 @@ impl TopicServer {
         need: Need,
         client: &PeerInfo,
     ) -> Result<(), Refusal> {
-        replica.follow().await?;
-        let rules = self.authorize(&replica.name, need, client).await?;
+        let name = &replica.store.name;
+        let rules = if root(name) == name {
+            self.authorize_by(replica, need, client).await?
+        } else {
+            replica.log.follow().await?;
+            Box::pin(self.authorize(name, need, client)).await?
+        };
         rules.map(drop).ok_or(Error::NotFound.into())
     }
 }

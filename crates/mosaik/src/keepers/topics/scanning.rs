@@ -80,7 +80,10 @@ impl Replica {
             if is_at_end && !records.is_empty() {
                 break;
             }
-            if is_at_end && timeout_at(deadline, changed.changed()).await.is_ok() {
+            if is_at_end
+                && !self.store.has_ended()
+                && timeout_at(deadline, changed.changed()).await.is_ok()
+            {
                 continue;
             }
             if is_at_end {

@@ -6,7 +6,7 @@ use {
         groups::{GroupMember, GroupStatus, Overview, Role, Standing, Stored},
         util::{
             GroupId, NetworkId, PeerId,
-            inspection::report::{GroupReport, LocksReport, Problem, QueueReport},
+            inspection::report::{GroupReport, LocksReport, Problem, QueueReport, Subject},
         },
     },
     core::time::Duration,
@@ -105,6 +105,9 @@ pub struct GroupOverview {
     /// The group's name, if the program has joined it.
     #[serde(default)]
     pub name: String,
+    /// The topics that the group holds, if it is a shared log.
+    #[serde(default)]
+    pub topics: Vec<Subject>,
 }
 
 /// See [`Stall`](crate::groups::Stall).
@@ -215,6 +218,7 @@ impl GroupOverview {
             queue: None,
             locks: None,
             name: String::new(),
+            topics: Vec::new(),
         }
     }
 

@@ -23,10 +23,7 @@ use {
         },
         primitives::Datum,
         transport::tasks::Tasks,
-        util::{
-            GroupId, NetworkId, PeerId,
-            inspection::{node, problem_kind},
-        },
+        util::{GroupId, NetworkId, PeerId, inspection::problem_kind},
     },
     core::{future::Future, pin::pin, time::Duration},
     mosaik_primitives::Digest,
@@ -176,9 +173,14 @@ impl Control {
 
     /// Returns the joined groups, and whether one of them reports a stalled disk.
     fn shown(&self, joined: &[Overview]) -> (BTreeMap<GroupId, GroupOverview>, bool) {
-        let shown = joined
-            .iter()
-            .map(|group| GroupOverview::joined(group, &self.local));
+        let shown = joined.iter().map(|group| {
+            let log = group.shared.shared_log();
+            let topics = log.into_iter().flat_map(|log| log.summaries(&group.shared));
+            GroupOverview {
+                topics: topics.map(|topic| topic.subject).collect(),
+                ..GroupOverview::joined(group, &self.local)
+            }
+        });
         let groups: BTreeMap<_, _> = shown.map(|group| (group.id, group)).collect();
         let mut problems = groups.values().flat_map(|group| &group.problems);
         let is_stalled = problems.any(|problem| problem.kind == problem_kind::STALLED_DISK);
@@ -329,15 +331,10 @@ impl Control {
                 "this server is still opening its topics; wait until it is ready",
             ));
         }
-        let mut topics = self
-            .groups
-            .overview()
-            .into_iter()
-            .filter_map(|group| group.shared.topic());
-        match topics.find(|it| it.bytes > 0 && it.incomplete.contains(&node(&self.local))) {
+        let mut groups = self.groups.overview().into_iter();
+        match groups.find_map(|group| group.shared.topics.get()?.incomplete(false)) {
             Some(topic) => Err(Refused::new(format!(
-                "this node may lack items of the topic {:?}; wait until it is ready, or see `mosaik inspect`. To back it up as it is, stop it and pass --allow-missing-items",
-                topic.name
+                "this node may lack items of the topic {topic:?}; wait until it is ready, or see `mosaik inspect`. To back it up as it is, stop it and pass --allow-missing-items"
             ))),
             None => Ok(()),
         }

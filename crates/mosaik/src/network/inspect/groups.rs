@@ -32,13 +32,6 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         let subject = group.config.subject();
         let [key_type, value_type] = group.config.types().clone();
         let mut described = GroupReport {
-            topic: group.shared.topic(),
-            access: group
-                .shared
-                .topic
-                .get()
-                .map(|topic| topic.describe_access())
-                .unwrap_or_default(),
             key_type,
             value_type,
             is_durable: group.config.durability() == Durability::Disk,
@@ -49,8 +42,7 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         {
             describe(&mut described);
         }
-        super::topics::diagnose(&mut described, &mut report.problems);
-        report.groups.push(described);
+        super::topics::report(&group, described, report);
         // The node's role has its own advice on missing keepers and on groups that do not form.
         let is_kept = group.shared.kept.is_some();
         let worst = diagnose(&overview, &subject, &status);
@@ -62,6 +54,11 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         }
         report.problems.extend(worst);
         report.problems.extend_from_slice(&status.problems);
+        let of_topics = group.shared.topics.get().map(|topics| topics.problems());
+        let of_topics = of_topics.into_iter().flatten();
+        report
+            .problems
+            .extend(of_topics.filter(|problem| !status.problems.contains(problem)));
         let origin = group.shared.origin.lock().clone();
         // A copy that is running has its own report and remedy.
         let origin = origin.filter(|_| {
@@ -77,6 +74,7 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
             forming(&group, discovery, &subject, report);
         }
     }
+    report.groups.sort_by_key(|group| group.group.id);
 }
 
 fn failing_writes(group: &Overview, subject: &Subject) -> Option<Problem> {

@@ -1,18 +1,43 @@
-//! Diagnoses a topic from its report. These problems do not make a server unready.
+//! Reports on topics, and diagnoses each from its report. These problems do not make a server unready.
 
 use {
     super::{
-        GroupReport, Problem,
+        GroupReport, Problem, Report,
         problems::{error, list, warning},
     },
-    crate::util::inspection::problem_kind,
+    crate::{groups::Overview, util::inspection::problem_kind},
     mosaik_state::compat::is_delayed_items,
 };
 
 const MAX_NAMED: usize = 8;
 const STALLED_AFTER_MS: u64 = 60_000;
 
-pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
+/// Adds a group to `report`. Each topic of a shared log gets an entry as if it had a group of its own.
+pub(super) fn report(group: &Overview, mut described: GroupReport, report: &mut Report) {
+    let (mut can_lose, mut is_replaced) = (described.can_lose, false);
+    for topic in group.shared.topic_summaries() {
+        let is_own = topic.subject.id == described.group.id;
+        let mut entry = GroupReport {
+            group: topic.subject,
+            kind: "topic".to_owned(),
+            topic: Some(topic.report),
+            access: topic.access,
+            ..described.clone()
+        };
+        if !is_own {
+            (entry.committed, entry.applied) = (topic.version, topic.version);
+        }
+        diagnose(&mut entry, &mut report.problems);
+        (can_lose, is_replaced) = (can_lose.min(entry.can_lose), is_own);
+        report.groups.push(entry);
+    }
+    if !is_replaced {
+        described.can_lose = can_lose;
+        report.groups.push(described);
+    }
+}
+
+fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     let (Some(topic), subject) = (&group.topic, &group.group) else {
         return;
     };
@@ -79,7 +104,7 @@ pub(super) fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
 #[test]
 fn stalled_groups_and_incomplete_copies_reach_the_problems_and_the_metrics() {
     use {
-        super::{ConsumerGroupReport, MemberReport, Report, TopicReport},
+        super::{ConsumerGroupReport, MemberReport, TopicReport},
         mosaik_primitives::Digest,
     };
     let nodes = [1, 2, 3].map(Digest::from_u8);

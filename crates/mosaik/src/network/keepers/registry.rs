@@ -56,6 +56,7 @@ fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
     let group = match &command {
         Command::Describe { group, .. }
         | Command::Sketch { object: group, .. }
+        | Command::Share { topic: group, .. }
         | Command::Redescribe { group, .. }
         | Command::Found(group, _)
         | Command::Record { group, .. }
@@ -65,6 +66,11 @@ fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
         Command::Touch(_) => {
             state.apply(command, now);
             return;
+        }
+        Command::Move { topics, .. } => {
+            let moved: Vec<_> = topics.iter().map(|(topic, _)| *topic).collect();
+            state.apply(command, now);
+            return changes.note(moved);
         }
         _ => None,
     };
@@ -140,7 +146,7 @@ impl StateMachine for Registry {
     }
 }
 
-crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants);
+crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants, mosaik_state::cluster::logs::Logs);
 
 #[cfg(test)]
 mod tests {

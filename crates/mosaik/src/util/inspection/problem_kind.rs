@@ -515,6 +515,12 @@ kinds! {
             remedy: "Remove the cause that the message names. Until then, they count as \
                 unacknowledged.",
         }
+        UNFINISHED_MOVE = "unfinished move" {
+            severity: "error",
+            meaning: "A topic takes no requests, because it cannot finish its move to the shared log.",
+            remedy: "Start or reconnect the servers, and check their disks. The move continues by \
+                itself.",
+        }
         FAILING_DISK = "failing disk" {
             severity: "warning",
             meaning: "A topic's files cannot be sealed or removed.",

@@ -4,6 +4,7 @@ mod access;
 mod features;
 mod files;
 mod handles;
+mod logs;
 mod many;
 
 use {

@@ -8,7 +8,9 @@ use {
     },
     core::{fmt, str::FromStr, sync::atomic::Ordering},
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Distrust, Epoch, Fate, Identity, Stamp, registry::Standing},
+    mosaik_state::cluster::{
+        Distrust, Epoch, Fate, Generation, Identity, Stamp, registry::Standing,
+    },
 };
 
 /// Identifies the servers that have formed one registry, as 16 hex digits. Recoveries and restores
@@ -165,6 +167,17 @@ impl Keeper {
         expected: Option<Stamp>,
         is_handshake: bool,
     ) -> Result<Option<Stamp>, Refusal> {
+        let copy = group.map(|group| (group, self.generation(group)));
+        self.stamp_copy(copy, expected, is_handshake)
+    }
+
+    /// Like [`Self::stamp`], for a copy that knows its generation.
+    pub(crate) fn stamp_copy(
+        &self,
+        copy: Option<(&GroupId, Generation)>,
+        expected: Option<Stamp>,
+        is_handshake: bool,
+    ) -> Result<Option<Stamp>, Refusal> {
         let Some(identity) = self.serving()? else {
             return if expected.is_some() {
                 Err(Distrust::Unidentified.into())
@@ -175,11 +188,11 @@ impl Keeper {
         if expected.is_none() {
             self.check_oldest()?;
         }
-        let mut own = identity.stamp(group.map(|group| self.copies.generation(group)));
+        let mut own = identity.stamp(copy.map(|(_, generation)| generation));
         if let Some(expected) = &expected {
             own.meets(expected, is_handshake)?;
         }
-        if let Some((group, generation)) = group.zip(own.generation) {
+        if let Some((group, generation)) = copy {
             let state = self.state.borrow();
             if state.fate(group, generation) == Fate::Dropped {
                 return Err(Refusal::temporary("the object is being dropped"));

@@ -23,8 +23,8 @@ impl Keeper {
         self.list(command, &group, &description, limit).await
     }
 
-    /// Like [`Self::describe`], for a worker's topic or a reader's collection. From the second
-    /// level, the object is tentative.
+    /// Like [`Self::describe`], for a reader's collection. From the second level, the collection
+    /// is tentative.
     pub(crate) async fn describe_tentatively(
         &self,
         group: GroupId,
@@ -39,10 +39,32 @@ impl Keeper {
             description: description.clone(),
             limit,
         };
-        let listed = self.list(command, &group, &description, limit).await;
+        self.list(command, &group, &description, limit).await
+    }
+
+    /// Like [`Self::describe`], for a topic. From the second level, the topic goes into the shared
+    /// `log`, and holds no slot if it `is_tentative`.
+    pub(crate) async fn describe_topic(
+        &self,
+        (topic, log): (GroupId, GroupId),
+        description: Vec<u8>,
+        limit: u32,
+        is_tentative: bool,
+    ) -> Result<(), Refusal> {
+        if self.level() < Level::SECOND {
+            return self.describe(topic, description, limit).await;
+        }
+        let command = Command::Share {
+            topic,
+            description: description.clone(),
+            limit,
+            is_tentative,
+            log,
+        };
+        let listed = self.list(command, &topic, &description, limit).await;
         listed.map_err(|refusal| {
-            let reached = self.state.borrow().reached_tentative_limit(&group, &description, limit);
-            reached.map_or(refusal, |max| {
+            let reached = self.state.borrow().reached_tentative_limit(&topic, &description, limit);
+            reached.filter(|_| is_tentative).map_or(refusal, |max| {
                 Refusal::rejected(
                     format!("the limit of {max} topics that only workers have opened is reached"),
                     "Check the topic's name, publish to it first, or remove unused topics with `mosaik drop`.",

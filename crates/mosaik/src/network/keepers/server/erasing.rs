@@ -13,7 +13,8 @@ use {
             keeping::HostingMode,
             sweep::{Scope, Sweep},
         },
-        util::{GroupId, inspection::problem_kind},
+        network::keepers::copies::Note,
+        util::{GroupId, inspection::problem_kind, remove_directory},
     },
     core::time::Duration,
     futures::{StreamExt, future::join_all, stream},
@@ -31,14 +32,14 @@ use {
 };
 
 /// How long one group may take to save its state.
-const COMPACT_TIMEOUT: Duration = Duration::from_mins(2);
+pub(super) const COMPACT_TIMEOUT: Duration = Duration::from_mins(2);
 const CONCURRENT: usize = 8;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long a starting server postpones a purge while it copies its objects.
 const MAX_COPYING: Duration = Duration::from_mins(10);
 const MAX_SET_ASIDE: usize = 16;
 
-fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
+fn remove_group(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
     if store.load(group).map_err(io::Error::other)?.is_some() {
         match store
             .clone()
@@ -50,12 +51,25 @@ fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
             Err(error) => return Err(io::Error::other(error)),
         }
     }
+    Ok(())
+}
+
+fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
+    remove_group(store, group)?;
     let topics = store.directory().join(segments::DIRECTORY);
-    match fs::remove_dir_all(topics.join(group.to_string())) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Ok(()) if cfg!(unix) => fs::File::open(topics)?.sync_all(),
-        removed => removed,
-    }
+    remove_directory(&topics.join(group.to_string()))
+}
+
+/// Returns the note that a copy of the object needs. A shared log knows its topics' generations, but
+/// the files of a moved topic are erased by their note.
+fn wanted_note(state: &State, cluster: u64, object: &GroupId) -> Option<Note> {
+    let has_note = state
+        .logs
+        .homes
+        .get(object)
+        .is_none_or(|home| home.is_moved);
+    let listed = state.directory.objects.get(object).filter(|_| has_note)?;
+    Some((cluster, listed.generation))
 }
 
 /// Returns the copies of the store that are in a data directory.
@@ -143,13 +157,17 @@ impl Keeper {
         let (_lifecycle, mut new) = (self.lifecycle.lock().await, BTreeMap::new());
         for id in ids {
             let state = self.state.borrow();
-            let wanted = state
-                .directory
-                .objects
-                .get(id)
-                .map(|object| (own.cluster, object.generation));
+            let wanted = wanted_note(&state, own.cluster, id);
+            // A topic in a shared log has no note, but may have a namesake's tombstone.
+            let has_copy =
+                self.copies.stored.lock().contains(id) || self.node.groups.has_joined(id);
+            let is_shared = state.group_of(id) != *id;
             match self.copies.note(id) {
-                _ if state.fate(id, self.copies.generation(id)) == Fate::Dropped => {
+                None if is_shared && !has_copy && wanted.is_none() => {}
+                _ if state.fate(id, self.copies.generation(id)) == Fate::Dropped
+                    && (has_copy || !is_shared)
+                    || state.logs.is_moved(id) && has_copy =>
+                {
                     return Ok(false);
                 }
                 None => new.extend(wanted.map(|note| (*id, note))),
@@ -176,7 +194,7 @@ impl Keeper {
             !group.shared.is_dropped()
                 && group.shared.is_keeper()
                 && (group.config.naming.is_internal
-                    || group.shared.topic.get().is_some()
+                    || group.shared.topics.get().is_some()
                     || group.shared.has_history())
         };
         let mut held = self.copies.stored.lock().clone();
@@ -189,6 +207,20 @@ impl Keeper {
         );
         held.retain(|id| state.fate(id, self.copies.generation(id)) == Fate::Dropped);
         held
+    }
+
+    /// Returns the topics whose own groups this node still has, although its shared log has taken
+    /// them over.
+    fn moved(&self, state: &State, joined: &[Overview]) -> BTreeSet<GroupId> {
+        let mut own = self.copies.stored.lock().clone();
+        let running = joined.iter().filter(|group| !group.shared.is_dropped());
+        own.extend(running.map(|group| group.config.group_id()));
+        let logs: Vec<_> = joined
+            .iter()
+            .filter_map(|group| group.shared.shared_log())
+            .collect();
+        own.retain(|id| state.logs.is_moved(id) && logs.iter().any(|log| log.has_taken_over(id)));
+        own
     }
 
     /// Returns whether all dropped objects are gone.
@@ -219,11 +251,9 @@ impl Keeper {
                     && (self.copies.stored.lock().contains(id)
                         || joined.iter().any(|group| group.config.group_id() == id))
             });
-            state
-                .directory
-                .objects
-                .iter()
-                .map(|(id, object)| (*id, (own.cluster, object.generation)))
+            let listed = state.directory.objects.keys();
+            listed
+                .filter_map(|id| Some((*id, wanted_note(&state, own.cluster, id)?)))
                 .chain(unknown)
                 .collect()
         };
@@ -235,28 +265,35 @@ impl Keeper {
                 notes.insert(id, (own.cluster, self.copies.generation(&id)));
             }
         }
+        let mut moved = self.moved(&self.state.borrow(), &joined);
+        let is_deferred =
+            is_deferred || no_backup.is_none() && !core::mem::take(&mut moved).is_empty();
         let ending: Vec<_> = joined
             .into_iter()
-            .filter(|group| dropped.contains(group.config.group_id()))
+            .filter(|group| {
+                [&dropped, &moved]
+                    .iter()
+                    .any(|ids| ids.contains(group.config.group_id()))
+            })
             .collect();
         let is_unwritten = |group: &&Overview| {
-            group.shared.status.lock().last.is_zero()
+            dropped.contains(group.config.group_id())
+                && group.shared.status.lock().last.is_zero()
                 && !self.copies.stored.lock().contains(group.config.group_id())
         };
         let had_values = ending.iter().filter(is_unwritten).count() < dropped.len();
-        if dropped.is_empty() && notes == self.copies.notes.lock().groups {
+        if dropped.is_empty() && moved.is_empty() && notes == self.copies.notes.lock().groups {
             return Ok(!is_deferred);
         }
         join_all(ending.iter().map(Overview::erase)).await;
         let erased = groups
             .with_store(move |store| {
-                for topic in ending.iter().filter_map(|group| group.shared.topic.get()) {
-                    topic.close_files();
+                for topics in ending.iter().filter_map(|group| group.shared.topics.get()) {
+                    topics.close_files();
                 }
-                dropped
-                    .iter()
-                    .try_for_each(|id| remove(store, *id))
-                    .map(|()| dropped)
+                moved.iter().try_for_each(|id| remove_group(store, *id))?;
+                dropped.iter().try_for_each(|id| remove(store, *id))?;
+                Ok(&dropped | &moved)
             })
             .await?;
         self.copies.stored.lock().retain(|id| !erased.contains(id));
@@ -279,10 +316,11 @@ impl Keeper {
         // Skip programs' own state machines, which may be unable to save their state. Saving a machine
         // can pause it, so a backup does not.
         groups.retain(|group| {
-            group.shared.topic.get().is_some()
+            group.shared.topics.get().is_some()
                 || matches!(group.config.hosting_mode, HostingMode::Described(_))
                 || is_purge && self.state.borrow().is_machine(group.config.group_id())
         });
+        groups.retain(|group| !self.state.borrow().logs.is_moved(group.config.group_id()));
         let shed = stream::iter(groups).map(|group| async move {
             let label = group.config.subject().label();
             let is_current = group.catch_up().await;
@@ -305,9 +343,9 @@ impl Keeper {
                 .with_store(move |_| {
                     group
                         .shared
-                        .topic
+                        .topics
                         .get()
-                        .map_or(Ok(()), |topic| topic.sweep_files())
+                        .map_or(Ok(()), |topics| topics.sweep_files())
                 })
                 .await
         });
@@ -325,7 +363,7 @@ impl Keeper {
     }
 
     /// Returns an object that this server has stored, but not opened, as while it starts. Its
-    /// description begins with `prefix`.
+    /// description begins with `prefix`, or it is a shared log.
     pub(crate) fn unopened(&self, prefix: &[u8]) -> Option<GroupId> {
         self.host()?;
         let stored = self.copies.stored.lock().clone();
@@ -337,7 +375,8 @@ impl Keeper {
                 .descriptions
                 .get(id)
                 .is_some_and(has_prefix);
-            is_wanted && self.is_listed(id) && !self.node.groups.has_joined(id)
+            let is_log = self.state.borrow().logs.all.contains_key(id);
+            (is_wanted && self.is_listed(id) || is_log) && !self.node.groups.has_joined(id)
         })
     }
 
@@ -347,12 +386,12 @@ impl Keeper {
         let (groups, mut is_supplied) = (&self.node.groups, false);
         let mut behind = BTreeSet::new();
         if self.host().is_some() {
-            behind.extend(self.state.borrow().descriptions.keys().copied());
+            let state = self.state.borrow();
+            behind.extend(state.descriptions.keys().map(|id| state.group_of(id)));
+            behind.extend(state.logs.all.keys());
         }
         for Overview { config, shared, .. } in kept(groups) {
-            let is_complete = shared
-                .topic()
-                .is_none_or(|topic| !topic.incomplete.contains(&self.id));
+            let is_complete = shared.incomplete_topic().is_none();
             let is_sound = shared.status.lock().obstacle().is_none();
             let leadership = shared.leadership.borrow();
             if leadership.online && is_complete {
@@ -380,13 +419,10 @@ impl Keeper {
         }
     }
 
-    fn owes_purge(&self) -> bool {
-        let directory = &self.state.borrow().directory;
-        directory
-            .erased
-            .get(&self.id)
-            .map_or(0, |erased| erased.upto)
-            < directory.purge_upto
+    /// Returns the registry's index up to which this server has erased.
+    pub(super) fn erased_upto(&self) -> u64 {
+        let erased = &self.state.borrow().directory.erased;
+        erased.get(&self.id).map_or(0, |erased| erased.upto)
     }
 
     pub(super) async fn follow_erasures(&self) {
@@ -396,21 +432,16 @@ impl Keeper {
         }
         // Even a blank server must run the earlier purges, because it may copy from one that has
         // not finished them.
-        if self.owes_purge() {
+        let purge_upto = self.state.borrow().directory.purge_upto;
+        if self.erased_upto() < purge_upto || !self.logs_to_erase().is_empty() {
             self.await_copies().await;
         }
         loop {
-            let (done, erase_upto, purge_upto) = {
+            let (erase_upto, purge_upto) = {
                 let directory = &state.borrow_and_update().directory;
-                (
-                    directory
-                        .erased
-                        .get(&self.id)
-                        .map_or(0, |erased| erased.upto),
-                    directory.erase_upto,
-                    directory.purge_upto,
-                )
+                (directory.erase_upto, directory.purge_upto)
             };
+            let done = self.erased_upto();
             if self.is_caught_up() && (done < erase_upto || self.copies.notes.lock().needs_scrub) {
                 let started = Instant::now();
                 let failure = self
@@ -446,11 +477,10 @@ impl Keeper {
     ) -> io::Result<()> {
         // Report a failure only at the end, so that one group cannot keep the others from being
         // purged.
-        let shed = if is_purge {
-            self.shed(true).await
-        } else {
-            Ok(())
-        };
+        let mut shed = self.erase_from_logs().await;
+        if is_purge {
+            shed = shed.and(self.shed(true).await);
+        }
         if !self.reconcile().await? {
             return Ok(());
         }

@@ -175,9 +175,10 @@ impl Keeper {
         }
     }
 
-    /// Returns whether `group` has been founded or adopted.
+    /// Returns whether `group` has been founded or adopted, or is a topic in a shared log.
     pub(crate) fn exists(&self, group: &GroupId) -> bool {
-        self.state.borrow().origins.contains_key(group)
+        let state = self.state.borrow();
+        state.origins.contains_key(group) || state.logs.homes.contains_key(group)
     }
 
     /// Resolves with the cause when the registry has stopped on this node, which only a restart
@@ -354,8 +355,9 @@ impl Keeper {
                     && self.location_forbids_founding().is_none(),
             );
         }
-        match self.state.borrow().origins.get(group) {
-            _ if keepers.is_empty() => Founding::Forbidden,
+        let state = self.state.borrow();
+        match state.origins.get(group) {
+            _ if keepers.is_empty() || state.logs.is_moved(group) => Founding::Forbidden,
             Some(Some(genesis)) => Founding::Recorded(genesis.clone().into()),
             Some(None) => Founding::Adopted,
             None => open_if(!matches!(self.role, Role::Adopting { .. })),
@@ -405,7 +407,7 @@ impl Keeper {
             }
         }
         let (state, mut existing, mut commands) = (self.state.borrow(), Vec::new(), Vec::new());
-        origins.retain(|id, _| !state.origins.contains_key(id));
+        origins.retain(|id, _| !state.origins.contains_key(id) && state.group_of(id) == *id);
         for (group, genesis) in origins {
             let generation = self.copies.generation(&group);
             match genesis {

@@ -5,7 +5,7 @@
 //! | the checks that admission calls | `cluster` (stamps), `grants`, `objects` (names) |
 //! | the keepers' function | `requests`, `describing`, `orders`, `operator`, `level` |
 //! | repairs under `server:N` | `survey`, `planning`, `plan`, `readiness` |
-//! | background tasks | `keeper`, `machines`, `erasing`, `noting`, `recoveries`, `conflicts`, `spreading` |
+//! | background tasks | `keeper`, `machines`, `erasing`, `logs`, `noting`, `recoveries`, `conflicts`, `spreading` |
 //! | reports | `problems`, `offsite` |
 
 mod cluster;
@@ -15,6 +15,7 @@ mod erasing;
 mod grants;
 mod keeper;
 mod level;
+mod logs;
 mod machines;
 mod noting;
 mod objects;

@@ -70,7 +70,8 @@ impl Keeper {
                 }
                 _ => Intent::Read,
             },
-            admits_any: object.map_or(is_adopted, |object| object.needs_tombstone),
+            admits_any: object.map_or(is_adopted, |object| object.needs_tombstone)
+                && member.shared.shared_log().is_none(),
             refuses_merges: is_closed && state.is_upgraded()
                 || directory.tombstones.contains(group),
             keepers_revision: super::level::revision_for(state.level),
@@ -157,7 +158,16 @@ impl Keeper {
     ) -> Vec<(GroupId, Vec<u8>)> {
         let state = self.state.borrow();
         let closed = scope.of(&state.descriptions).filter(|(id, bytes)| {
-            !is_open(id, bytes) && state.fate(id, self.copies.generation(id)) == Fate::Listed
+            // A moved topic's own group stays until this server's shared log has the topic, because
+            // a recovery could lose the move.
+            let has_group = state
+                .logs
+                .homes
+                .get(*id)
+                .is_none_or(|home| home.is_moved && self.copies.stored.lock().contains(*id));
+            has_group
+                && !is_open(id, bytes)
+                && state.fate(id, self.copies.generation(id)) == Fate::Listed
         });
         closed.map(|(id, bytes)| (*id, bytes.clone())).collect()
     }
@@ -181,6 +191,19 @@ impl Keeper {
                 return;
             }
         }
+    }
+
+    /// Returns the generation of this node's copy of `group`.
+    pub(crate) fn generation(&self, group: &GroupId) -> Generation {
+        self.copies.generation(group)
+    }
+
+    /// Returns whether this node's copy of `group` is about to be erased, because its object has
+    /// been dropped or has moved to a shared log.
+    pub(super) fn is_obsolete(&self, group: &GroupId) -> bool {
+        let state = self.state.borrow();
+        state.fate(group, self.copies.generation(group)) == Fate::Dropped
+            || state.logs.is_moved(group)
     }
 
     /// Returns whether this node's copy of `group` is of the generation that the registry lists.

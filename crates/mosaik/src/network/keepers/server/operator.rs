@@ -63,11 +63,9 @@ impl Keeper {
             state.origins.keys().map(|id| unopened(*id, true)).collect();
         for Overview { config, shared, .. } in open {
             let exists = shared.has_history() || groups.contains_key(config.group_id());
-            let has_items = shared
-                .topic()
-                .is_none_or(|topic| topic.incomplete.is_empty());
+            let topics = shared.topic_summaries();
             let status = shared.status.lock();
-            let is_settled = has_items
+            let is_settled = status.leader.is_some()
                 && status.is_membership_committed
                 && !status.is_joint
                 && status.lost_voters.is_empty()
@@ -85,9 +83,22 @@ impl Keeper {
                 kind: Some(kind.to_owned()),
                 exists,
                 has_leader,
-                is_settled: is_settled && has_leader,
+                is_settled: is_settled
+                    && topics
+                        .iter()
+                        .all(|topic| topic.report.incomplete.is_empty()),
             };
             groups.insert(*config.group_id(), group);
+            groups.extend(topics.into_iter().map(|topic| {
+                let row = KeptGroup {
+                    group: topic.subject,
+                    kind: Some("topic".to_owned()),
+                    exists,
+                    has_leader,
+                    is_settled: is_settled && topic.report.incomplete.is_empty(),
+                };
+                (row.group.id, row)
+            }));
         }
         // List the groups of nodes without a role too, because ending an adoption now would leave
         // them behind.

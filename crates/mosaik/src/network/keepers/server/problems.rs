@@ -397,6 +397,15 @@ impl Keeper {
         ))
     }
 
+    /// Returns whether exactly the listed servers vote in `group`, and all are connected.
+    pub(crate) fn is_steady(&self, group: &Overview) -> bool {
+        let (listed, live) = (self.keepers(), self.live_voters(group));
+        let status = group.shared.status.lock();
+        status.is_membership_committed
+            && status.voters().count() == listed.len()
+            && listed.iter().all(|server| live.contains(server))
+    }
+
     /// Returns the voters that are this node or connected to it.
     pub(super) fn live_voters(&self, group: &Overview) -> Vec<Digest> {
         let status = group.shared.status.lock().clone();

@@ -17,7 +17,7 @@ use {
     },
     core::{convert::Infallible, time::Duration},
     mosaik_primitives::ShortFmtExt,
-    mosaik_state::cluster::{Fate, registry::Standing},
+    mosaik_state::cluster::registry::Standing,
     parking_lot::Mutex,
     std::collections::BTreeMap,
     tokio::time::Instant,
@@ -210,9 +210,12 @@ impl Keeper {
     /// a machine, which no client can create.
     pub(super) fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
         let changed_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
-        state.directory.objects.get(group).is_some_and(|object| {
-            object.created_at > self.started_at.max(changed_at)
-                && wall_clock() < object.created_at + FOUNDING_MS
+        let object = state.directory.objects.get(group);
+        let created_at = object.map(|object| object.created_at);
+        let created_at = created_at.or_else(|| Some(state.logs.all.get(group)?.created_at));
+        created_at.is_some_and(|created_at| {
+            created_at > self.started_at.max(changed_at)
+                && wall_clock() < created_at + FOUNDING_MS
                 && !state.is_machine(group)
         })
     }
@@ -262,7 +265,7 @@ impl Keeper {
         if !group.shared.is_keeper()
             || !group.shared.has_history() && !self.exists(id)
             || group.shared.is_dropped()
-            || self.state.borrow().fate(id, self.copies.generation(id)) == Fate::Dropped
+            || self.is_obsolete(id)
         {
             return Vec::new();
         }
@@ -273,7 +276,6 @@ impl Keeper {
         let is_due = !self.is_new(&self.state.borrow(), id);
         let is_online = group.shared.leadership.borrow().online;
         let is_online = is_online || group.shared.is_changing_leader();
-        let topic = group.shared.topic();
         let errors = status
             .problems
             .into_iter()
@@ -282,34 +284,36 @@ impl Keeper {
             .halted
             .map(|halted| halted.to_string())
             .or(status.stall.map(|stall| stall.to_string()));
+        let has_topics = group.shared.topics.get().is_some();
+        let place = |name: &str| match group.shared.shared_log() {
+            Some(_) if name == group.config.subject().name => {
+                format!("group {} (a shared log of topics): ", id.short())
+            }
+            _ if has_topics => format!("group {} (topic {name:?}): ", id.short()),
+            _ => format!("group {}: ", id.short()),
+        };
+        let of_group = |why: String| (place(&group.config.subject().name), why);
         let mut causes: Vec<_> = stopped
             .into_iter()
-            .chain(errors.map(|problem| problem.detail))
+            .map(of_group)
+            .chain(errors.map(|problem| (place(&problem.subject.name), problem.detail)))
             .collect();
         // The planner's reports show whether the right servers vote.
         let must_vote = !group.is_observer && !self.is_automatic();
         if is_due && !is_online && self.is_automatic() {
-            causes.push("this node has no up-to-date copy yet".to_owned());
+            causes.push(of_group("this node has no up-to-date copy yet".to_owned()));
         } else if is_due && (!is_online || must_vote && !self.live_voters(group).contains(&self.id))
         {
-            causes.push("this node is not an up-to-date voter yet".to_owned());
+            causes.push(of_group(
+                "this node is not an up-to-date voter yet".to_owned(),
+            ));
         }
-        if is_due
-            && topic
-                .as_ref()
-                .is_some_and(|topic| topic.incomplete.contains(&self.id))
-        {
-            causes.push("this node does not have all items of the topic yet".to_owned());
+        if is_due && let Some(topic) = group.shared.incomplete_topic() {
+            let why = "this node does not have all items of the topic yet";
+            causes.push((place(&topic), why.to_owned()));
         }
-        causes.extend(
-            self.check_recovered(group)
-                .err()
-                .map(|refusal| refusal.to_string()),
-        );
-        let place = || match &topic {
-            Some(topic) => format!("group {} (topic {:?}): ", id.short(), topic.name),
-            None => format!("group {}: ", id.short()),
-        };
-        causes.into_iter().map(|why| (place(), why)).collect()
+        let recovered = self.check_recovered(group);
+        causes.extend(recovered.err().map(|refusal| of_group(refusal.to_string())));
+        causes
     }
 }

@@ -220,15 +220,6 @@ impl Spreader {
         Some(answers.ok()?.into_iter().collect())
     }
 
-    /// Returns whether exactly the listed servers vote in `group`, and all are connected.
-    fn is_steady(&self, group: &Overview) -> bool {
-        let (listed, live) = (self.keeper.keepers(), self.keeper.live_voters(group));
-        let status = group.shared.status.lock();
-        status.is_membership_committed
-            && status.voters().count() == listed.len()
-            && listed.iter().all(|server| live.contains(server))
-    }
-
     async fn plan(&self, round: usize) -> Option<Vec<Handover<PeerId>>> {
         self.measure();
         // The groups take turns, so that those which cannot move do not hide the others.
@@ -245,7 +236,10 @@ impl Spreader {
         if decide(&self.report(&nothing), &others, &ids(&offer)).is_empty() {
             return None;
         }
-        offer.retain(|id, _| self.group(*id).is_some_and(|group| self.is_steady(&group)));
+        offer.retain(|id, _| {
+            self.group(*id)
+                .is_some_and(|group| self.keeper.is_steady(&group))
+        });
         let others = self.ask(&offer).await?;
         Some(decide(&self.report(&offer), &others, &ids(&offer)))
     }
@@ -265,7 +259,7 @@ impl Spreader {
         let leads = leadership.borrow().leader == Some(local);
         if !leads
             || keeper.is_paused()
-            || !self.is_steady(&group)
+            || !self.keeper.is_steady(&group)
             || !group.shared.with_leading(Leading::begin_handover)
         {
             return false;

@@ -12,7 +12,7 @@ use {
     },
     core::time::Duration,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Fate, planner::Report},
+    mosaik_state::cluster::planner::Report,
     std::collections::BTreeMap,
     tokio::time::sleep,
 };
@@ -94,11 +94,10 @@ impl Survey {
         let unrecovered = {
             let state = keeper.state.borrow();
             let lacks = |id: &&GroupId| {
-                self.groups
-                    .get(*id)
-                    .map_or(state.descriptions.contains_key(*id), |facts| {
-                        !facts.has_recovery
-                    })
+                self.groups.get(*id).map_or(
+                    state.descriptions.contains_key(*id) || state.logs.all.contains_key(*id),
+                    |facts| !facts.has_recovery,
+                )
             };
             state.directory.recoveries.keys().filter(lacks).count() as u32
         };
@@ -139,17 +138,17 @@ impl Survey {
 impl Keeper {
     fn facts(&self, group: &Overview, keepers: &[Digest], before: Option<&Facts>) -> Facts {
         let (id, shared) = (group.config.group_id(), &group.shared);
-        let (status, generation) = (shared.status.lock().clone(), self.copies.generation(id));
-        let (is_hosted, is_dropped, is_new, is_founding) = {
+        let status = shared.status.lock().clone();
+        let (is_hosted, is_new, is_founding) = {
             let state = self.state.borrow();
             (
-                state.descriptions.contains_key(id) && !state.is_machine(id),
-                state.fate(id, generation) == Fate::Dropped,
+                state.descriptions.contains_key(id) && !state.is_machine(id)
+                    || shared.shared_log().is_some(),
                 self.is_new(&state, id),
                 self.is_founding(&state, id),
             )
         };
-        if group.is_observer || is_dropped || shared.is_dropped() {
+        if group.is_observer || self.is_obsolete(id) || shared.is_dropped() {
             return Facts::default();
         }
         let has = |kind: &str| status.problems.iter().any(|problem| problem.kind == kind);
@@ -187,9 +186,7 @@ impl Keeper {
             let is_online =
                 is_online || is_changing && before.is_some_and(|before| before.is_copied);
             facts.is_passing = is_changing;
-            let has_items = shared
-                .topic()
-                .is_none_or(|topic| !topic.incomplete.contains(&self.id));
+            let has_items = shared.incomplete_topic().is_none();
             facts.lacks_items = !has_items && is_online && !is_founding;
             facts.is_copied = is_online && facts.has_recovery && has_items;
             let has_keepers = status.voters().count() == keepers.len()

@@ -1,0 +1,83 @@
+//! The commands of a log. They are stored and sent by position, so add variants only at the end.
+
+use {
+    crate::{
+        topics::state::{Entry, Import, Operation, Turn},
+        util::GroupId,
+    },
+    bytes::Bytes,
+    mosaik_state::cluster::Generation,
+    serde::{Deserialize, Serialize},
+};
+
+/// Identifies a topic in a log, and names the directory of its files. A topic that is dropped and
+/// created again gets another key, so that no late command reaches it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(in crate::keepers) enum Key {
+    /// The topic has, or has had, this group of its own.
+    Own(GroupId),
+    /// The topic was created in a shared log, with this generation.
+    Shared(Generation),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::keepers) struct Label {
+    pub(in crate::keepers) name: String,
+    pub(in crate::keepers) key: Key,
+    pub(in crate::keepers) generation: Generation,
+}
+
+/// The first three variants are those of [`Entry`], and are for a topic's own group. The others
+/// need the second feature level.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::keepers) enum Command {
+    Own(Operation),
+    Request(Turn, Operation),
+    Import(Import),
+    /// Makes a topic's own group ignore all further commands, so that a shared log can take over.
+    Close,
+    For(Key, Entry),
+    Change(Box<Change>),
+}
+
+/// A change to a shared log's table. `seen` is the position of the registry by which the proposer
+/// has decided.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::keepers) enum Change {
+    /// Adds a topic, unless the log has its name, or has removed a topic by a later registry.
+    ///
+    /// A moving topic's saved state, of `len` bytes, arrives in order over several commands. A new
+    /// topic has none.
+    Add {
+        label: Label,
+        seen: Generation,
+        len: u64,
+        at: u64,
+        part: Bytes,
+    },
+    /// Gives a topic the generation under which a recovered registry has listed it again.
+    Renew(Label, Generation),
+    /// Removes dropped topics, including those that are still arriving.
+    Remove {
+        labels: Vec<Label>,
+        seen: Generation,
+    },
+}
+
+impl From<Entry> for Command {
+    fn from(entry: Entry) -> Self {
+        match entry {
+            Entry::Own(operation) => Self::Own(operation),
+            Entry::Request(turn, operation) => Self::Request(turn, operation),
+            Entry::Import(step) => Self::Import(step),
+        }
+    }
+}
+
+impl From<Change> for Command {
+    fn from(change: Change) -> Self {
+        Self::Change(Box::new(change))
+    }
+}
+
+crate::util::pinned::shapes!("commands of shared logs": Command);

@@ -1,0 +1,199 @@
+//! The saved form of a log's table.
+//!
+//! An own group saves its topic's state, after the byte `CLOSED` if it is closed. A shared log saves
+//! the byte `SHARED` and records, each after its length as a little-endian `u64`: the [`Head`], and
+//! for each topic its label with its unwritten records, and then its state.
+
+use {
+    super::{
+        super::{
+            files::Part,
+            store::{Pending, Saved},
+        },
+        Label, Table,
+        table::Content,
+    },
+    crate::topics::state::State,
+    core::sync::atomic::Ordering,
+    mosaik_state::cluster::Generation,
+    serde::{Deserialize, Serialize, de::DeserializeOwned},
+    std::io::{self, Read, Write},
+};
+
+/// These differ from the first byte of every [`Saved`] state.
+const CLOSED: u8 = 0x80;
+const SHARED: u8 = 0x81;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Head {
+    horizon: Generation,
+    arriving: Vec<(Label, Vec<u8>)>,
+    topics: u64,
+}
+
+pub(super) enum Snapshot {
+    Own { topic: Pending, is_closed: bool },
+    Shared(Head, Vec<(Label, Pending)>),
+}
+
+fn write_record(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
+    out.write_all(&(bytes.len() as u64).to_le_bytes())?;
+    out.write_all(bytes)
+}
+
+fn write_value(out: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
+    write_record(
+        out,
+        &postcard::to_allocvec(value).map_err(io::Error::other)?,
+    )
+}
+
+fn read_record(from: &mut dyn Read) -> io::Result<Vec<u8>> {
+    let (mut len, mut bytes) = ([0; 8], Vec::new());
+    from.read_exact(&mut len)?;
+    let len = u64::from_le_bytes(len);
+    if from.take(len).read_to_end(&mut bytes)? as u64 != len {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(bytes)
+}
+
+fn read_value<T: DeserializeOwned>(from: &mut dyn Read) -> io::Result<T> {
+    postcard::from_bytes(&read_record(from)?).map_err(io::Error::other)
+}
+
+impl Snapshot {
+    /// Syncs the files too, because the snapshot replaces the log entries that were the items' only
+    /// durable copy.
+    pub(super) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        match self {
+            Self::Own { topic, is_closed } => {
+                let saved = topic.saved();
+                topic.store.files.sync()?;
+                if *is_closed {
+                    out.write_all(&[CLOSED])?;
+                }
+                saved.write(out)
+            }
+            Self::Shared(head, topics) => {
+                out.write_all(&[SHARED])?;
+                write_value(out, head)?;
+                let mut state = Vec::new();
+                for (label, topic) in topics {
+                    let saved = topic.saved();
+                    write_value(out, &(label, topic.store.files.sync_or_return(saved.end)?))?;
+                    state.clear();
+                    saved.write(&mut state)?;
+                    write_record(out, &state)?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Table {
+    pub(super) fn freeze(&self) -> Snapshot {
+        if let Some(store) = &self.own {
+            return Snapshot::Own {
+                topic: store.freeze(),
+                is_closed: store.is_closed.load(Ordering::Acquire),
+            };
+        }
+        let content = self.content.read();
+        let head = Head {
+            horizon: content.horizon,
+            arriving: content.arriving.values().cloned().collect(),
+            topics: content.topics.len() as u64,
+        };
+        let topics = content.topics.values();
+        let topics = topics.map(|store| (store.label.lock().clone(), store.freeze()));
+        Snapshot::Shared(head, topics.collect())
+    }
+
+    pub(super) fn clear(&self) {
+        match self.own {
+            Some(_) => self.replace_own(State::default(), false),
+            None => self.replace_shared(Head::default(), Vec::new()),
+        }
+    }
+
+    pub(in crate::keepers::topics) fn restore(&self, from: &mut dyn Read) -> io::Result<()> {
+        if self.own.is_some() {
+            let mut bytes = Vec::new();
+            from.read_to_end(&mut bytes)?;
+            let closed = bytes.strip_prefix(&[CLOSED]);
+            self.replace_own(Saved::read(closed.unwrap_or(&bytes))?, closed.is_some());
+            return Ok(());
+        }
+        let mut format = [0];
+        from.read_exact(&mut format)?;
+        if format != [SHARED] {
+            return Err(io::Error::other(
+                "the shared log was saved by a later version of mosaik",
+            ));
+        }
+        let (head, mut topics) = (read_value::<Head>(from)?, Vec::new());
+        for _ in 0..head.topics {
+            let (label, tail) = read_value(from)?;
+            topics.push((label, tail, Saved::read(&read_record(from)?)?));
+        }
+        self.replace_shared(head, topics);
+        Ok(())
+    }
+
+    fn replace_own(&self, state: State, is_closed: bool) {
+        self.mark_replaced();
+        if let Some(store) = &self.own {
+            store.is_parked.store(false, Ordering::Release);
+            // A move takes the state of a closed store for the final one.
+            store.is_closed.store(false, Ordering::Release);
+            store.replace(state, Vec::new());
+            store.is_closed.store(is_closed, Ordering::Release);
+            store.wake();
+        }
+        self.mark_replaced();
+    }
+
+    /// Keeps the stores of the topics that remain, because they know which files are intact.
+    fn replace_shared(&self, head: Head, topics: Vec<(Label, Vec<Part>, State)>) {
+        self.mark_replaced();
+        let (mut remaining, mut added) = (self.content.read().topics.clone(), Vec::new());
+        let mut new = Content::default();
+        for (label, tail, state) in topics {
+            match self
+                .by_key(&label.key)
+                .filter(|store| store.name == label.name)
+            {
+                Some(store) => {
+                    remaining.remove(&label.name);
+                    *store.label.lock() = label;
+                    store.replace(state, tail);
+                    new.insert(store);
+                }
+                None => added.push((label, tail, state)),
+            }
+        }
+        // Keep the files of the other topics, which a later command or snapshot may bring back.
+        for store in remaining.into_values() {
+            store.retire();
+            store.files.close();
+            self.departed.lock().push(store);
+        }
+        for (label, tail, state) in added {
+            let (store, _) = self.create(label);
+            store.replace(state, tail);
+            new.insert(store);
+        }
+        let arriving = head.arriving.into_iter();
+        new.arriving = arriving.map(|pair| (pair.0.name.clone(), pair)).collect();
+        let mut content = self.content.write();
+        (new.horizon, new.revision) = (head.horizon, content.revision + 1);
+        *content = new;
+        drop(content);
+        // A read that was answered just before may have marked the table as current meanwhile.
+        self.mark_replaced();
+    }
+}
+
+crate::util::pinned::shapes!("snapshots of shared logs": Head, Label, Part);

@@ -1,0 +1,286 @@
+//! Opens a server's logs, and finds and creates the topics in them.
+
+use {
+    super::{
+        Node, TopicServer,
+        log::{Log, SHARED, topic_id},
+        replica::Replica,
+        store::Store,
+        topic_names,
+    },
+    crate::{
+        groups::{WAKING, naming::TOPIC_PREFIX, sweep::Scope},
+        topics::{
+            Error,
+            wire::{self, Refusal},
+        },
+    },
+    core::ops::Bound,
+    std::{collections::BTreeMap, sync::Arc},
+    tokio::time::timeout,
+    tokio_util::task::AbortOnDropHandle,
+};
+
+/// A log with its task.
+type Running = (Log, AbortOnDropHandle<()>);
+
+#[derive(Default)]
+pub(super) struct Logs {
+    shared: Option<Running>,
+    /// The topics' own groups, by name.
+    own: BTreeMap<String, Running>,
+}
+
+fn is_erased((log, _): &Running) -> bool {
+    log.group.shared().is_dropped()
+}
+
+impl TopicServer {
+    /// Like `open_recorded`, but a few groups at a time. A request opens its topic's at once.
+    pub(super) async fn open_in_turn(&self, scope: &Scope) {
+        let Node { keeper, groups, .. } = &*self.node;
+        self.open_shared();
+        let closed = keeper.openable(scope, |id, bytes| {
+            !bytes.starts_with(TOPIC_PREFIX) || groups.has_joined(id)
+        });
+        for batch in closed.chunks_exact(WAKING) {
+            let batch = Scope::Only(batch.iter().map(|(id, _)| *id).collect());
+            self.open_recorded(&batch).await;
+            keeper.pace(&batch).await;
+        }
+        self.open_recorded(scope).await;
+    }
+
+    fn start(&self, log: Log) -> Running {
+        let (own, tasks) = (log.clone(), self.node.discovery.tasks());
+        (log, tasks.spawn_owned(async move { own.run().await }))
+    }
+
+    /// Returns the shared log, and opens it if the registry knows it.
+    pub(super) fn open_shared(&self) -> Option<Log> {
+        let open = self.shared();
+        let keeper = &self.node.keeper;
+        // A recovered registry may know the log only as a stored group.
+        let is_known =
+            || keeper.exists(&SHARED) || keeper.state.borrow().logs.all.contains_key(&*SHARED);
+        if open.is_some() || !is_known() {
+            return open;
+        }
+        let shared = &mut self.logs.write().shared;
+        let (log, _) = shared.get_or_insert_with(|| self.start(Log::open_shared(&self.node)));
+        Some(log.clone())
+    }
+
+    async fn open_recorded(&self, scope: &Scope) {
+        let keeper = &self.node.keeper;
+        let _lifecycle = keeper.lifecycle.lock().await;
+        if *scope == Scope::All {
+            self.logs
+                .write()
+                .own
+                .retain(|_, running| !is_erased(running));
+        }
+        for (id, description) in keeper.openable(scope, |_, bytes| !bytes.starts_with(TOPIC_PREFIX))
+        {
+            for name in topic_names([(&id, &description)]) {
+                if self.logs.read().own.get(&name).is_none_or(is_erased) {
+                    let log = Log::open_own(&self.node, &name, keeper.generation(&id));
+                    self.logs.write().own.insert(name, self.start(log));
+                }
+            }
+        }
+    }
+
+    pub(super) fn shared(&self) -> Option<Log> {
+        Some(self.logs.read().shared.as_ref()?.0.clone())
+    }
+
+    fn replica_in(&self, log: Log, name: &str) -> Option<Replica> {
+        let store = log.table.get(name)?;
+        Some(Replica::new(&self.node, log, store))
+    }
+
+    /// Returns a topic's copy in its own group, whatever the registry says.
+    pub(super) fn own(&self, name: &str) -> Option<Replica> {
+        let log = self.logs.read().own.get(name)?.0.clone();
+        self.replica_in(log, name)
+    }
+
+    pub(super) fn own_names(&self) -> Vec<String> {
+        self.logs.read().own.keys().cloned().collect()
+    }
+
+    pub(super) fn log_of(&self, store: &Store) -> Option<Log> {
+        if store.is_shared() {
+            return self.shared();
+        }
+        let own = self.own(&store.name)?;
+        core::ptr::eq(&raw const *own.store, store).then_some(own.log)
+    }
+
+    /// Withdraws the problems of a topic that has left its log, which that may have solved.
+    pub(super) fn forget(&self, store: &Store, log: Option<&Log>) {
+        self.node.disks.note(&store.name, None);
+        if let Some(Log { group, table }) = log {
+            table.withdraw(&group.shared(), &store.id);
+        }
+        // A successor with the same name raises its own problems again.
+        if let Some(successor) = self.get(&store.name) {
+            successor.show_trouble();
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        let shared = self.shared().map_or(0, |log| log.table.len());
+        shared + self.logs.read().own.len()
+    }
+
+    /// Returns the topics of all open logs, whatever the registry says.
+    pub(super) fn replicas(&self) -> Vec<Replica> {
+        let logs: Vec<_> = {
+            let logs = self.logs.read();
+            logs.own
+                .values()
+                .chain(&logs.shared)
+                .map(|(log, _)| log.clone())
+                .collect()
+        };
+        let replicas = logs.iter().flat_map(|log| {
+            let stores = log.table.stores().into_iter();
+            stores.map(|store| Replica::new(&self.node, log.clone(), store))
+        });
+        replicas.collect()
+    }
+
+    /// Returns the `wanted` topic whose name follows `last`, or else the first, and updates `last`.
+    pub(super) fn next_in_turn(
+        &self,
+        last: &mut String,
+        wanted: fn(&Store) -> bool,
+    ) -> Option<Replica> {
+        let after = |last: &str| {
+            let logs = self.logs.read();
+            let own = logs
+                .own
+                .range::<str, _>((Bound::Excluded(last), Bound::Unbounded));
+            let mut own = own.filter_map(|(_, (log, _))| Some((log, log.table.own.clone()?)));
+            let own = own.find(|(_, store)| !store.is_retired() && wanted(store));
+            let shared = logs.shared.as_ref();
+            let shared = shared.and_then(|(log, _)| Some((log, log.table.after(last, wanted)?)));
+            let (log, store) = own
+                .into_iter()
+                .chain(shared)
+                .min_by(|a, b| a.1.name.cmp(&b.1.name))?;
+            Some(Replica::new(&self.node, log.clone(), Arc::clone(&store)))
+        };
+        let next = after(last).or_else(|| after(""))?;
+        last.clone_from(&next.store.name);
+        Some(next)
+    }
+
+    /// Returns every topic that any keeper has recorded. Some may be moving.
+    pub(super) async fn all(&self) -> Result<Vec<Replica>, Refusal> {
+        self.node.keeper.refresh().await?;
+        let (mut names, mut all) = (
+            topic_names(&self.node.keeper.state.borrow().descriptions),
+            Vec::new(),
+        );
+        names.sort();
+        for name in names {
+            all.extend(match self.get(&name) {
+                None => self.find(&name).await?,
+                found => found,
+            });
+        }
+        Ok(all)
+    }
+
+    /// Returns the copy of a topic that this server's registry lists, even if it is moving.
+    pub(super) fn get(&self, name: &str) -> Option<Replica> {
+        let shared = self.shared().and_then(|log| self.replica_in(log, name));
+        let own = || self.own(name).filter(Replica::is_listed);
+        shared.filter(Replica::is_listed).or_else(own)
+    }
+
+    /// Returns a topic that any keeper has recorded. Waits a moment for one that is moving.
+    pub(super) async fn find(&self, name: &str) -> Result<Option<Replica>, Refusal> {
+        let get = || self.get(name).filter(|replica| !replica.store.has_ended());
+        if let Some(replica) = get() {
+            return Ok(Some(replica));
+        }
+        self.node.keeper.refresh().await?;
+        Box::pin(self.open(name)).await
+    }
+
+    /// Like [`Self::find`], by this server's registry.
+    async fn open(&self, name: &str) -> Result<Option<Replica>, Refusal> {
+        let (keeper, id) = (&self.node.keeper, topic_id(name));
+        let (mut registry, mut copies) = (keeper.state.clone(), keeper.changed.subscribe());
+        let opened = timeout(wire::POLL, async {
+            while registry.borrow_and_update().descriptions.contains_key(&id) {
+                let is_shared = registry.borrow().group_of(&id) != id;
+                if is_shared {
+                    self.settle(name, id).await?;
+                } else {
+                    self.open_recorded(&Scope::Only([id].into())).await;
+                }
+                match self.get(name) {
+                    Some(replica) if !replica.store.has_ended() => return Ok(Some(replica)),
+                    _ if is_shared => {}
+                    _ => tokio::select! {
+                        Ok(()) = copies.changed() => {}
+                        Ok(()) = registry.changed() => {}
+                    },
+                }
+            }
+            Ok(None)
+        });
+        opened.await.unwrap_or_else(|_| {
+            let obstacle = self.shared().and_then(|log| log.group.status().obstacle());
+            let obstacle = obstacle.filter(|_| keeper.state.borrow().group_of(&id) != id);
+            Err(Refusal::offline(obstacle.unwrap_or_else(|| {
+                "the server is opening or moving the topic".to_owned()
+            })))
+        })
+    }
+
+    pub(super) async fn list_topic(
+        &self,
+        name: &str,
+        limit: u32,
+        is_tentative: bool,
+    ) -> Result<Replica, Refusal> {
+        let (ids, description) = (
+            (topic_id(name), *SHARED),
+            [TOPIC_PREFIX, name.as_bytes()].concat(),
+        );
+        let keeper = &self.node.keeper;
+        keeper
+            .describe_topic(ids, description, limit, is_tentative)
+            .await?;
+        Ok(self.open(name).await?.ok_or(Error::NotFound)?)
+    }
+
+    pub(super) async fn create(&self, name: &str) -> Result<Replica, Refusal> {
+        let replica = match self.get(name) {
+            Some(_) => self.find(name).await?.ok_or(Error::NotFound)?,
+            None => self.list_topic(name, self.max_groups, false).await?,
+        };
+        self.give_slot(&replica).await?;
+        Ok(replica)
+    }
+
+    /// Creates a topic that holds no slot yet, because a worker's mistyped name must not use up
+    /// those of publishers.
+    pub(super) async fn create_tentatively(&self, name: &str) -> Result<Replica, Refusal> {
+        self.list_topic(name, self.max_groups, true).await
+    }
+
+    pub(super) async fn give_slot(&self, replica: &Replica) -> Result<(), Refusal> {
+        let given = self
+            .node
+            .keeper
+            .give_slot(&replica.store.id, self.max_groups);
+        Ok(given.await?)
+    }
+}

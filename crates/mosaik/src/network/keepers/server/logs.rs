@@ -1,0 +1,74 @@
+//! Erases dropped topics from this server's copy of the shared logs (ADR 66).
+
+use {
+    super::{Keeper, erasing::COMPACT_TIMEOUT, kept_of},
+    crate::{
+        groups::{Overview, sweep::Scope},
+        util::GroupId,
+    },
+    core::time::Duration,
+    mosaik_primitives::ShortFmtExt,
+    mosaik_state::cluster::{Fate, Generation},
+    std::io,
+    tokio::time::{sleep, timeout},
+};
+
+/// How long a log may take to open, catch up, and remove the dropped topics.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl Keeper {
+    /// Returns the shared logs that may still have a dropped topic's commands on this server.
+    pub(super) fn logs_to_erase(&self) -> Vec<GroupId> {
+        let (done, is_server) = (self.erased_upto(), self.host().is_some());
+        let state = self.state.borrow();
+        let logs = state.logs.all.iter().filter(|(id, log)| {
+            done < log.erase_upto && (is_server || self.copies.stored.lock().contains(*id))
+        });
+        logs.map(|(id, _)| *id).collect()
+    }
+
+    fn drops(&self) -> impl Fn(&GroupId, Generation) -> bool + Send + use<> {
+        let state = self.state.clone();
+        move |topic, generation| state.borrow().fate(topic, generation) == Fate::Dropped
+    }
+
+    /// Waits until this server has applied the commands that remove the log's dropped topics.
+    async fn await_removals(&self, id: GroupId) -> Overview {
+        loop {
+            // The status shows the commit index of the first read only after the second.
+            if let Some(group) = kept_of(&self.node.groups, &Scope::Only([id].into())).pop()
+                && group.catch_up().await
+                && group.catch_up().await
+            {
+                let committed = group.shared.status.lock().committed;
+                let mut progress = group.shared.progress.subscribe();
+                // The group keeps the channel open.
+                drop(progress.wait_for(|now| now.committed >= committed).await);
+                let log = group.shared.shared_log();
+                if log.is_some_and(|log| !log.has_dropped(&self.drops())) {
+                    return group;
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Replaces the dropped topics' commands by a snapshot without them, and removes their files.
+    pub(super) async fn erase_from_logs(&self) -> io::Result<()> {
+        for id in self.logs_to_erase() {
+            let failed = |why| io::Error::other(format!("the shared log {} {why}", id.short()));
+            let group = timeout(REMOVAL_TIMEOUT, self.await_removals(id)).await;
+            let group = group.map_err(|_| failed("is not open, or has no majority"))?;
+            let compacted = timeout(COMPACT_TIMEOUT, group.compact()).await;
+            let (_no_backup, drops) = (self.item_files.read().await, self.drops());
+            let erased = self.node.groups.with_store(move |_| {
+                let log = group.shared.shared_log();
+                log.map_or(Ok(()), |log| log.erase_files(&drops))
+            });
+            erased.await?;
+            compacted.map_err(|_| failed("cannot save its state"))?;
+        }
+        Ok(())
+    }
+}
