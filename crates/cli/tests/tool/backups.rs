@@ -171,7 +171,7 @@ fn a_server_that_may_lag_warns_and_three_restored_ones_become_ready() {
     ] {
         client(&shell, command);
     }
-    wait_kept(&shell, &servers, 5);
+    wait_kept(&shell, &servers, 6);
     for name in NAMES {
         until("the server takes the lead in time", || {
             sh(&shell, &format!("rm -rf of-{name}"));
@@ -199,7 +199,7 @@ fn a_server_that_may_lag_warns_and_three_restored_ones_become_ready() {
     let early = ["b", "c"].map(start);
     says(&early[1], "not ready");
     let servers: Vec<_> = early.into_iter().chain([start("a")]).collect();
-    wait_kept(&shell, &servers, 5);
+    wait_kept(&shell, &servers, 6);
     for (command, end) in &KINDS[..4] {
         assert!(client(&shell, command).concat().ends_with(end), "{command}");
     }

@@ -23,8 +23,8 @@ use {
 };
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-/// The registry, a map, a queue, a lock, a topic and its dead letters.
-const GROUPS: usize = 6;
+/// The registry, a map, a queue, a lock, a topic and its dead letters, and their shared log.
+const GROUPS: usize = 7;
 
 /// Returns whether this process may mount file systems. Otherwise runs `test` in one that may.
 fn may_mount(test: &str) -> bool {
@@ -264,7 +264,7 @@ fn items_need_a_majority_with_room_and_clients_learn_why() {
     let (publisher, large) = (topic.publisher(), || "x".repeat(500_000));
     succeeds(&runtime, map.online());
     succeeds(&runtime, publisher.publish(large()).send());
-    wait_kept(&shell, &servers, 3);
+    wait_kept(&shell, &servers, 4);
     leave_free(&shell, "a", 130);
     leave_free(&shell, "b", 130);
     let refusal = (0..100).find_map(|_| runtime.block_on(publisher.publish(large()).send()).err());

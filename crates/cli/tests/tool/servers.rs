@@ -59,7 +59,7 @@ pub(crate) fn get(server: &Process, path: &str) -> String {
     response
 }
 
-/// Waits until `count` groups, including the registry, have exactly the keepers as voters.
+/// Waits until `count` groups, including the registry and any shared log, have exactly the keepers as voters.
 pub(crate) fn wait_kept(shell: &Shell, servers: &[Process], count: usize) {
     for server in servers {
         until("the server is ready", || {

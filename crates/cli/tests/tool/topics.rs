@@ -19,7 +19,7 @@ fn every_number_is_stored_once_and_in_order_although_the_leader_is_killed() {
     let shell = Shell(Place::new());
     let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
     shell.output("topic configure -n shop numbers --max-bytes 1GB");
-    wait_kept(&shell, &servers, 2);
+    wait_kept(&shell, &servers, 3);
     let leader = leader(&shell, |group| group["topic"]["name"] == "numbers");
 
     let numbers: Vec<_> = (0..100_000).map(|it| it.to_string()).collect();
@@ -176,7 +176,7 @@ fn the_only_keeper_can_be_replaced() {
     let new = server(&shell, "b", 1);
     says(&new, "not one of the 1 keepers");
     shell.output("keeper replace a b");
-    wait_kept(&shell, &[], 2);
+    wait_kept(&shell, &[], 3);
     old.kill();
     assert!(shell.output("topic sub -n shop t --until-end") == lines);
 }

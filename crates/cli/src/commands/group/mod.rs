@@ -213,16 +213,39 @@ fn node_text(node: &NodeOverview) -> String {
     text
 }
 
+/// Returns the node's groups. Each topic of a shared log follows as if it had a group of its own, with
+/// the log's id, so that scripts find any topic by its name.
+fn with_topics(node: &NodeOverview) -> Vec<(GroupOverview, Option<Digest>)> {
+    let mut all = Vec::new();
+    for group in &node.groups {
+        let mut log = group.clone();
+        let topics = core::mem::take(&mut log.topics);
+        all.push((log.clone(), None));
+        all.extend(topics.into_iter().map(|topic| {
+            let mut shown = log.clone();
+            shown
+                .problems
+                .retain(|problem| [log.id, topic.id].contains(&problem.subject.id));
+            (shown.id, shown.name) = (topic.id, topic.name);
+            (shown, Some(log.id))
+        }));
+    }
+    all
+}
+
 fn as_text(node: &NodeOverview) -> String {
     let mut text = node_text(node) + "\n";
     // Writing to memory does not fail.
-    for group in &node.groups {
+    for (group, log) in &with_topics(node) {
         let _ = writeln!(text, "group {}  {}", group.id.short(), group_text(group));
         for member in &group.members {
             let _ = writeln!(text, "  {}", member_text(member, group));
         }
         if !group.name.is_empty() {
             let _ = writeln!(text, "  name {}", safe(&group.name));
+        }
+        if let Some(log) = log {
+            let _ = writeln!(text, "  in the shared log {}", log.short());
         }
         if let Some(content) = content_text(group) {
             let _ = writeln!(text, "  {content}");
@@ -344,10 +367,11 @@ fn as_json(node: &NodeOverview) -> Value {
             "remedy": problem.remedy,
         })
     };
-    let group = |group: &GroupOverview| {
+    let group = |(group, log): &(GroupOverview, Option<Digest>)| {
         json!({
             "id": group.id.to_string(),
             "name": group.name,
+            "shared_log": id(log),
             "joined": group.joined,
             "role": group.role,
             "lineage": id(&group.lineage),
@@ -384,6 +408,6 @@ fn as_json(node: &NodeOverview) -> Value {
         "disk_bytes": node.disk_bytes,
         "in_memory": node.in_memory,
         "process": node.process,
-        "groups": node.groups.iter().map(group).collect::<Vec<_>>(),
+        "groups": with_topics(node).iter().map(group).collect::<Vec<_>>(),
     })
 }

@@ -1,4 +1,6 @@
 //! Topics move from their own groups to the shared log when an upgrade is finished.
+//!
+//! `fixtures/topics-a4585e67.tgz` was written by 0.7.0, with `fixtures/write-topics.sh`.
 
 use {
     super::{program, server, succeeds, wait_kept},
@@ -46,16 +48,18 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
     // More than one batch of moves.
     let count = if testkit::all_variations() { 1_000 } else { 40 };
     let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
-    sh(
-        &shell,
-        r#"tar xzf "$FIXTURES/server-95a27974.tgz"; mv data a"#,
-    );
+    sh(&shell, r#"tar xzf "$FIXTURES/topics-a4585e67.tgz""#);
     let start = |at: usize| match at {
         0 => shell.start(
             "server -n shop --role keeper:3 --data-dir a --node-name a --health 127.0.0.1:0",
         ),
         _ => server(&shell, NAMES[at], 3),
     };
+    // The fixture is a copy, which continues only while it is alone.
+    let mut alone = shell.start("server -n shop --role keeper:1 --data-dir a");
+    says(&alone, "the server is ready");
+    alone.terminate();
+    alone.succeed(seconds(60));
     let mut servers = [0, 1, 2].map(start);
     for (name, spare) in NAMES.iter().zip(&servers).skip(1) {
         says(spare, "not one of the");
@@ -89,8 +93,8 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
                 .count(),
         )
     };
-    // The fixture has the registry, three collections and three topics.
-    wait_kept(&shell, &servers, count + 7);
+    // The fixture has the registry and three topics.
+    wait_kept(&shell, &servers, count + 4);
     assert_eq!(own_groups("a"), Some(count + 3));
     let before = segments(&shell, "a");
 
@@ -128,7 +132,7 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
             });
         }
     }
-    wait_kept(&shell, &servers, count + 8);
+    wait_kept(&shell, &servers, count + 5);
     is_over.store(true, Ordering::Relaxed);
     let last = runtime.block_on(join_all(load));
     succeeds(&runtime, job.done());
@@ -154,5 +158,17 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
         assert_eq!(items, Vec::from_iter(0..=last));
     }
     let released = shell.output("topic sub -n shop --role client big --until-end");
-    assert!(released.len() == 300 && released[299].ends_with("0299"));
+    assert!(released.len() == 120 && released[119].ends_with("0119"));
+    shell.output("topic retry -n shop --role client orders --group billing --all");
+    let work = "topic work -n shop --role client orders --group billing --until-empty -- cat";
+    let mut jobs = shell.output(work);
+    jobs.sort();
+    assert_eq!(jobs, ["bad", "open"]);
+    // The files of a moved topic go with it.
+    shell.output("drop -n shop big --yes");
+    assert!(
+        segments(&shell, "b")
+            .keys()
+            .all(|file| file.metadata().unwrap().len() < 1 << 20)
+    );
 }

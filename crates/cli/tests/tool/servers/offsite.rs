@@ -106,7 +106,7 @@ fn one_command_restores_a_cluster_whose_servers_were_all_destroyed() {
     shell.fails("ls -n shop --timeout 3", 124, "run `mosaik backup restore");
     shell.fails("backup restore bucket d", 1, "it is encrypted");
     shell.output("backup restore bucket d --key-file key");
-    wait_kept(&shell, &new, 3);
+    wait_kept(&shell, &new, 4);
     let cluster = fs::read_to_string(shell.0.file("bucket/cluster")).unwrap();
     assert!(
         shell.output(&format!(

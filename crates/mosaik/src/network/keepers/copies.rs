@@ -27,6 +27,11 @@ pub(super) struct Notes {
     pub(super) groups: BTreeMap<GroupId, Note>,
     /// Whether the store's files may have the bytes of a dropped object.
     pub(super) needs_scrub: bool,
+    /// The latest drop that has been erased from each shared log. The registry's record would not
+    /// do, because a restored directory has its server's identity. In the file, this follows the
+    /// other fields unless it is empty.
+    #[serde(skip)]
+    pub(super) erased_logs: BTreeMap<GroupId, Generation>,
 }
 
 #[derive(Default)]
@@ -48,7 +53,13 @@ impl Notes {
         let body = bytes
             .split_first_chunk()
             .filter(|(hash, body)| Digest::hash(body).as_bytes() == *hash);
-        let notes = body.and_then(|(_, body)| postcard::from_bytes(body).ok());
+        let notes = body.and_then(|(_, body)| {
+            let (mut notes, rest): (Self, _) = postcard::take_from_bytes(body).ok()?;
+            if !rest.is_empty() {
+                notes.erased_logs = postcard::from_bytes(rest).ok()?;
+            }
+            Some(notes)
+        });
         if notes.is_none() {
             tracing::warn!(
                 "the file `{GENERATIONS_FILE}` is damaged, and will be written again; check the disk"
@@ -58,7 +69,10 @@ impl Notes {
     }
 
     fn write(&self, store: &DiskStore) -> io::Result<()> {
-        let body = postcard::to_allocvec(self).map_err(io::Error::other)?;
+        let mut body = postcard::to_allocvec(self).map_err(io::Error::other)?;
+        if !self.erased_logs.is_empty() {
+            body = postcard::to_extend(&self.erased_logs, body).map_err(io::Error::other)?;
+        }
         replace_file(
             &store.directory().join(GENERATIONS_FILE),
             &[&Digest::hash(&body).as_bytes()[..], &body].concat(),
@@ -73,7 +87,7 @@ impl Notes {
             groups: objects
                 .map(|(id, object)| (id, (0, object.generation)))
                 .collect(),
-            needs_scrub: false,
+            ..Self::default()
         };
         if let Err(error) = notes.write(store) {
             tracing::warn!(%error, "cannot write the file `{GENERATIONS_FILE}`");

@@ -111,7 +111,8 @@ async fn idle_objects_among_many_expire_are_dropped_and_follow_a_returning_serve
     }
     join_all(["topic-new", "map-new"].map(String::from).map(create)).await;
     servers.push(Running::start(site.keeper("a", 3), Server::new()).await);
-    let (returned, expected) = (&servers[2].node, 1 + TOPICS + MAPS);
+    // The registry and the shared log have reports too.
+    let (returned, expected) = (&servers[2].node, 2 + TOPICS + MAPS);
     until("the server has the listed objects", || {
         returned.inspect().groups.len() == expected && Server::check_ready(returned).is_ok()
     })

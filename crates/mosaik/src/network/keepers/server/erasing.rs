@@ -420,7 +420,7 @@ impl Keeper {
     }
 
     /// Returns the registry's index up to which this server has erased.
-    pub(super) fn erased_upto(&self) -> u64 {
+    fn erased_upto(&self) -> u64 {
         let erased = &self.state.borrow().directory.erased;
         erased.get(&self.id).map_or(0, |erased| erased.upto)
     }
@@ -442,7 +442,9 @@ impl Keeper {
                 (directory.erase_upto, directory.purge_upto)
             };
             let done = self.erased_upto();
-            if self.is_caught_up() && (done < erase_upto || self.copies.notes.lock().needs_scrub) {
+            let needs_scrub = self.copies.notes.lock().needs_scrub;
+            let is_due = done < erase_upto || needs_scrub || !self.logs_to_erase().is_empty();
+            if self.is_caught_up() && is_due {
                 let started = Instant::now();
                 let failure = self
                     .scrub(&mut thread, erase_upto, done < purge_upto)

@@ -18,14 +18,20 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Keeper {
-    /// Returns the shared logs that may still have a dropped topic's commands on this server.
-    pub(super) fn logs_to_erase(&self) -> Vec<GroupId> {
-        let (done, is_server) = (self.erased_upto(), self.host().is_some());
-        let state = self.state.borrow();
-        let logs = state.logs.all.iter().filter(|(id, log)| {
-            done < log.erase_upto && (is_server || self.copies.stored.lock().contains(*id))
+    /// Returns the shared logs that may still have a dropped topic's commands on this server, each
+    /// with the position of its latest drop.
+    pub(super) fn logs_to_erase(&self) -> Vec<(GroupId, Generation)> {
+        let (is_server, state) = (self.host().is_some(), self.state.borrow());
+        let logs = state.logs.all.iter().filter_map(|(id, log)| {
+            let latest = Generation {
+                epoch: state.directory.epoch.id,
+                index: log.erase_upto,
+            };
+            let is_erased = self.copies.notes.lock().erased_logs.get(id) == Some(&latest);
+            let has_copy = is_server || self.copies.stored.lock().contains(id);
+            (log.erase_upto > 0 && has_copy && !is_erased).then_some((*id, latest))
         });
-        logs.map(|(id, _)| *id).collect()
+        logs.collect()
     }
 
     fn drops(&self) -> impl Fn(&GroupId, Generation) -> bool + Send + use<> {
@@ -56,7 +62,7 @@ impl Keeper {
 
     /// Replaces the dropped topics' commands by a snapshot without them, and removes their files.
     pub(super) async fn erase_from_logs(&self) -> io::Result<()> {
-        for id in self.logs_to_erase() {
+        for (id, latest) in self.logs_to_erase() {
             let failed = |why| io::Error::other(format!("the shared log {} {why}", id.short()));
             let group = timeout(REMOVAL_TIMEOUT, self.await_removals(id)).await;
             let group = group.map_err(|_| failed("is not open, or has no majority"))?;
@@ -68,6 +74,11 @@ impl Keeper {
             });
             erased.await?;
             compacted.map_err(|_| failed("cannot save its state"))?;
+            let noted = self.copies.edit(&self.node.groups, |notes| {
+                notes.erased_logs.insert(id, latest);
+                notes.needs_scrub = true;
+            });
+            noted.await?;
         }
         Ok(())
     }
