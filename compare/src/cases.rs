@@ -16,12 +16,14 @@ pub(crate) enum System {
     JetStream,
     /// With `sync_interval: always`, which needs nats-server 2.10.
     JetStreamSynced,
+    /// No product: the least that a durable publish can cost.
+    Floor,
 }
 
 use System::*;
 
 impl System {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Mosaik,
         ZenohTls,
         ZenohQuic,
@@ -30,6 +32,7 @@ impl System {
         Etcd,
         JetStream,
         JetStreamSynced,
+        Floor,
     ];
 
     pub(crate) const fn label(self) -> &'static str {
@@ -42,6 +45,7 @@ impl System {
             Etcd => "etcd",
             JetStream => "JetStream",
             JetStreamSynced => "synced JetStream",
+            Floor => "floor",
         }
     }
 
@@ -55,7 +59,7 @@ impl System {
         match self {
             Nats | JetStream | JetStreamSynced => Some(("nats-server", "nats-server")),
             Etcd => Some(("etcd", "etcd-server")),
-            Mosaik | ZenohTls | ZenohQuic | ZenohTcp => None,
+            Mosaik | ZenohTls | ZenohQuic | ZenohTcp | Floor => None,
         }
     }
 }
@@ -99,6 +103,7 @@ impl Case {
             Load::Client(Task::Write | Task::Read) => &[Mosaik, Etcd],
             Load::Client(_) => &[Mosaik],
             Load::Topic(TopicTask::Replay) => &[Mosaik, JetStream],
+            Load::Topic(TopicTask::Publish) => &[Mosaik, JetStreamSynced, JetStream, Floor],
             Load::Topic(_) => &[Mosaik, JetStreamSynced, JetStream],
             _ => &[Mosaik, ZenohTls, ZenohQuic, ZenohTcp, Nats],
         }

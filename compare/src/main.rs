@@ -5,6 +5,7 @@
 
 mod cases;
 mod clients;
+mod counts;
 #[path = "../../crates/bench/src/end/job.rs"]
 mod job;
 #[path = "../../crates/bench/src/end/method.rs"]
@@ -48,7 +49,7 @@ fn compare(options: &Options) -> Result<()> {
     if rows.is_empty() {
         return Err("no case matches --only and --systems; see --help".into());
     }
-    let machine = Machine::inspect(&rows)?;
+    let machine = Machine::inspect(&rows, options.counts)?;
     fs::create_dir_all(&options.out)?;
 
     // The systems take turns, so that a slow period of the machine affects all of them.

@@ -15,12 +15,14 @@ use {
 pub(crate) fn usage() -> String {
     format!(
         "\
-cargo xtask compare [--only NAME]… [--systems A,B] [--rounds N] [--seconds S] [--out DIR]
+cargo xtask compare [--only NAME]… [--systems A,B] [--rounds N] [--seconds S] [--counts] [--out DIR]
 
   --only NAME    measure the cases whose name begins with NAME
   --systems A,B  measure the systems whose name begins with A or B
   --rounds N     rounds; the report gives medians (3)
   --seconds S    the length of a measurement; twice that on the long link (1.5)
+  --counts       also count the servers' system calls, packets and allocations.
+                 This needs perf, and slows the servers a little
   --out DIR      where compare.md and compare.svg are written, and durable data is
                  kept during the run (compare/target/report)
 
@@ -38,13 +40,14 @@ pub(crate) struct Options {
     systems: Vec<System>,
     pub(crate) rounds: u64,
     pub(crate) window: Duration,
+    pub(crate) counts: bool,
     pub(crate) out: PathBuf,
     pub(crate) mosaik_bench: PathBuf,
 }
 
 impl Options {
     pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Self> {
-        let (mut only, mut systems) = (Vec::new(), System::ALL.to_vec());
+        let (mut only, mut systems, mut counts) = (Vec::new(), System::ALL.to_vec(), false);
         let (mut rounds, mut seconds, mut mosaik_bench) = (3, 1.5, None);
         let mut out = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/report");
         while let Some(option) = words.next() {
@@ -53,6 +56,7 @@ impl Options {
                 "--systems" => systems = systems_named(&value::<String>(&option, words.next())?)?,
                 "--rounds" => rounds = value(&option, words.next())?,
                 "--seconds" => seconds = value(&option, words.next())?,
+                "--counts" => counts = true,
                 "--out" => out = value(&option, words.next())?,
                 "--mosaik-bench" => mosaik_bench = Some(value(&option, words.next())?),
                 _ => return Err(format!("unknown argument {option}").into()),
@@ -69,6 +73,7 @@ impl Options {
             systems,
             rounds,
             window: Duration::from_secs_f64(seconds),
+            counts,
             out,
             mosaik_bench: mosaik_bench
                 .ok_or("--mosaik-bench must give the path of that program")?,

@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        counts::{Counter, Counts},
         job::{BEGUN, ENDED, READY, Result},
         report::Round,
         usage::Usage,
@@ -47,6 +48,7 @@ pub(crate) struct Processes {
     sender: SyncSender<Event>,
     events: Receiver<Event>,
     has_result: bool,
+    counter: Option<Counter>,
 }
 
 impl Processes {
@@ -59,6 +61,7 @@ impl Processes {
             sender,
             events,
             has_result: false,
+            counter: None,
         }
     }
 
@@ -110,22 +113,34 @@ impl Processes {
         Ok(())
     }
 
+    /// Makes the next measurement count what the processes so far do.
+    pub(crate) fn count(&mut self) -> Result<()> {
+        let servers = self.children.iter().map(|child| child.process.id());
+        self.counter = Some(Counter::prepare(servers.collect(), &self.logs)?);
+        Ok(())
+    }
+
     /// Waits until a process prints a result. The first `servers` processes are observed during the measurement.
     pub(crate) fn measured(&mut self, servers: usize) -> Result<Round> {
-        let (mut before, mut usage) = (Vec::new(), None);
+        let (mut before, mut usage, mut counts) = (Vec::new(), None, Counts::default());
         loop {
             let line = self.wait(|line| Some(line.to_owned()))?;
             let observed = self.children[..servers].iter();
             let mut now = observed.map(|child| Usage::of(child.process.id()));
             if line == BEGUN {
                 before = now.by_ref().collect::<Result<_>>()?;
+                self.counter.as_mut().map(Counter::start).transpose()?;
             } else if line == ENDED && servers > 0 {
                 usage = Some(Usage::between(&before, &now.collect::<Result<Vec<_>>>()?));
+                if let Some(counter) = self.counter.take() {
+                    counts = counter.finish()?;
+                }
             } else if let Ok(measured) = serde_json::from_str(&line) {
                 self.has_result = true;
                 return Ok(Round {
                     measured,
                     usage,
+                    counts,
                     restart: None,
                 });
             }

@@ -113,7 +113,7 @@ impl Trial<'_> {
 
     /// Runs three members. The callers are in a fourth process, except for mosaik's writes at a member.
     fn cluster(mut self, role: &str, host: &Namespace) -> Result<Round> {
-        if self.system == System::Mosaik {
+        if matches!(self.system, System::Mosaik | System::Floor) {
             let has_client = matches!(self.case.load, Load::Client(_) | Load::Topic(_));
             for (index, member) in MEMBERS.into_iter().enumerate() {
                 self.start_end(
@@ -125,7 +125,7 @@ impl Trial<'_> {
                 self.processes.ready()?;
             }
             if has_client {
-                self.start_end(role, host, loopback(4_000), &MEMBERS)?;
+                self.start_client(role, host)?;
             }
             let mut round = self.processes.measured(MEMBERS.len())?;
             if self.case.load == Load::Client(Task::Idle) {
@@ -155,8 +155,15 @@ impl Trial<'_> {
             self.processes
                 .start(&format!("server {member}"), host, &server)?;
         }
-        self.start_end(role, host, loopback(4_000), &MEMBERS)?;
+        self.start_client(role, host)?;
         self.processes.measured(MEMBERS.len())
+    }
+
+    fn start_client(&mut self, role: &str, host: &Namespace) -> Result<()> {
+        if self.options.counts {
+            self.processes.count()?;
+        }
+        self.start_end(role, host, loopback(4_000), &MEMBERS)
     }
 
     fn start_end(
@@ -184,6 +191,9 @@ impl Trial<'_> {
             .args(["--seconds", &window.as_secs_f64().to_string()])
             .arg("--directory")
             .arg(self.directory);
+        if self.options.counts {
+            command.arg("--counts");
+        }
         for peer in peers {
             command.args(["--peer", &peer.to_string()]);
         }

@@ -1,6 +1,9 @@
 //! What a server process has used, as Linux accounts for it.
 
-use {crate::job::Result, std::fs};
+use {
+    crate::job::Result,
+    std::{fs, path::Path},
+};
 
 /// `/proc` counts processor time in hundredths of a second on every architecture that Rust supports.
 const TICK_US: f64 = 10_000.0;
@@ -13,25 +16,32 @@ pub(crate) struct Usage {
     pub(crate) resident_bytes: f64,
 }
 
+/// Returns the number after `name` in a file of `/proc`.
+pub(crate) fn field(file: &Path, name: &str) -> Result<f64> {
+    let text = fs::read_to_string(file)?;
+    let line = text.lines().find_map(|line| line.strip_prefix(name));
+    let number = line.and_then(|line| line.split_whitespace().next());
+    Ok(number
+        .ok_or_else(|| format!("/proc has no {name}"))?
+        .parse()?)
+}
+
+/// Returns the fields of `/proc/PID/stat` from the process's state on. Those that are no numbers are zero.
+pub(crate) fn stat(process: u32) -> Result<Vec<f64>> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The program's name, in parentheses, may contain spaces.
+    let (_, fields) = stat.rsplit_once(") ").ok_or("malformed /proc/PID/stat")?;
+    let fields = fields.split(' ').map(|field| field.parse().unwrap_or(0.0));
+    Ok(fields.collect())
+}
+
 impl Usage {
     pub(crate) fn of(process: u32) -> Result<Self> {
-        let read = |file| fs::read_to_string(format!("/proc/{process}/{file}"));
-        let field = |file, name: &str| -> Result<f64> {
-            let text = read(file)?;
-            let line = text.lines().find_map(|line| line.strip_prefix(name));
-            let number = line.and_then(|line| line.split_whitespace().next());
-            Ok(number
-                .ok_or_else(|| format!("/proc has no {name}"))?
-                .parse()?)
-        };
-        let stat = read("stat")?;
-        // The program's name, in parentheses, may contain spaces.
-        let (_, fields) = stat.rsplit_once(") ").ok_or("malformed /proc/PID/stat")?;
-        let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<f64>);
+        let (files, stat) = (Path::new("/proc").join(process.to_string()), stat(process)?);
         Ok(Self {
-            processor_us: ticks.sum::<std::result::Result<f64, _>>()? * TICK_US,
-            written_bytes: field("io", "write_bytes:")?,
-            resident_bytes: field("status", "VmRSS:")? * 1_024.0,
+            processor_us: (stat[11] + stat[12]) * TICK_US,
+            written_bytes: field(&files.join("io"), "write_bytes:")?,
+            resident_bytes: field(&files.join("status"), "VmRSS:")? * 1_024.0,
         })
     }
 

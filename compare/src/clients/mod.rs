@@ -1,6 +1,7 @@
 //! The ends of the other systems. They take the same arguments as `mosaik-bench end`.
 
 mod etcd;
+mod floor;
 mod nats;
 mod zenoh;
 
@@ -22,6 +23,7 @@ pub(crate) fn run(mut words: impl Iterator<Item = String>) -> Result<()> {
             (_, Some(transport)) => zenoh::run(&job, transport).await,
             ("nats" | "jetstream" | "synced-jetstream", _) => nats::run(&job).await,
             ("etcd", _) => etcd::run(&job).await,
+            ("floor", _) => floor::run(&job).await,
             _ => Err(format!("unknown system `{system}`").into()),
         }
     })?;

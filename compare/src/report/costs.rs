@@ -1,9 +1,10 @@
-//! The table of latencies, and of what the servers used.
+//! The tables of latencies, and of what the servers used.
 
 use {
     super::{Round, Row, results::rounded},
     crate::{
         cases::{Case, Load},
+        counts,
         job::{Task, TopicTask},
     },
 };
@@ -33,19 +34,44 @@ const COLUMNS: [(&str, Figure); 6] = [
     }),
 ];
 
-/// Returns the table's lines, or none if no case has servers.
+/// Returns the lines of both tables, or none if no case has servers.
 pub(super) fn costs(rows: &[Row]) -> Vec<String> {
+    let costs = table(
+        rows,
+        &COLUMNS.map(|(title, _)| title),
+        |column, case, round| COLUMNS[column].1(case, round),
+        "Processor time and bytes are the mean of the three servers, and memory is that of the largest.",
+    );
+    let counts = table(
+        rows,
+        &counts::TITLES,
+        |column, _, round| Some(round.counts[column]? / round.measured.operations as f64),
+        "Counts are for one operation, on the three servers together. Packets include the client's, and the disk's bytes those of other programs.",
+    );
+    [costs, counts].concat()
+}
+
+fn table(
+    rows: &[Row],
+    titles: &[&str],
+    figure: fn(usize, &Case, &Round) -> Option<f64>,
+    note: &str,
+) -> Vec<String> {
     let mut lines = Vec::new();
     for Row { case, cells } in rows {
         for cell in cells {
-            let figures = COLUMNS.map(|(_, figure)| cell.median_of(|round| figure(case, round)));
+            let figures: Vec<_> = (0..titles.len())
+                .map(|column| cell.median_of(|round| figure(column, case, round)))
+                .collect();
             if figures.iter().any(Option::is_some) {
-                let texts = figures.map(|it| it.map_or("–".to_owned(), rounded));
+                let texts = figures
+                    .iter()
+                    .map(|figure| figure.map_or("–".to_owned(), rounded));
                 let system = cell.system.label();
                 lines.push(format!(
                     "| {} | {system} | {} |",
                     case.what,
-                    texts.join(" | ")
+                    texts.collect::<Vec<_>>().join(" | ")
                 ));
             }
         }
@@ -53,11 +79,9 @@ pub(super) fn costs(rows: &[Row]) -> Vec<String> {
     if lines.is_empty() {
         return lines;
     }
-    let titles = COLUMNS.map(|(title, _)| title).join(" | ");
     let head = [
-        format!("| case | system | {titles} |"),
-        format!("|---|---|{}", "--:|".repeat(COLUMNS.len())),
+        format!("| case | system | {} |", titles.join(" | ")),
+        format!("|---|---|{}", "--:|".repeat(titles.len())),
     ];
-    let note = "Processor time and bytes are the mean of the three servers, and memory is that of the largest.";
     [&head[..], &lines, &["", note, ""].map(String::from)].concat()
 }

@@ -2,7 +2,7 @@
 
 use {
     super::Row,
-    crate::{cases::System, job::Result},
+    crate::{cases::System, counts::EVENTS, job::Result},
     std::{collections::BTreeSet, fs, process::Command, thread},
 };
 
@@ -13,10 +13,13 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Describes the machine. Fails if it lacks a program that `rows` need.
-    pub(crate) fn inspect(rows: &[Row]) -> Result<Self> {
+    pub(crate) fn inspect(rows: &[Row], counts: bool) -> Result<Self> {
         output("ip", &["-V"], "iproute2")?;
         for program in ["unshare", "nsenter", "setpriv"] {
             output(program, &["--version"], "util-linux")?;
+        }
+        if counts && output("perf", &["stat", "-e", EVENTS, "echo", "ok"], "linux-perf")? != "ok" {
+            return Err("perf may not count system calls; run --counts as root".into());
         }
         let systems: Vec<_> = (rows.iter().flat_map(|row| &row.cells))
             .map(|cell| cell.system)

@@ -3,6 +3,7 @@
 use {
     crate::{
         cases::{Case, Load, System},
+        counts::Counts,
         job::{Measured, Task, TopicTask},
         usage::Usage,
     },
@@ -32,7 +33,8 @@ impl Row {
         let is_ours = |cell: &&Cell| cell.system == System::Mosaik;
         let ours = speed(self.cells.iter().find(is_ours)?)?;
         (self.cells.iter())
-            .filter(|cell| !is_ours(cell) && among.contains(&cell.system))
+            .filter(|cell| !is_ours(cell) && cell.system != System::Floor)
+            .filter(|cell| among.contains(&cell.system))
             .filter_map(|cell| Some((cell.system, ours / speed(cell)?)))
             .min_by(|a, b| a.1.total_cmp(&b.1))
     }
@@ -44,6 +46,7 @@ pub(crate) struct Round {
     pub(crate) measured: Measured,
     /// What each server used meanwhile.
     pub(crate) usage: Option<Usage>,
+    pub(crate) counts: Counts,
     /// How long a killed server took to be ready again.
     pub(crate) restart: Option<Duration>,
 }

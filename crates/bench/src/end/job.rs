@@ -18,6 +18,9 @@ pub(crate) const VOTING: &str = "voting";
 pub(crate) const BEGUN: &str = "begun";
 pub(crate) const ENDED: &str = "ended";
 
+/// The extension of the socket on which a server tells the number and size of its allocations.
+pub(crate) const ALLOCATIONS: &str = "allocations";
+
 pub(crate) const USAGE: &str = "\
 end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
 
@@ -43,6 +46,7 @@ end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
   --objects N       the topics to publish to or to create beforehand, or the idle objects (1)
   --warm-up S       the time between the first success and the measurement (0.5)
   --seconds S       the length of the measurement (2)
+  --counts          makes `keep` count its allocations
   --directory DIR   where this process finds and keeps files (.)
 ";
 
@@ -99,6 +103,7 @@ pub(crate) struct Job {
     pub(crate) objects: usize,
     pub(crate) warm_up: Duration,
     pub(crate) window: Duration,
+    pub(crate) counts: bool,
     pub(crate) directory: PathBuf,
 }
 
@@ -128,7 +133,7 @@ impl Job {
         };
         let (mut bind, mut peers, mut bytes, mut answer_bytes) = (None, Vec::new(), 64, None);
         let (mut warm_up, mut window, mut directory) = (0.5, 2.0, PathBuf::from("."));
-        let (mut callers, mut objects) = (64, 1);
+        let (mut callers, mut objects, mut counts) = (64, 1, false);
         while let Some(option) = words.next() {
             match option.as_str() {
                 "--bind" => bind = Some(value(&option, words.next())?),
@@ -139,6 +144,7 @@ impl Job {
                 "--objects" => objects = value(&option, words.next())?,
                 "--warm-up" => warm_up = value(&option, words.next())?,
                 "--seconds" => window = value(&option, words.next())?,
+                "--counts" => counts = true,
                 "--directory" => directory = value(&option, words.next())?,
                 _ => return Err(format!("unknown argument {option}").into()),
             }
@@ -159,6 +165,7 @@ impl Job {
             answer_bytes: answer_bytes.unwrap_or(bytes),
             warm_up: Duration::try_from_secs_f64(warm_up)?,
             window: Duration::try_from_secs_f64(window)?,
+            counts,
             directory,
         })
     }

@@ -2,6 +2,8 @@
 //!
 //! This is mosaik's side of `cargo xtask compare`, which starts the processes and links them.
 
+#[cfg(unix)]
+mod allocations;
 mod clients;
 pub(crate) mod job;
 mod large_topic;

@@ -41,6 +41,10 @@ pub(super) async fn run(job: &Job) -> Result<Measured> {
         Role::Subscribe => subscribe(&network, job).await,
         Role::Serve => serve(&network, job).await,
         Role::Keep => {
+            #[cfg(unix)]
+            if job.counts {
+                super::allocations::count(job)?;
+            }
             println!("{READY}");
             let announce = async {
                 while keepers::Server::check_ready(&network).is_err() {
