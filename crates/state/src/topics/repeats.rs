@@ -14,7 +14,8 @@ const MAX_WEIGHT: u64 = 256 << 10;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Sessions {
     /// The number and outcome of a request, and its session, by the version that executed it.
-    requests: BTreeMap<u64, (u64, Outcome, u128)>,
+    /// They are boxed, because even an idle topic's map has room for eleven.
+    requests: BTreeMap<u64, Box<(u64, Outcome, u128)>>,
     versions: BTreeMap<u128, u64>,
     pub(super) weight: u64,
     /// The latest version whose request has been evicted.
@@ -47,6 +48,7 @@ impl Sessions {
             .versions
             .get(&turn.session)
             .and_then(|version| self.requests.get(version))
+            .map(|request| &**request)
         {
             Some((number, outcome, _)) if *number == turn.number => Some(outcome.clone()),
             Some((number, ..)) => (*number > turn.number).then_some(Outcome::Forgotten),
@@ -68,12 +70,13 @@ impl Sessions {
             .insert(turn.session, version)
             .and_then(|before| self.requests.remove(&before));
         self.weight += weight(&outcome);
-        self.weight -= before.map_or(0, |(_, outcome, _)| weight(&outcome));
+        self.weight -= before.map_or(0, |request| weight(&request.1));
         self.requests
-            .insert(version, (turn.number, outcome, turn.session));
+            .insert(version, Box::new((turn.number, outcome, turn.session)));
         while self.weight > MAX_WEIGHT
-            && let Some((version, (_, outcome, session))) = self.requests.pop_first()
+            && let Some((version, request)) = self.requests.pop_first()
         {
+            let (_, outcome, session) = *request;
             self.versions.remove(&session);
             self.ends.remove(&session);
             self.weight -= weight(&outcome);

@@ -64,7 +64,7 @@ fn server(world: &World, machine: usize) -> Process {
     ]);
     command
         .args(["--data-dir", &world.path(&machine.to_string())])
-        .env("RUST_LOG", "warn,mosaik::topics::keeper::files=trace");
+        .env("RUST_LOG", "warn,mosaik::keepers::topics::files=trace");
     world.spawn(format!("server {machine}"), &mut command)
 }
 
@@ -177,7 +177,7 @@ fn history(world: &World, seed: u64) {
         until("every server has every item", || {
             let mut list = world.tool(machine, &["keeper", "list"]);
             list.wait(seconds(60));
-            list.lines().concat().matches(" kept ").count() == 2
+            list.lines().concat().matches(" kept ").count() == 3
                 && servers.iter().all(|it| has_said(it, "the server is ready"))
         });
         publisher.write(&(before[1..].join("\n") + "\n"));

@@ -155,7 +155,7 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
         while let Some(item) = succeeds(&runtime, reader.next()) {
             items.push(*item);
         }
-        assert_eq!(items, Vec::from_iter(0..=last));
+        assert_eq!(items, (0..=last).collect::<Vec<_>>());
     }
     let released = shell.output("topic sub -n shop --role client big --until-end");
     assert!(released.len() == 120 && released[119].ends_with("0119"));

@@ -87,7 +87,12 @@ impl request::Request for Incoming<'_> {
         let is_fetch = matches!(self.request, Some(Request::Fetch { .. }));
         let found = match host.get(topic) {
             Some(replica) if is_fetch || !replica.store.has_ended() => Some(replica),
-            _ => Box::pin(host.find(topic)).await?,
+            _ => {
+                if matches!(self.request, Some(Request::Hello { create: true, .. })) {
+                    Box::pin(host.leave_creation_to_leader(topic)).await?;
+                }
+                Box::pin(host.find(topic)).await?
+            }
         };
         let replica = match (found, &self.request) {
             (Some(replica), _) => replica,

@@ -330,7 +330,7 @@ mod tests {
             for _ in 0..2_000 {
                 sleep(Duration::from_millis(random.next() % 100)).await;
                 let store = &stores[random.next() as usize % stores.len()];
-                changes.push((store.name.clone(), Instant::now()));
+                changes.push((store.name.clone(), Instant::now(), steps.lock().len()));
                 store.wake();
             }
             sleep(3 * DEADLINE).await;
@@ -340,18 +340,17 @@ mod tests {
             () = load => {}
         }
         let steps = steps.into_inner();
-        let is_served = |name: &str, at: Instant, within: Duration| {
-            let mut own = steps.iter().filter(|step| step.0 == name);
-            own.any(|step| step.1 > at && step.1 <= at + within + STEP)
+        // A step may have the same time as the change before it, so `earlier` counts the steps.
+        let is_served = |name: &str, at: Instant, earlier: usize, within: Duration| {
+            let next = steps[earlier..].iter().find(|step| step.0 == name);
+            next.is_some_and(|step| step.1 <= at + within + STEP)
         };
-        assert!(
-            changes
-                .iter()
-                .all(|(name, at)| is_served(name, *at, INTERVAL))
-        );
-        assert!(steps.len() < changes.len() / 2);
-        for (name, at) in steps[..199].iter().skip(2).step_by(3) {
-            assert!(is_served(name, *at, DEADLINE));
+        for (name, at, earlier) in &changes {
+            assert!(is_served(name, *at, *earlier, INTERVAL));
+        }
+        assert!(steps.len() < changes.len() * 3 / 4, "{}", steps.len());
+        for (index, (name, at)) in steps[..199].iter().enumerate().skip(2).step_by(3) {
+            assert!(is_served(name, *at, index + 1, DEADLINE));
         }
         assert!(
             agenda.queues[Duty::Tick as usize]

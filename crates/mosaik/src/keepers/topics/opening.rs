@@ -15,11 +15,14 @@ use {
             wire::{self, Refusal},
         },
     },
-    core::ops::Bound,
+    core::{ops::Bound, time::Duration},
     std::{collections::BTreeMap, sync::Arc},
     tokio::time::timeout,
     tokio_util::task::AbortOnDropHandle,
 };
+
+/// Enough for a read and a commit of the registry within one region.
+const LEADERS_HEAD_START: Duration = Duration::from_millis(50);
 
 /// A log with its task.
 type Running = (Log, AbortOnDropHandle<()>);
@@ -242,6 +245,22 @@ impl TopicServer {
                 "the server is opening or moving the topic".to_owned()
             })))
         })
+    }
+
+    /// A client asks all servers at once to create a topic. On a follower, this gives the shared
+    /// log's leader a head start, and fails if the topic is listed meanwhile. Otherwise each server
+    /// would commit the same commands.
+    pub(super) async fn leave_creation_to_leader(&self, name: &str) -> Result<(), Refusal> {
+        let (mut registry, id) = (self.node.keeper.state.clone(), topic_id(name));
+        let follows = |log: Log| log.group.leader().is_some() && !log.group.is_leader();
+        if !self.shared().is_some_and(follows) || registry.borrow().descriptions.contains_key(&id) {
+            return Ok(());
+        }
+        let listed = registry.wait_for(|state| state.descriptions.contains_key(&id));
+        match timeout(LEADERS_HEAD_START, listed).await {
+            Ok(_) => Err(Refusal::offline("another server is creating the topic")),
+            Err(_) => Ok(()),
+        }
     }
 
     pub(super) async fn list_topic(

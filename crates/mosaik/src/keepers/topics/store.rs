@@ -346,7 +346,9 @@ impl Store {
             }
         }
         *state = new;
-        tail.into_iter().for_each(|part| self.files.append(part));
+        for part in tail {
+            self.files.append(part);
+        }
         self.marks.clear();
         self.wake();
     }

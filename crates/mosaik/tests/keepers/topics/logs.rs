@@ -129,7 +129,7 @@ async fn a_registry_that_has_lost_its_topics_lists_them_again_and_can_drop_them(
     let registry = group(&server.node, "mosaik.keepers").group.id;
     server.stop().await;
     client.close().await;
-    let mut store = DiskStore::open(&site.directory.file("a")).unwrap();
+    let mut store = DiskStore::open(site.directory.file("a")).unwrap();
     store.write(WriteBatch::new(registry).remove()).unwrap();
     drop(store);
 

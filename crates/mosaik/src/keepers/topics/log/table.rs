@@ -315,6 +315,8 @@ impl Table {
             .filter(|(_, id)| id == topic)
             .copied()
             .collect();
-        keys.into_iter().for_each(|key| self.show(group, key, None));
+        for key in keys {
+            self.show(group, key, None);
+        }
     }
 }

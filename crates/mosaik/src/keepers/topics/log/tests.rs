@@ -131,7 +131,7 @@ fn topics_stay_apart_and_whole_through_late_commands_snapshots_and_restarts() {
                 (1, _) => {
                     saved = frozen
                         .take()
-                        .map_or(saved, |(snapshot, len)| (written(&snapshot), len))
+                        .map_or(saved, |(snapshot, len)| (written(&snapshot), len));
                 }
                 (2, _) => {
                     (table, frozen) = (Table::shared(&site(directory.path()), *SHARED), None);
