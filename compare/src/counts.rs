@@ -16,8 +16,7 @@ use {
 };
 
 /// perf's names for all system calls, and for those of `futex`, `fdatasync` and `fsync`.
-pub(crate) const EVENTS: &str =
-    "raw_syscalls:sys_enter,syscalls:sys_enter_futex,syscalls:sys_enter_fdatasync,syscalls:sys_enter_fsync";
+pub(crate) const EVENTS: &str = "raw_syscalls:sys_enter,syscalls:sys_enter_futex,syscalls:sys_enter_fdatasync,syscalls:sys_enter_fsync";
 
 pub(crate) const TITLES: [&str; 10] = [
     "system calls",

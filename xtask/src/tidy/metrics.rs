@@ -20,7 +20,7 @@ const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 19] = [
+const NOT_METRICS: [&str; 20] = [
     "mosaik.features",
     "mosaik.clients.call",
     "mosaik.clients.scan",
@@ -34,6 +34,7 @@ const NOT_METRICS: [&str; 19] = [
     "mosaik.servers.survey",
     "mosaik.collections.places",
     "mosaik.derived",
+    "mosaik.topics",
     "mosaik.group.bond.id",
     "mosaik.inspect",
     "mosaik.keepers",
