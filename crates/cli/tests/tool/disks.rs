@@ -222,6 +222,22 @@ fn work_goes_on_while_the_leaders_syncs_hang_take_long_or_fail() {
     );
 }
 
+/// The server's tasks share one future, so one that spins on the stopped registry silences the rest.
+#[test]
+fn a_server_whose_registry_has_stopped_says_why() {
+    let (shell, disk) = (Shell(Place::new()), BadDisk::build());
+    let runtime = Runtime::new().unwrap();
+    let server = Process::start(disk.under(&mut server_command(&shell, "a", 1)));
+    let (_entered, node) = (runtime.enter(), program(&runtime, &server));
+    let publish = |name| Topic::<u64>::new(&node, name).publisher().publish(1).send();
+    succeeds(&runtime, publish("first"));
+    disk.begin(Syncs::Failing, "/a/");
+    // A new topic writes to the registry.
+    let _second = runtime.spawn(publish("second"));
+    says(&server, "the server is not ready");
+    assert!(get(&server, "/livez").starts_with("HTTP/1.1 503"));
+}
+
 // Guarantees: K6
 #[test]
 fn work_goes_on_while_the_leaders_disk_is_low_or_full() {

@@ -229,7 +229,8 @@ impl TopicServer {
                 }
                 match self.get(name) {
                     Some(replica) if !replica.store.has_ended() => return Ok(Some(replica)),
-                    _ if is_shared => {}
+                    // Settling may not have waited for anything, and the timeout needs a turn.
+                    _ if is_shared => tokio::task::yield_now().await,
                     _ => tokio::select! {
                         Ok(()) = copies.changed() => {}
                         Ok(()) = registry.changed() => {}
@@ -258,8 +259,9 @@ impl TopicServer {
         }
         let listed = registry.wait_for(|state| state.descriptions.contains_key(&id));
         match timeout(LEADERS_HEAD_START, listed).await {
-            Ok(_) => Err(Refusal::offline("another server is creating the topic")),
-            Err(_) => Ok(()),
+            Ok(Ok(_)) => Err(Refusal::offline("another server is creating the topic")),
+            // If the registry has stopped, creating the topic says why.
+            Ok(Err(_)) | Err(_) => Ok(()),
         }
     }
 

@@ -205,8 +205,11 @@ impl TopicServer {
             }
             let dropped = registry.wait_for(|state| state.directory.erase_upto != erase_upto);
             let interval = INTERVAL.max(5 * self.node.groups.pause_after_pass());
-            // The keeper outlasts the server, and keeps the channel open.
-            drop(timeout(interval, dropped).await);
+            let has_stopped = matches!(timeout(interval, dropped).await, Ok(Err(_)));
+            if has_stopped {
+                // The task that opens the topics reports why.
+                return core::future::pending().await;
+            }
         }
     }
 }
