@@ -402,6 +402,10 @@ fn servers_are_upgraded_one_at_a_time_beside_clients_of_both_versions() {
             loss.wait(seconds(60)).success(),
             old_accepts_losses || at == servers.len()
         );
+        // Servers of both versions must understand each other's calls.
+        let mut refusals = start(TOOL, "inspect refusals *");
+        refusals.succeed(seconds(60));
+        assert_eq!(refusals.lines(), ["no refusals"]);
         if let Some(server) = servers.get_mut(at) {
             server.terminate();
             server.succeed(seconds(60));

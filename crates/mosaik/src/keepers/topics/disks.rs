@@ -6,7 +6,7 @@
 use {
     super::{TopicServer, replica::Replica},
     crate::{
-        compat::topics::Fault,
+        compat::{topics::Fault, variants::released_variants},
         functions::{CallError, Caller, Functions},
         groups::naming::DISKS,
         topics::{
@@ -32,6 +32,7 @@ const POLL: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(super) enum Question {
     /// Waits until the server's trouble differs from this one.
     Trouble(Option<String>),
@@ -41,6 +42,7 @@ pub(super) enum Question {
     /// the second feature level.
     Park(String),
 }
+released_variants!(Question, 2);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Account {
