@@ -62,6 +62,30 @@ async fn sixty_four_topics_share_one_group_and_its_entries() {
     }
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn a_verdict_and_the_claim_of_a_waiting_program_share_an_entry() {
+    const ITEMS: u64 = 100;
+    let (site, _server, client) = one_server().await;
+    let topic = Topic::<u64>::new(&client, "jobs");
+    publish(&topic, 0..=ITEMS).await;
+    let entries = async || -> u64 {
+        let status = mosaik::network::control::status(&site.directory.file("a")).await;
+        status.unwrap().groups.iter().map(|it| it.log_entries).sum()
+    };
+    let mut worker = topic.worker("workers");
+    let mut job = succeeds("a job", worker.next()).await.unwrap();
+    let before = entries().await;
+    for item in 1..=ITEMS {
+        let (done, next) = tokio::join!(job.done(), succeeds("a job", worker.next()));
+        job = done.and(Ok(next)).unwrap().unwrap();
+        assert_eq!(**job, item);
+    }
+    // A verdict and a claim that follow each other take two.
+    let taken = entries().await - before;
+    assert!(taken < ITEMS * 3 / 2, "{taken}");
+}
+
 // Guarantees: L1, L4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_whose_files_cannot_be_written_keeps_its_items_and_stops_no_other() {
