@@ -119,6 +119,9 @@ fn print(overview: &Overview, args: &InspectArgs) -> io::Result<()> {
         )?;
         return out.flush();
     }
+    if args.section == Some(Section::Topics) && lacks_topics(overview) {
+        say!("warning: the shared log has no leader, so topics may be missing or out of date");
+    }
     let columns = out.is_terminal().then(|| usize::from(terminal::size().0));
     let mut lines = match args.section {
         _ if args.check => checked(overview, columns),
@@ -131,6 +134,12 @@ fn print(overview: &Overview, args: &InspectArgs) -> io::Result<()> {
     }
     out.write_all(text::printable(&lines, terminal::has_colour()).as_bytes())?;
     out.flush()
+}
+
+/// Returns whether a shared log cannot tell its members which commands to apply.
+fn lacks_topics(overview: &Overview) -> bool {
+    let mut groups = overview.groups.iter();
+    groups.any(|group| group.kind == "shared log" && group.leader.is_none())
 }
 
 /// Decides the outcome of `--check`. Without an answer, nothing is known to be healthy.

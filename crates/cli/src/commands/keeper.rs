@@ -358,7 +358,7 @@ impl Asked {
             if now.registry.problem.is_some() {
                 continue;
             }
-            pending.retain(|id| now.is_kept(*id));
+            pending.retain(|id| now.is_kept(*id) && now.node.groups.iter().any(|it| it.id == *id));
             for group in now.node.groups.iter().filter(|it| it.joined) {
                 if group.leader.is_some() && group.stall.is_none() {
                     pending.retain(|id| *id != group.id);
@@ -366,9 +366,24 @@ impl Asked {
                     && group.lineage.is_some()
                     && group.not_alone.is_none()
                 {
-                    self.target.recover(group.id).await?;
+                    self.recover_group(args, group.id).await?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Succeeds also if the group has gone meanwhile, because its object was dropped or has moved.
+    async fn recover_group(&self, args: &KeeperArgs, id: Digest) -> Result<(), Failure> {
+        let Err(why) = self.target.recover(id).await else {
+            return Ok(());
+        };
+        let now = Self::find(args, self.node.node).await?;
+        if now.node.groups.iter().any(|it| it.id == id && it.joined) {
+            let id = id.short();
+            return Err(Failure::new(format!(
+                "group {id}: {why}. Run this again for the remaining groups"
+            )));
         }
         Ok(())
     }
@@ -438,7 +453,7 @@ impl Asked {
             confirm("continue the groups from this keeper").await?;
         }
         for group in stalled {
-            self.target.recover(group.id).await?;
+            self.recover_group(args, group.id).await?;
         }
         let newest = tokio::time::timeout(RECOVERY_TIMEOUT, self.recover_newest(args)).await;
         newest.map_err(|_| Failure::new("some stored groups have not recovered; see `mosaik group status`, and run this again"))??;

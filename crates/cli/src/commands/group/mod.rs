@@ -27,6 +27,7 @@ use {
     },
     serde_json::{Value, json},
     std::{
+        collections::BTreeSet,
         io::{self, Write},
         time::Instant,
     },
@@ -216,8 +217,11 @@ fn node_text(node: &NodeOverview) -> String {
 /// Returns the node's groups. Each topic of a shared log follows as if it had a group of its own, with
 /// the log's id, so that scripts find any topic by its name.
 fn with_topics(node: &NodeOverview) -> Vec<(GroupOverview, Option<Digest>)> {
+    let topics = node.groups.iter().flat_map(|log| &log.topics);
+    let shared: BTreeSet<_> = topics.map(|topic| topic.id).collect();
     let mut all = Vec::new();
-    for group in &node.groups {
+    // Leave out the own group of a topic that has just moved.
+    for group in node.groups.iter().filter(|it| !shared.contains(&it.id)) {
         let mut log = group.clone();
         let topics = core::mem::take(&mut log.topics);
         all.push((log.clone(), None));

@@ -10,6 +10,7 @@ use {
         tool::Place,
     },
     mosaik::{
+        Network,
         futures::{StreamExt, future::join_all, stream},
         network::control,
         topics::{Start, Topic},
@@ -25,7 +26,7 @@ use {
         },
         time::Duration,
     },
-    testkit::{seconds, until},
+    testkit::{Process, seconds, until},
     tokio::runtime::Runtime,
 };
 
@@ -42,37 +43,94 @@ fn segments(shell: &Shell, name: &str) -> BTreeMap<PathBuf, u64> {
         .collect()
 }
 
-// Guarantees: L1, L2
-#[test]
-fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
-    // More than one batch of moves.
-    let count = if testkit::all_variations() { 1_000 } else { 40 };
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
-    sh(&shell, r#"tar xzf "$FIXTURES/topics-a4585e67.tgz""#);
-    let start = |at: usize| match at {
+fn start(shell: &Shell, at: usize) -> Process {
+    match at {
         0 => shell.start(
             "server -n shop --role keeper:3 --data-dir a --node-name a --health 127.0.0.1:0",
         ),
-        _ => server(&shell, NAMES[at], 3),
-    };
+        _ => server(shell, NAMES[at], 3),
+    }
+}
+
+/// Starts three servers at the first level. `count` topics get the item 0, each in its own group.
+fn old_cluster(
+    shell: &Shell,
+    runtime: &Runtime,
+    count: usize,
+) -> ([Process; 3], Network, Vec<Topic<u64>>) {
+    sh(shell, r#"tar xzf "$FIXTURES/topics-a4585e67.tgz""#);
     // The fixture is a copy, which continues only while it is alone.
     let mut alone = shell.start("server -n shop --role keeper:1 --data-dir a");
     says(&alone, "the server is ready");
     alone.terminate();
     alone.succeed(seconds(60));
-    let mut servers = [0, 1, 2].map(start);
+    let servers = [0, 1, 2].map(|at| start(shell, at));
     for (name, spare) in NAMES.iter().zip(&servers).skip(1) {
         says(spare, "not one of the");
         shell.output(&format!("keeper add {name}"));
     }
-    let (_entered, node) = (runtime.enter(), program(&runtime, &servers[2]));
+    let (_entered, node) = (runtime.enter(), program(runtime, &servers[2]));
     let topics: Vec<_> = (0..count)
         .map(|it| Topic::<u64>::new(&node, &format!("topic-{it}")).with_timeout(seconds(120)))
         .collect();
     let mut created = stream::iter(&topics)
         .map(|it| it.publisher().publish(0).send())
         .buffer_unordered(8);
-    while succeeds(&runtime, async { created.next().await.transpose() }).is_some() {}
+    while succeeds(runtime, async { created.next().await.transpose() }).is_some() {}
+    drop(created);
+    // The fixture has the registry and three topics.
+    wait_kept(shell, &servers, count + 4);
+    (servers, node, topics)
+}
+
+fn await_first_move(shell: &Shell, runtime: &Runtime) {
+    until("topics are moving", || {
+        let status = runtime.block_on(control::status(&shell.0.file("a")));
+        status.is_ok_and(|it| it.groups.iter().any(|log| !log.topics.is_empty()))
+    });
+}
+
+fn items(runtime: &Runtime, topic: &Topic<u64>) -> Vec<u64> {
+    let (mut reader, mut items) = (topic.reader(Start::First).until_end(), Vec::new());
+    while let Some(item) = succeeds(runtime, reader.next()) {
+        items.push(*item);
+    }
+    items
+}
+
+#[test]
+fn one_recovery_continues_all_topics_after_two_servers_are_lost_during_the_move() {
+    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (mut servers, _node, topics) = old_cluster(&shell, &runtime, 8);
+    let _entered = runtime.enter();
+    shell.output("cluster upgrade -n shop");
+    await_first_move(&shell, &runtime);
+    servers[1..].iter_mut().for_each(Process::kill);
+    until("the list of topics is known to be doubtful", || {
+        let mut list = shell.start("inspect topics");
+        list.succeed(seconds(60));
+        list.said().concat().contains("topics may be missing")
+    });
+    until("the recovery is accepted", || {
+        let mut recovery = shell.start("keeper recover --yes --data-dir a");
+        let is_done = recovery.wait(seconds(120)).success();
+        let said = recovery.said().concat();
+        assert!(is_done || said.contains("Nothing was changed"), "{said}");
+        is_done
+    });
+    for topic in &topics {
+        assert_eq!(items(&runtime, topic), [0]);
+    }
+}
+
+// Guarantees: L1, L2
+#[test]
+fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
+    // More than one batch of moves.
+    let count = if testkit::all_variations() { 1_000 } else { 40 };
+    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (mut servers, _node, topics) = old_cluster(&shell, &runtime, count);
+    let (_entered, start) = (runtime.enter(), |at| start(&shell, at));
     // A lease outlasts the move.
     let mut worker = topics[BUSY].worker("workers").with_lease(seconds(3_600));
     let job = succeeds(&runtime, worker.next()).unwrap();
@@ -93,8 +151,6 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
                 .count(),
         )
     };
-    // The fixture has the registry and three topics.
-    wait_kept(&shell, &servers, count + 4);
     assert_eq!(own_groups("a"), Some(count + 3));
     let before = segments(&shell, "a");
 
@@ -117,10 +173,7 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
     shell.output("cluster upgrade -n shop");
     // Kill all servers as soon as the first topic is in the shared log, and then one of them.
     for victims in [0..3, 1..2] {
-        until("topics are moving", || {
-            let status = runtime.block_on(control::status(&shell.0.file("a")));
-            status.is_ok_and(|it| it.groups.iter().any(|log| !log.topics.is_empty()))
-        });
+        await_first_move(&shell, &runtime);
         victims.clone().for_each(|at| servers[at].kill());
         victims.for_each(|at| servers[at] = start(at));
     }
@@ -144,18 +197,14 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
             .all(|(file, inode)| after.get(file) == Some(inode)),
         "no segment is copied"
     );
-    servers.iter_mut().for_each(testkit::Process::kill);
+    servers.iter_mut().for_each(Process::kill);
     let _servers = [1, 2].map(start);
     let last = last
         .into_iter()
         .map(Result::unwrap)
         .chain(core::iter::repeat(0));
     for (topic, last) in topics.iter().zip(last) {
-        let (mut reader, mut items) = (topic.reader(Start::First).until_end(), Vec::new());
-        while let Some(item) = succeeds(&runtime, reader.next()) {
-            items.push(*item);
-        }
-        assert_eq!(items, (0..=last).collect::<Vec<_>>());
+        assert_eq!(items(&runtime, topic), (0..=last).collect::<Vec<_>>());
     }
     let released = shell.output("topic sub -n shop --role client big --until-end");
     assert!(released.len() == 120 && released[119].ends_with("0119"));

@@ -251,7 +251,9 @@ impl Control {
         }
         let now = || GroupOverview::joined(&group, &self.local);
         let before = now();
-        if let Some(why) = before.not_alone {
+        // A recovered registry can erase a copy at any time, such as a moved topic's own group.
+        let is_erased = || group.shared.is_dropped() && group.shared.is_keeper();
+        if let Some(why) = before.not_alone.clone().filter(|_| !is_erased()) {
             return Err(Refused(why));
         }
         group.recover();
@@ -261,7 +263,7 @@ impl Control {
                 // Recovery normally starts a new lineage (Raft history). A group that was stalled
                 // may instead resume its old lineage, so do not wait for a new one in that case.
                 let has_changed = after.lineage != before.lineage || before.stall.is_some();
-                if has_changed && after.leader.is_some() && after.stall.is_none() {
+                if has_changed && after.leader.is_some() && after.stall.is_none() || is_erased() {
                     return after;
                 }
                 sleep(Duration::from_millis(10)).await;

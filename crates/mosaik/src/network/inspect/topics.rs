@@ -14,9 +14,10 @@ const STALLED_AFTER_MS: u64 = 60_000;
 
 /// Adds a group to `report`. Each topic of a shared log gets an entry as if it had a group of its own.
 pub(super) fn report(group: &Overview, mut described: GroupReport, report: &mut Report) {
-    let (mut can_lose, mut is_replaced) = (described.can_lose, false);
+    // A topic's own group shows only as that topic, and not at all once the topic has moved.
+    let is_own = group.shared.topics.get().is_some() && group.shared.shared_log().is_none();
+    let mut can_lose = described.can_lose;
     for topic in group.shared.topic_summaries() {
-        let is_own = topic.subject.id == described.group.id;
         let mut entry = GroupReport {
             group: topic.subject,
             kind: "topic".to_owned(),
@@ -28,10 +29,10 @@ pub(super) fn report(group: &Overview, mut described: GroupReport, report: &mut 
             (entry.committed, entry.applied) = (topic.version, topic.version);
         }
         diagnose(&mut entry, &mut report.problems);
-        (can_lose, is_replaced) = (can_lose.min(entry.can_lose), is_own);
+        can_lose = can_lose.min(entry.can_lose);
         report.groups.push(entry);
     }
-    if !is_replaced {
+    if !is_own {
         described.can_lose = can_lose;
         report.groups.push(described);
     }
