@@ -5,7 +5,10 @@
 //! them by position. That needs equal shapes, so a release that also adds a field to the protocol
 //! must give those variants new features.
 
-use serde::{Deserializer, de::Visitor};
+use {
+    mosaik_primitives::shape::FIRST_VARIANTS,
+    serde::{Deserializer, de::Visitor},
+};
 
 /// Implements serde's traits for an enum that derives them with `#[serde(remote = "Self")]`, so
 /// that its shape has only this many variants.
@@ -34,11 +37,12 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for FirstVariants<D> {
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        name: &'static str,
+        _: &'static str,
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.0.deserialize_enum(name, &variants[..self.1], visitor)
+        self.0
+            .deserialize_enum(FIRST_VARIANTS, &variants[..self.1], visitor)
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -55,7 +59,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for FirstVariants<D> {
 mod tests {
     use {
         crate::network::{Network, Preset},
-        mosaik_primitives::Digest,
+        mosaik_primitives::{Digest, shape::Shape},
         serde::{Deserialize, Serialize},
     };
 
@@ -76,6 +80,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_later_variant_reaches_new_handlers_and_does_not_keep_calls_from_old_ones() {
+        let shapes = [Shape::of::<Old>(), Shape::of::<New>()];
+        let [released, current] = shapes.map(|shape| shape.unwrap().to_wire());
+        assert_eq!(released, current);
         let node = Network::builder(Digest::random()).with_preset(Preset::Isolated);
         let node = Box::pin(node.build()).await.unwrap();
         let functions = node.functions();

@@ -44,6 +44,9 @@ use {
 
 /// Maximum size of an encoded shape in bytes. [`Shape::of`] returns `None` for larger shapes.
 pub const MAX_WIRE_BYTES: usize = 32 << 10;
+/// An enum that gives this as its name lists only its first variants, and its shape has only those.
+#[doc(hidden)]
+pub const FIRST_VARIANTS: &str = "$mosaik::FirstVariants";
 pub(crate) const MAX_NODES: usize = 4_096;
 
 /// Why a shape could not be parsed or built.

@@ -25,10 +25,11 @@ pub(super) struct EnumDraft {
 }
 
 impl EnumDraft {
-    pub(super) const fn new(names: &'static [&'static str]) -> Self {
+    /// If the enum `has_more` variants than it names, accepting index n shows no alias.
+    pub(super) const fn new(names: &'static [&'static str], has_more: bool) -> Self {
         Self {
             names,
-            checked: 0,
+            checked: has_more as u8,
             of: Vec::new(),
             keys: None,
         }

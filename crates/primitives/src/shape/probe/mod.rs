@@ -21,7 +21,7 @@ mod structs;
 mod tuples;
 
 use {
-    super::{Id, MAX_NODES, MAX_WIRE_BYTES, Node, Number, Shape},
+    super::{FIRST_VARIANTS, Id, MAX_NODES, MAX_WIRE_BYTES, Node, Number, Shape},
     core::{
         any::{TypeId, type_name},
         fmt,
@@ -356,7 +356,8 @@ enum Request<'v> {
     Map(&'v mut dyn FnMut(Entry<'_>) -> Result<(), Stop>),
     Tuple(usize, VisitSeq<'v>),
     Struct(&'static [&'static str], VisitFields<'v>),
-    Enum(&'static [&'static str], VisitEnum<'v>),
+    /// The variants' names, and whether there may be further variants.
+    Enum((&'static [&'static str], bool), VisitEnum<'v>),
 }
 
 impl Request<'_> {
@@ -367,7 +368,7 @@ impl Request<'_> {
             Self::Map(_) => ("map", &[], 0),
             Self::Tuple(len, _) => ("tuple", &[], len),
             Self::Struct(names, _) => ("struct", names, 0),
-            Self::Enum(names, _) => ("enum", names, 0),
+            Self::Enum((names, _), _) => ("enum", names, 0),
         };
         NodeKey {
             visitor,
@@ -383,7 +384,7 @@ impl Request<'_> {
             Self::Map(_) => Draft::Map(None),
             Self::Tuple(len, _) => Draft::Tuple(TupleDraft::new(len)),
             Self::Struct(names, _) => Draft::Struct(StructDraft::new(names)),
-            Self::Enum(names, _) => Draft::Enum(EnumDraft::new(names)),
+            Self::Enum((names, has_more), _) => Draft::Enum(EnumDraft::new(names, has_more)),
         }
     }
 
@@ -547,11 +548,12 @@ impl<'de> Deserializer<'de> for Probe<'_> {
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        request!(self, Enum(names), visitor.visit_enum)
+        let variants = (names, name == FIRST_VARIANTS);
+        request!(self, Enum(variants), visitor.visit_enum)
     }
 }
 
