@@ -156,6 +156,14 @@ impl Connection {
         *self.unreadable.lock() = Some((Instant::now(), detail));
     }
 
+    /// Lets the two requests that are about to be sent share a call, and so a commit.
+    pub(super) fn expect_pair(&self) {
+        let server = *self.server.lock();
+        if let Some((server, _)) = server.filter(|_| self.may_bundle.load(Relaxed)) {
+            self.target.multiplexer.expect_pair(server);
+        }
+    }
+
     pub(super) fn types(&self) -> Arc<Types> {
         Arc::clone(&self.types.lock())
     }

@@ -46,7 +46,7 @@ struct Queue {
     /// request here.
     waiting: VecDeque<Queued>,
     in_flight: usize,
-    /// How many sessions were active when a call last ended.
+    /// How many sessions were active when a call last ended, or are about to be.
     expected: usize,
     call_ended: Arc<Notify>,
 }
@@ -147,6 +147,13 @@ impl Multiplexer {
                 Err(Refusal::unreachable("no server answers for this request").uncertain(true))
             }
         }
+    }
+
+    /// Makes the next request to `server` wait a moment for a second one.
+    pub(super) fn expect_pair(&self, server: PeerId) {
+        let mut queues = self.queues.lock();
+        let queue = queues.entry(server).or_default();
+        queue.expected = queue.expected.max(2);
     }
 
     /// Starts a call if no other session is using the server.

@@ -223,6 +223,9 @@ impl<T: Datum> Worker<T> {
 
     /// Waits for the next job. Returns `None` only with [`until_empty`](Self::until_empty).
     ///
+    /// To finish a job and claim the next in one commit, call this right after the verdict, and
+    /// await both: `tokio::join!(job.done(), worker.next())`.
+    ///
     /// If retention has removed unacknowledged items, one worker of the group gets [`Error::Gap`].
     pub async fn next(&mut self) -> Result<Option<Job<T>>, Error> {
         self.claim_job(true).await
@@ -324,6 +327,10 @@ impl<T: Datum> Worker<T> {
                 .to_owned(),
             filter: self.filter.clone(),
         };
+        let has_unsent_verdict = verdicts.capacity() < verdicts.max_capacity();
+        if has_unsent_verdict {
+            self.connection.expect_pair();
+        }
         let (sender, claimed) = oneshot::channel();
         self.connection.target.discovery.tasks().spawn(async move {
             let (session, decoder) = &mut *claimer.lock().await;
