@@ -103,6 +103,7 @@ pub(crate) struct Job {
     pub(crate) objects: usize,
     pub(crate) warm_up: Duration,
     pub(crate) window: Duration,
+    #[allow(dead_code, reason = "only the servers of mosaik count")]
     pub(crate) counts: bool,
     pub(crate) directory: PathBuf,
 }

@@ -52,6 +52,14 @@ fn start(shell: &Shell, at: usize) -> Process {
     }
 }
 
+/// Waits until no other test runs a copy of the fixture. A server refuses to start beside one.
+fn take_fixture() -> fs::File {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
+    let archive = fs::File::open(format!("{directory}/topics-a4585e67.tgz")).unwrap();
+    archive.lock().unwrap();
+    archive
+}
+
 /// Starts three servers at the first level. `count` topics get the item 0, each in its own group.
 fn old_cluster(
     shell: &Shell,
@@ -100,6 +108,7 @@ fn items(runtime: &Runtime, topic: &Topic<u64>) -> Vec<u64> {
 
 #[test]
 fn one_recovery_continues_all_topics_after_two_servers_are_lost_during_the_move() {
+    let _fixture = take_fixture();
     let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
     let (mut servers, _node, topics) = old_cluster(&shell, &runtime, 8);
     let _entered = runtime.enter();
@@ -128,6 +137,7 @@ fn one_recovery_continues_all_topics_after_two_servers_are_lost_during_the_move(
 fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
     // More than one batch of moves.
     let count = if testkit::all_variations() { 1_000 } else { 40 };
+    let _fixture = take_fixture();
     let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
     let (mut servers, _node, topics) = old_cluster(&shell, &runtime, count);
     let (_entered, start) = (runtime.enter(), |at| start(&shell, at));
