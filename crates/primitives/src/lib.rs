@@ -17,6 +17,8 @@ mod names;
 pub mod prng;
 pub mod relay;
 pub mod shape;
+#[doc(hidden)]
+pub mod sharing;
 pub mod text;
 pub mod time;
 pub mod varint;

@@ -518,19 +518,12 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
     let mut buffer = BytesMut::new();
     let mut ends = Vec::with_capacity(commands.len());
     for command in commands {
-        let start = buffer.len();
         command
             .encode_for(Audience::SameType, &mut buffer)
             .map_err(|error| {
                 tracing::warn!(why = %command.why_refused(), "a command cannot be encoded");
                 NotSent::Encoding(error)
             })?;
-        // `AssertUnwindSafe` is fine here, because nothing is reused if user code panics.
-        let read = || M::Command::reads_back(&buffer[start..]);
-        match catch_unwind(AssertUnwindSafe(read)) {
-            Ok(read) => read.map_err(|error| NotSent::Unreadable(error.to_string()))?,
-            Err(panic) => return Err(NotSent::Unreadable(panic_text(&*panic))),
-        }
         ends.push(buffer.len());
     }
     let bytes = buffer.len() + OVERHEAD * commands.len();
@@ -544,9 +537,19 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
         .map(|end| {
             let command = all.slice(start..end);
             start = end;
-            command
+            let read = || {
+                mosaik_primitives::sharing::from_buffer(&command, || {
+                    M::Command::reads_back(&command)
+                })
+            };
+            // `AssertUnwindSafe` is fine here, because nothing is reused if user code panics.
+            match catch_unwind(AssertUnwindSafe(read)) {
+                Ok(Ok(())) => Ok(command),
+                Ok(Err(error)) => Err(NotSent::Unreadable(error.to_string())),
+                Err(panic) => Err(NotSent::Unreadable(panic_text(&*panic))),
+            }
         })
-        .collect();
+        .collect::<Result<_, _>>()?;
     Ok((encoded, bytes))
 }
 

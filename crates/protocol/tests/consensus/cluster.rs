@@ -426,6 +426,7 @@ impl Cluster {
             return;
         }
         let message = if self.encode {
+            assert_eq!(message.clone().into_parts().concat(), message.encode());
             Message::decode(message.encode()).expect("a sent message decodes")
         } else {
             message

@@ -8,7 +8,7 @@ use {
         work::{Due, MAX_ERROR_BYTES},
     },
     bytes::Bytes,
-    mosaik_primitives::Digest,
+    mosaik_primitives::{Digest, sharing},
     mosaik_storage::segments::Record,
     serde::{Deserialize, Serialize},
 };
@@ -62,7 +62,7 @@ pub enum Operation {
     /// Adds a type, unless the types have changed since this version.
     Declare(Type, u64),
     /// Appends consecutive encoded [`Draft`]s, up to the first that is refused.
-    Publish(Bytes),
+    Publish(#[serde(deserialize_with = "sharing::deserialize")] Bytes),
     /// Creates a consumer group at this offset unless it exists.
     Join(String, u64),
     Reset(String, u64),
@@ -81,7 +81,10 @@ pub enum Operation {
     Roll,
     /// Like `Publish`, for drafts that may have headers, and are each followed by an optional
     /// [`Due`].
-    Append(Bytes, Option<Whole>),
+    Append(
+        #[serde(deserialize_with = "sharing::deserialize")] Bytes,
+        Option<Whole>,
+    ),
     /// Removes the items that have these ids and are not due. The outcome is `Settled`.
     Cancel(Vec<u128>),
     /// Like `Join`, for a group that has this filter.

@@ -41,10 +41,6 @@ pub(super) fn ticket_lost() -> LinkError {
     LinkError::Lost("the handler's ticket is no longer valid".into())
 }
 
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a box would cost every call an allocation"
-)]
 pub(super) enum Ended {
     /// A response or a final failure.
     Settled(Result<Answered, Failure>),

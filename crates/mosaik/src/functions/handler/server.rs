@@ -199,6 +199,7 @@ async fn execute(
     let (serving, ask, deadline) = (call.serving, call.ask, call.deadline);
     let context = CallContext::new(call.caller, deadline, ask.key, ask.trace);
     let work = || serving.serve.work(&request, &call.reading, context.clone());
+    let work = || mosaik_primitives::sharing::from_buffer(&request, work);
     let work = match tickets::ask("decoding a request", work) {
         Some(Ok(work)) => work,
         undecoded => {

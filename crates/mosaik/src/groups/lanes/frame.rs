@@ -188,20 +188,27 @@ impl Frame {
     }
 
     /// Returns the header and the payload, or the whole frame if it has no payload.
+    #[cfg(any(test, fuzzing))]
     pub(super) fn encode(self) -> (Bytes, Option<Bytes>) {
-        let mut bytes = BytesMut::with_capacity(CONTROL_BYTES);
-        let payload = match self {
+        let mut bytes = BytesMut::new();
+        let payload = self.encode_into(&mut bytes, 0);
+        (bytes.freeze(), payload)
+    }
+
+    /// Appends all but the payload, and returns that. A core message continues with `tail_bytes`.
+    pub(super) fn encode_into(self, bytes: &mut BytesMut, tail_bytes: usize) -> Option<Bytes> {
+        match self {
             Self::Core { slot, message } => {
-                put_slotted(&mut bytes, CORE, slot, message.len());
+                put_slotted(bytes, CORE, slot, message.len() + tail_bytes);
                 Some(message)
             }
             Self::Sync { slot, message } => {
-                put_slotted(&mut bytes, SYNC, slot, message.len());
+                put_slotted(bytes, SYNC, slot, message.len());
                 Some(message)
             }
             Self::Hello(hello) => {
                 let side = hello.side.map(encode_side).unwrap_or_default();
-                put_prefix(&mut bytes, HELLO, HELLO_BYTES + side.len());
+                put_prefix(bytes, HELLO, HELLO_BYTES + side.len());
                 bytes.put_slice(hello.group.as_bytes());
                 bytes.put_u32(hello.slot);
                 bytes.put_u64(hello.nonce);
@@ -211,14 +218,14 @@ impl Frame {
                 None
             }
             Self::Refused { group, nonce, code } => {
-                put_prefix(&mut bytes, REFUSED, 32 + 8 + 4);
+                put_prefix(bytes, REFUSED, 32 + 8 + 4);
                 bytes.put_slice(group.as_bytes());
                 bytes.put_u64(nonce);
                 bytes.put_u32(code);
                 None
             }
             Self::Probe(probe) => {
-                put_prefix(&mut bytes, PROBE, 1 + 5 * 32);
+                put_prefix(bytes, PROBE, 1 + 5 * 32);
                 bytes.put_u8(u8::from(probe.answer));
                 let ConfigDigests {
                     consensus,
@@ -232,17 +239,16 @@ impl Frame {
                 None
             }
             Self::Lead { slot } => {
-                put_slotted(&mut bytes, LEAD, slot, 0);
+                put_slotted(bytes, LEAD, slot, 0);
                 None
             }
             Self::Bye { slot, code } => {
-                put_prefix(&mut bytes, BYE, 4 + 4);
+                put_prefix(bytes, BYE, 4 + 4);
                 bytes.put_u32(slot);
                 bytes.put_u32(code);
                 None
             }
-        };
-        (bytes.freeze(), payload)
+        }
     }
 
     /// Returns the frame's size on the wire, or an upper bound for control frames.

@@ -46,11 +46,14 @@ struct Queue {
 }
 
 impl Queue {
-    fn push(&mut self, frame: Frame) {
-        let (head, payload) = frame.encode();
-        self.bytes += head.len();
-        self.open.extend_from_slice(&head);
-        if let Some(payload) = payload {
+    fn push(&mut self, frame: Frame, tail: Bytes) {
+        let before = self.open.len();
+        let copied = [frame.len(), tail.len()].into_iter();
+        self.open
+            .reserve(PREFIX + copied.filter(|len| *len <= COPY_BYTES).sum::<usize>());
+        let payload = frame.encode_into(&mut self.open, tail.len());
+        self.bytes += self.open.len() - before;
+        for payload in payload.into_iter().chain([tail]) {
             self.bytes += payload.len();
             if payload.len() <= COPY_BYTES {
                 self.open.extend_from_slice(&payload);
@@ -213,15 +216,21 @@ impl LaneSender {
     ///
     /// An eighth of the capacity is reserved for control frames, which are rare and never resent.
     pub(crate) fn send(&self, frame: Frame) -> Result<(), Full> {
-        self.queue(frame, false)
+        self.queue(frame, Bytes::new(), false)
     }
 
-    /// Queues a frame that may wait briefly for the lane's next write. Frames keep their order.
-    pub(crate) fn defer(&self, frame: Frame) -> Result<(), Full> {
-        self.queue(frame, true)
+    /// Queues a core message that comes in two parts. If it `can_wait`, it may wait briefly for the
+    /// lane's next write. Frames keep their order.
+    pub(crate) fn send_core(
+        &self,
+        slot: u32,
+        [message, tail]: [Bytes; 2],
+        can_wait: bool,
+    ) -> Result<(), Full> {
+        self.queue(Frame::Core { slot, message }, tail, can_wait)
     }
 
-    fn queue(&self, frame: Frame, is_deferred: bool) -> Result<(), Full> {
+    fn queue(&self, frame: Frame, tail: Bytes, is_deferred: bool) -> Result<(), Full> {
         let payload = matches!(frame, Frame::Core { .. } | Frame::Sync { .. });
         let mut queue = self.shared.queue.lock();
         let capacity = self.shared.max_bytes
@@ -231,11 +240,11 @@ impl LaneSender {
                 0
             };
         // An empty queue accepts even an oversized frame.
-        if queue.bytes > 0 && queue.bytes + frame.len() > capacity {
+        if queue.bytes > 0 && queue.bytes + frame.len() + tail.len() > capacity {
             return Err(Full);
         }
         let idle = queue.is_empty();
-        queue.push(frame);
+        queue.push(frame, tail);
         let was_listed = core::mem::replace(&mut queue.is_listed, true);
         queue.is_deferred = is_deferred && (queue.is_deferred || !was_listed);
         drop(queue);
@@ -360,17 +369,38 @@ mod tests {
         let flushes = Flushes::default();
         let (sender, _writer) = LaneSender::new(1 << 20, Some(flushes.clone()));
         let mut now = Instant::from_millis(1_000);
-        sender.defer(core(1)).expect("room");
+        let send = |can_wait| {
+            let sent = sender.send_core(1, <[Bytes; 2]>::default(), can_wait);
+            sent.expect("room");
+        };
+        send(true);
         assert_eq!(flushes.flush(now), None, "the lane was idle");
         for _ in 0..3 {
-            sender.defer(core(1)).expect("room");
+            send(true);
             assert_eq!(flushes.flush(now), Some(now + DEFERRAL));
         }
         now += DEFERRAL;
         assert_eq!(flushes.flush(now), None, "the frames were due");
         for urgent in 0..3 {
-            (0..3).for_each(|it| sender.queue(core(1), it != urgent).expect("room"));
+            (0..3).for_each(|it| send(it != urgent));
             assert_eq!(flushes.flush(now), None, "frame {urgent} was urgent");
+        }
+    }
+
+    #[test]
+    fn a_message_in_parts_makes_the_same_frame_as_a_whole_one() {
+        for len in [0, 1, COPY_BYTES, COPY_BYTES + 1] {
+            let parts = [Bytes::from("head"), vec![7; len].into()];
+            let whole = [parts.concat().into(), Bytes::new()];
+            let [in_parts, whole] = [parts, whole].map(|parts| {
+                let (sender, writer) = LaneSender::new(1 << 20, None);
+                sender.send_core(1, parts, false).expect("room");
+                let mut queue = writer.0.queue.lock();
+                queue.seal();
+                (queue.bytes, queue.sealed.concat())
+            });
+            assert_eq!(in_parts, whole);
+            assert_eq!(whole.0, whole.1.len());
         }
     }
 

@@ -378,7 +378,8 @@ impl<M: StateMachine> Replica<M> {
 /// checked that the command decodes, in which case a failure is specific to this member.
 fn decode<M: StateMachine>(bytes: &Bytes, is_read_back: bool) -> Read<M::Command> {
     // Catch panics in the user's decoder, so that the preceding commands are still applied.
-    let read = catch_unwind(AssertUnwindSafe(|| match M::decode_command(bytes) {
+    let decode = || mosaik_primitives::sharing::from_buffer(bytes, || M::decode_command(bytes));
+    let read = catch_unwind(AssertUnwindSafe(|| match decode() {
         Ok(command) => Read::Command(command),
         Err(_) if !is_read_back && M::Command::lacks_names(bytes) => Read::Never,
         Err(why) => Read::Failed(why.to_string()),

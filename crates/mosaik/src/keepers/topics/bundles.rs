@@ -16,7 +16,7 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::{StreamExt, stream::FuturesUnordered},
-    mosaik_primitives::Datum,
+    mosaik_primitives::{Datum, sharing},
     tokio::time::{Instant, timeout_at},
 };
 
@@ -59,7 +59,7 @@ impl TopicServer {
             return Err(malformed());
         }
         let requests = calls.into_iter().map(|call| async move {
-            let call = Envelope::<Call>::decode(&call).ok();
+            let call = sharing::from_buffer(&call, || Envelope::<Call>::decode(&call)).ok();
             let call = call.filter(|envelope| envelope.message().request.fits_a_bundle());
             let reply = self
                 .reply(call.ok_or_else(malformed)?, client, false)

@@ -12,6 +12,9 @@ const CHUNK_BYTES: usize = 64 << 10;
 const MAX_CHUNKS: usize = 64;
 /// Maximum bytes reserved up front for a value, however long the peer claims that it is.
 const MAX_PREALLOCATION: usize = 64 << 10;
+/// Chunks of this size are joined only when their value is complete, so that each is copied once.
+/// Smaller ones could keep a much larger buffer alive.
+const KEPT_CHUNK_BYTES: usize = 16 << 10;
 
 /// Reads one sub-stream, without copying values that lie within a single chunk.
 #[derive(Debug)]
@@ -19,8 +22,42 @@ pub(crate) struct Reader {
     source: Source,
     /// Unconsumed chunks, in reverse order.
     chunks: Vec<Bytes>,
-    /// The received prefix of a value that spans chunks.
-    partial: BytesMut,
+    /// Boxed, because every call has a reader, and few need this.
+    partial: Option<Box<Partial>>,
+}
+
+/// The received prefix of a value that spans chunks.
+#[derive(Debug, Default)]
+struct Partial {
+    parts: Vec<Bytes>,
+    /// Copies of the small chunks that follow `parts`.
+    tail: BytesMut,
+    len: usize,
+}
+
+impl Partial {
+    /// Adds the next part of a value that still lacks `missing` bytes.
+    fn push(&mut self, part: Bytes, missing: usize) {
+        self.len += part.len();
+        if part.len() >= KEPT_CHUNK_BYTES {
+            // The tail keeps its spare capacity for later small chunks.
+            self.parts.extend([self.tail.split().freeze(), part]);
+            return;
+        }
+        if self.tail.capacity() < self.tail.len() + part.len() {
+            self.tail
+                .reserve(missing.min(self.len.max(MAX_PREALLOCATION)));
+        }
+        self.tail.extend_from_slice(&part);
+    }
+
+    fn join(mut self) -> Bytes {
+        if self.parts.is_empty() {
+            return self.tail.freeze();
+        }
+        self.parts.push(self.tail.freeze());
+        self.parts.concat().into()
+    }
 }
 
 #[derive(Debug)]
@@ -42,7 +79,7 @@ impl Reader {
         Self {
             source,
             chunks: Vec::new(),
-            partial: BytesMut::new(),
+            partial: None,
         }
     }
 
@@ -54,10 +91,15 @@ impl Reader {
             if let Some(taken) = self.taken(len) {
                 return Ok(taken);
             }
-            if !self.fetch(len - self.partial.len()).await? {
-                return Err(ReadExactError::FinishedEarly(self.partial.len()));
+            if !self.fetch(len - self.arrived()).await? {
+                return Err(ReadExactError::FinishedEarly(self.arrived()));
             }
         }
+    }
+
+    /// Returns how many bytes of the current value have arrived.
+    fn arrived(&self) -> usize {
+        self.partial.as_ref().map_or(0, |partial| partial.len)
     }
 
     /// Returns the next `len` bytes if they are already buffered.
@@ -66,7 +108,7 @@ impl Reader {
             return Some(Bytes::new());
         }
         while let Some(mut chunk) = self.chunks.pop() {
-            let missing = len - self.partial.len();
+            let missing = len - self.arrived();
             let part = chunk.split_to(missing.min(chunk.len()));
             if !chunk.is_empty() {
                 self.chunks.push(chunk);
@@ -74,14 +116,9 @@ impl Reader {
             if part.len() == len {
                 return Some(part);
             }
-            if self.partial.capacity() < self.partial.len() + part.len() {
-                let arrived = self.partial.len() + part.len();
-                self.partial
-                    .reserve(missing.min(arrived.max(MAX_PREALLOCATION)));
-            }
-            self.partial.extend_from_slice(&part);
-            if self.partial.len() == len {
-                return Some(core::mem::take(&mut self.partial).freeze());
+            self.partial.get_or_insert_default().push(part, missing);
+            if let Some(whole) = self.partial.take_if(|partial| partial.len == len) {
+                return Some(whole.join());
             }
         }
         None
@@ -106,5 +143,20 @@ impl Reader {
         let more = chunk.is_some();
         self.chunks.extend(chunk);
         Ok(more)
+    }
+}
+
+#[cfg(test)]
+proptest::proptest! {
+    #[test]
+    fn small_and_large_chunks_join_in_order(
+        sizes in proptest::collection::vec(0..2 * KEPT_CHUNK_BYTES, 0..12),
+    ) {
+        let chunks: Vec<Bytes> = sizes.iter().zip(0..).map(|(len, byte)| vec![byte; *len].into()).collect();
+        let (whole, mut partial) = (chunks.concat(), Partial::default());
+        for chunk in chunks {
+            partial.push(chunk, whole.len() - partial.len);
+        }
+        assert_eq!(partial.join(), whole);
     }
 }

@@ -22,6 +22,28 @@ pub const MESSAGE_VERSION: u8 = 2;
 impl Message {
     /// Encodes this message.
     pub fn encode(&self) -> Bytes {
+        self.to_buffer().freeze()
+    }
+
+    /// Returns the bytes of [`Message::encode`] in two parts. If the message appends entries, the
+    /// second part is the last one's body, which is not copied.
+    #[doc(hidden)]
+    pub fn into_parts(mut self) -> [Bytes; 2] {
+        let last = match &mut self.body {
+            Body::Append { entries, .. } => entries.last_mut(),
+            _ => None,
+        };
+        let Some(body) = last.map(|entry| core::mem::take(&mut entry.body)) else {
+            return [self.encode(), Bytes::new()];
+        };
+        // The encoding now ends with the length of an empty body.
+        let mut head = self.to_buffer();
+        head.truncate(head.len() - 1);
+        put_varint(&mut head, body.len() as u64);
+        [head.freeze(), body]
+    }
+
+    fn to_buffer(&self) -> BytesMut {
         let mut buf = BytesMut::with_capacity(192);
         buf.put_u8(MESSAGE_VERSION);
         buf.extend_from_slice(&self.lineage.0);
@@ -29,7 +51,7 @@ impl Message {
         put_member(&mut buf, &self.to);
         put_varint(&mut buf, self.term.0);
         Plain.put(&mut buf, &self.body);
-        buf.freeze()
+        buf
     }
 
     /// Reads what [`Message::encode`] wrote, at most [`limits::MESSAGE_BYTES`]. Entries and

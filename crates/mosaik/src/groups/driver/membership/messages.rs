@@ -44,17 +44,10 @@ impl Member {
         };
         self.log.note_sent(&message, now);
         let can_wait = self.can_wait(&message, now);
-        let message = message.encode();
-        let len = message.len() as u64;
-        let slot = up.slot;
+        let parts = message.into_parts();
+        let len = parts.iter().map(Bytes::len).sum::<usize>() as u64;
         let metrics = &self.shared.metrics;
-        let frame = Frame::Core { slot, message };
-        let queued = if can_wait {
-            up.lane.defer(frame)
-        } else {
-            up.lane.send(frame)
-        };
-        if queued.is_ok() {
+        if up.lane.send_core(up.slot, parts, can_wait).is_ok() {
             metrics.messages_sent.increment(1);
             metrics.bytes_sent.increment(len);
         } else {
