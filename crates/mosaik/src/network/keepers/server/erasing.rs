@@ -3,7 +3,9 @@
 
 use {
     super::{
-        INTERVAL, Keeper, Refusal, kept,
+        INTERVAL, Keeper, Refusal,
+        backoff::{self, RETRY_DELAY, unavailable},
+        kept,
         refusals::show,
         registry::{Command, State},
     },
@@ -34,7 +36,6 @@ use {
 /// How long one group may take to save its state.
 pub(super) const COMPACT_TIMEOUT: Duration = Duration::from_mins(2);
 const CONCURRENT: usize = 8;
-const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long a starting server postpones a purge while it copies its objects.
 const MAX_COPYING: Duration = Duration::from_mins(10);
 const MAX_SET_ASIDE: usize = 16;
@@ -327,7 +328,7 @@ impl Keeper {
             if !is_current && group.shared.has_history() && !group.shared.is_dropped()
                 || group.shared.status.lock().stall.is_some()
             {
-                return Err(io::Error::other(format!(
+                return Err(unavailable(format!(
                     "{label} has no majority, or the disk is full"
                 )));
             }
@@ -353,12 +354,7 @@ impl Keeper {
             .collect::<Vec<_>>()
             .await
             .into_iter()
-            .chain(unopened.map(|id| {
-                Err(io::Error::other(format!(
-                    "group {} is not open",
-                    id.short()
-                )))
-            }))
+            .chain(unopened.map(|id| Err(unavailable(format!("group {} is not open", id.short())))))
             .collect()
     }
 
@@ -456,13 +452,8 @@ impl Keeper {
                         format!("dropped or purged values are still in this server's files: {why}")
                     }),
                 );
-                // Frequent drops get at most half of the disk's time.
-                sleep(if failure.is_some() {
-                    RETRY_DELAY.max(10 * started.elapsed())
-                } else {
-                    started.elapsed()
-                })
-                .await;
+                let is_behind = || self.behind().0 > 0;
+                backoff::after_round(started.elapsed(), failure.as_ref(), is_behind).await;
             }
             if let Ok(Err(_stopped)) = timeout(INTERVAL, state.changed()).await {
                 return;

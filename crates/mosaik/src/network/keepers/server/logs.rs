@@ -1,7 +1,7 @@
 //! Erases dropped topics from this server's copy of the shared logs (ADR 66).
 
 use {
-    super::{Keeper, erasing::COMPACT_TIMEOUT, kept_of},
+    super::{Keeper, backoff::unavailable, erasing::COMPACT_TIMEOUT, kept_of},
     crate::{
         groups::{Overview, sweep::Scope},
         util::GroupId,
@@ -63,9 +63,9 @@ impl Keeper {
     /// Replaces the dropped topics' commands by a snapshot without them, and removes their files.
     pub(super) async fn erase_from_logs(&self) -> io::Result<()> {
         for (id, latest) in self.logs_to_erase() {
-            let failed = |why| io::Error::other(format!("the shared log {} {why}", id.short()));
+            let about = |why| format!("the shared log {} {why}", id.short());
             let group = timeout(REMOVAL_TIMEOUT, self.await_removals(id)).await;
-            let group = group.map_err(|_| failed("is not open, or has no majority"))?;
+            let group = group.map_err(|_| unavailable(about("is not open, or has no majority")))?;
             let compacted = timeout(COMPACT_TIMEOUT, group.compact()).await;
             let (_no_backup, drops) = (self.item_files.read().await, self.drops());
             let erased = self.node.groups.with_store(move |_| {
@@ -73,7 +73,7 @@ impl Keeper {
                 log.map_or(Ok(()), |log| log.erase_files(&drops))
             });
             erased.await?;
-            compacted.map_err(|_| failed("cannot save its state"))?;
+            compacted.map_err(|_| io::Error::other(about("cannot save its state")))?;
             let noted = self.copies.edit(&self.node.groups, |notes| {
                 notes.erased_logs.insert(id, latest);
                 notes.needs_scrub = true;

@@ -8,6 +8,7 @@
 //! | background tasks | `keeper`, `machines`, `erasing`, `logs`, `noting`, `recoveries`, `conflicts`, `spreading` |
 //! | reports | `problems`, `offsite` |
 
+mod backoff;
 mod cluster;
 mod conflicts;
 mod describing;
