@@ -11,15 +11,19 @@ use {
     },
     core::{convert::Infallible, pin::pin, time::Duration},
     mosaik_primitives::Digest,
-    std::{io, sync::Arc},
+    std::{collections::BTreeSet, io, sync::Arc},
     tokio::time::{sleep, timeout},
 };
 
 /// Up to this many topics with disk trouble retry every `INTERVAL`. If there are more, each retries
 /// less often.
 const POLLING_TOPICS: usize = 16;
-/// How often a server verifies one more segment. Its topics take turns.
+/// How often a server verifies further segments. Its topics take turns, with one segment each.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+/// The server goes on to the next topic until it has verified this many bytes or segments, so that
+/// many small topics do not keep a large one waiting.
+const SCRUB_BYTES: u64 = 1 << 20;
+const SCRUB_SEGMENTS: usize = 16;
 /// How long writing may take before other servers get the items.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// From this number of holders on, those that have left the group are removed. Otherwise the state
@@ -127,24 +131,34 @@ impl TopicServer {
         let mut last = String::new();
         loop {
             sleep(SCRUB_INTERVAL).await;
-            let Some(replica) = self.next_in_turn(&mut last, has_files) else {
-                continue;
-            };
-            let store = &replica.store;
-            let next = store.progress.lock().scrubbed;
-            let segment = [next, 0]
-                .into_iter()
-                .find_map(|id| store.state.read().file_from(id));
-            if let Some(segment) = segment {
-                replica.verify(segment).await;
-                replica.seal(segment).await;
-                store.progress.lock().scrubbed = segment.end.position;
+            let (mut visited, mut bytes) = (BTreeSet::new(), 0);
+            while bytes < SCRUB_BYTES
+                && visited.len() < SCRUB_SEGMENTS
+                && let Some(replica) = self.next_in_turn(&mut last, has_files)
+                && visited.insert(replica.store.id)
+            {
+                bytes += replica.scrub_next().await;
             }
         }
     }
 }
 
 impl Replica {
+    /// Verifies one more segment, and returns its size.
+    async fn scrub_next(&self) -> u64 {
+        let next = self.store.progress.lock().scrubbed;
+        let segment = [next, 0]
+            .into_iter()
+            .find_map(|id| self.store.state.read().file_from(id));
+        let Some(segment) = segment else {
+            return 0;
+        };
+        self.verify(segment).await;
+        self.seal(segment).await;
+        self.store.progress.lock().scrubbed = segment.end.position;
+        segment.end.position - segment.start.position
+    }
+
     async fn seal(&self, segment: Segment) {
         if let Err(error) = self.blocking(move |store| store.check(&segment)).await {
             tracing::debug!(%error, "a segment stays unsealed until it is verified again");

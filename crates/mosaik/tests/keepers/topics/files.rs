@@ -9,6 +9,7 @@ use {
     core::{ops::Range, time::Duration},
     mosaik::{
         Bytes,
+        futures::future::join_all,
         keepers::Server,
         topics::{Config, Error, Start, Topic},
     },
@@ -124,6 +125,38 @@ async fn keepers_repair_each_other_and_say_when_no_copy_is_left() {
         () = check => {}
         Err(error) = Server::new().run(&b) => panic!("{error}"),
     }
+}
+
+// Guarantees: L4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unread_damage_is_repaired_in_each_of_many_small_topics() {
+    // At one segment for each turn, the check would take longer than the test waits.
+    const TOPICS: usize = 64;
+    let site = Site::new().await;
+    let start = |name| Running::start(site.keeper(name, 2), Server::new());
+    let (_servers, client) = (tokio::join!(start("a"), start("b")), site.client().await);
+    let created = (0..TOPICS).map(async |number| {
+        let topic = Topic::<u64>::new(&client, &format!("topic-{number}"));
+        publish(&topic, [7]).await;
+        until_status(&topic, |status| status.incomplete.is_empty()).await;
+    });
+    join_all(created).await;
+    let segments = || files(&site.directory.file("a/topics"));
+    until("the items are in files", || {
+        segments().iter().filter(|(_, len)| *len > 0).count() == TOPICS
+    })
+    .await;
+    let damage = |(path, _): (PathBuf, u64)| {
+        let intact = fs::read(&path).unwrap();
+        fs::write(&path, vec![0; intact.len()]).unwrap();
+        (path, intact)
+    };
+    let damaged: Vec<_> = segments().into_iter().map(damage).collect();
+    until("every file is repaired", || {
+        let mut all = damaged.iter();
+        all.all(|(path, intact)| fs::read(path).is_ok_and(|found| found == *intact))
+    })
+    .await;
 }
 
 #[cfg(unix)]
