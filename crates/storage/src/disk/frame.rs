@@ -7,7 +7,8 @@
 
 use {
     super::record::{Reader, put_bytes},
-    bytes::Bytes,
+    bytes::{BufMut, Bytes},
+    core::mem,
     mosaik_protocol::store::{
         Chunk, Entry, GroupId, Incarnation, Position, SnapshotMeta, WriteBatch,
     },
@@ -25,40 +26,78 @@ pub(super) type StoreId = [u8; 16];
 /// Spare bytes before a frame that is being built. With the checksum's place, they fit a store's id.
 const SPARE_LEN: usize = size_of::<StoreId>() - CHECKSUM_LEN;
 
+/// Data of this size is written from its own buffer. Less is copied, which saves system calls.
+const SHARED_BYTES: usize = 64 << 10;
+
 #[derive(Debug)]
-pub(super) struct FrameBuilder(Vec<u8>);
+pub(super) struct FrameBuilder {
+    /// The spare bytes, the header, and the body without the `shared` parts.
+    bytes: Vec<u8>,
+    /// Large parts of the body, each with the position in `bytes` that it precedes.
+    shared: Vec<(usize, Bytes)>,
+    shared_len: usize,
+}
 
 impl FrameBuilder {
     pub(super) fn new() -> Self {
-        Self(vec![0; SPARE_LEN + HEADER_LEN])
+        Self {
+            bytes: vec![0; SPARE_LEN + HEADER_LEN],
+            shared: Vec::new(),
+            shared_len: 0,
+        }
     }
 
     pub(super) fn clear(&mut self) {
-        self.0.truncate(SPARE_LEN + HEADER_LEN);
+        self.bytes.truncate(SPARE_LEN + HEADER_LEN);
+        self.shared.clear();
+        self.shared_len = 0;
+    }
+
+    fn body_len(&self) -> usize {
+        self.bytes.len() + self.shared_len - SPARE_LEN - HEADER_LEN
     }
 
     /// The size of the frame in the journal.
     pub(super) fn len(&self) -> u64 {
-        (self.0.len() - SPARE_LEN).next_multiple_of(ALIGNMENT) as u64
+        (HEADER_LEN + self.body_len()).next_multiple_of(ALIGNMENT) as u64
     }
 
-    pub(super) fn push(&mut self, batch: &WriteBatch) {
-        encode_batch(batch, &mut self.0);
+    fn put_data(&mut self, data: &Bytes) {
+        if data.len() < SHARED_BYTES {
+            return put_bytes(&mut self.bytes, data);
+        }
+        self.bytes.put_u64_le(data.len() as u64);
+        self.shared.push((self.bytes.len(), data.clone()));
+        self.shared_len += data.len();
     }
 
-    /// Completes the frame and pads it to [`ALIGNMENT`].
-    pub(super) fn finish(&mut self, id: &StoreId, sequence: u64) -> &[u8] {
-        let frame = &mut self.0[SPARE_LEN..];
-        let body_len = (frame.len() - HEADER_LEN) as u64;
-        frame[8..16].copy_from_slice(&MAGIC);
-        frame[16..24].copy_from_slice(&body_len.to_le_bytes());
-        frame[24..32].copy_from_slice(&sequence.to_le_bytes());
+    /// Returns the content in order, from this position of `bytes` on.
+    fn pieces(&self, mut from: usize) -> impl Iterator<Item = &[u8]> {
+        let shared = self.shared.iter().map(|(at, data)| (*at, &data[..]));
+        shared
+            .chain([(self.bytes.len(), &[][..])])
+            .flat_map(move |(at, data)| [&self.bytes[mem::replace(&mut from, at)..at], data])
+            .filter(|piece| !piece.is_empty())
+    }
+
+    /// Completes the frame and pads it to [`ALIGNMENT`]. The first piece has the whole header.
+    pub(super) fn finish(&mut self, id: &StoreId, sequence: u64) -> impl Iterator<Item = &[u8]> {
+        let body_len = self.body_len();
+        let padding = self.len() as usize - HEADER_LEN - body_len;
+        let header = &mut self.bytes[SPARE_LEN..];
+        header[8..16].copy_from_slice(&MAGIC);
+        header[16..24].copy_from_slice(&(body_len as u64).to_le_bytes());
+        header[24..32].copy_from_slice(&sequence.to_le_bytes());
         // Equal to `checksum`, but blake3 uses its widest vectors only on input in one piece.
-        self.0[..id.len()].copy_from_slice(id);
-        let sum = blake3::hash(&self.0);
-        self.0[SPARE_LEN..id.len()].copy_from_slice(&sum.as_bytes()[..CHECKSUM_LEN]);
-        self.0.resize(SPARE_LEN + self.len() as usize, 0);
-        &self.0[SPARE_LEN..]
+        self.bytes[..id.len()].copy_from_slice(id);
+        let mut hasher = blake3::Hasher::new();
+        for piece in self.pieces(0) {
+            hasher.update(piece);
+        }
+        let sum = hasher.finalize();
+        self.bytes[SPARE_LEN..id.len()].copy_from_slice(&sum.as_bytes()[..CHECKSUM_LEN]);
+        self.bytes.put_bytes(0, padding);
+        self.pieces(SPARE_LEN)
     }
 }
 
@@ -142,45 +181,49 @@ const INSTALL: u8 = 1 << 3;
 const TRUNCATE: u8 = 1 << 4;
 const COMPACT: u8 = 1 << 5;
 
-fn encode_batch(batch: &WriteBatch, out: &mut Vec<u8>) {
-    out.extend_from_slice(batch.group.as_bytes());
-    let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-    out.push(
-        flag(batch.remove, REMOVE)
-            | flag(batch.create.is_some(), CREATE)
-            | flag(batch.hard_state.is_some(), HARD_STATE)
-            | flag(batch.install.is_some(), INSTALL)
-            | flag(batch.truncate_from.is_some(), TRUNCATE)
-            | flag(batch.compact_through.is_some(), COMPACT),
-    );
-    if let Some(Incarnation(incarnation)) = batch.create {
-        out.extend_from_slice(&incarnation.to_le_bytes());
-    }
-    if let Some(hard_state) = &batch.hard_state {
-        put_bytes(out, hard_state);
-    }
-    out.extend_from_slice(&(batch.stage.len() as u32).to_le_bytes());
-    for chunk in &batch.stage {
-        out.extend_from_slice(&chunk.number.to_le_bytes());
-        put_bytes(out, &chunk.data);
-    }
-    if let Some(SnapshotMeta { last, chunks, meta }) = &batch.install {
-        out.extend_from_slice(&last.index.to_le_bytes());
-        out.extend_from_slice(&last.term.to_le_bytes());
-        out.extend_from_slice(&chunks.to_le_bytes());
-        put_bytes(out, meta);
-    }
-    if let Some(from) = batch.truncate_from {
-        out.extend_from_slice(&from.to_le_bytes());
-    }
-    out.extend_from_slice(&(batch.append.len() as u32).to_le_bytes());
-    for entry in &batch.append {
-        out.extend_from_slice(&entry.index.to_le_bytes());
-        out.extend_from_slice(&entry.term.to_le_bytes());
-        put_bytes(out, &entry.payload);
-    }
-    if let Some(through) = batch.compact_through {
-        out.extend_from_slice(&through.to_le_bytes());
+impl FrameBuilder {
+    pub(super) fn push(&mut self, batch: &WriteBatch) {
+        self.bytes.extend_from_slice(batch.group.as_bytes());
+        let flag = |set: bool, flag: u8| if set { flag } else { 0 };
+        self.bytes.push(
+            flag(batch.remove, REMOVE)
+                | flag(batch.create.is_some(), CREATE)
+                | flag(batch.hard_state.is_some(), HARD_STATE)
+                | flag(batch.install.is_some(), INSTALL)
+                | flag(batch.truncate_from.is_some(), TRUNCATE)
+                | flag(batch.compact_through.is_some(), COMPACT),
+        );
+        if let Some(Incarnation(incarnation)) = batch.create {
+            self.bytes.extend_from_slice(&incarnation.to_le_bytes());
+        }
+        if let Some(hard_state) = &batch.hard_state {
+            put_bytes(&mut self.bytes, hard_state);
+        }
+        self.bytes
+            .extend_from_slice(&(batch.stage.len() as u32).to_le_bytes());
+        for chunk in &batch.stage {
+            self.bytes.extend_from_slice(&chunk.number.to_le_bytes());
+            self.put_data(&chunk.data);
+        }
+        if let Some(SnapshotMeta { last, chunks, meta }) = &batch.install {
+            self.bytes.extend_from_slice(&last.index.to_le_bytes());
+            self.bytes.extend_from_slice(&last.term.to_le_bytes());
+            self.bytes.extend_from_slice(&chunks.to_le_bytes());
+            put_bytes(&mut self.bytes, meta);
+        }
+        if let Some(from) = batch.truncate_from {
+            self.bytes.extend_from_slice(&from.to_le_bytes());
+        }
+        self.bytes
+            .extend_from_slice(&(batch.append.len() as u32).to_le_bytes());
+        for entry in &batch.append {
+            self.bytes.extend_from_slice(&entry.index.to_le_bytes());
+            self.bytes.extend_from_slice(&entry.term.to_le_bytes());
+            self.put_data(&entry.payload);
+        }
+        if let Some(through) = batch.compact_through {
+            self.bytes.extend_from_slice(&through.to_le_bytes());
+        }
     }
 }
 
@@ -229,4 +272,29 @@ fn decode_batch(reader: &mut Reader<'_>) -> Result<WriteBatch, &'static str> {
         batch.compact_through = Some(reader.u64()?);
     }
     Ok(batch)
+}
+
+#[test]
+fn shared_data_gives_the_same_frame_as_copied_data() {
+    let (id, mut frame) = ([7; 16], FrameBuilder::new());
+    let lengths = [0, 5, SHARED_BYTES - 1, SHARED_BYTES, 3 * SHARED_BYTES + 1];
+    for (first, second) in lengths.into_iter().flat_map(|a| lengths.map(|b| (a, b))) {
+        let data = |len| -> Bytes { (0..len).map(|at| (at % 251) as u8).collect() };
+        let mut batch = WriteBatch::new(GroupId::from_bytes([1; 32])).stage(0, data(first));
+        batch.append.push(Entry {
+            index: 1,
+            term: 1,
+            payload: data(second),
+        });
+        frame.clear();
+        frame.push(&batch);
+        frame.push(&batch);
+        let len = frame.len();
+        let file = frame.finish(&id, 9).collect::<Vec<_>>().concat();
+        let [found] = find_all(&id, &file)[..] else {
+            panic!("one frame was written")
+        };
+        assert_eq!((found.end, file.len() as u64), (file.len(), len));
+        assert_eq!(decode_batches(found.body), Ok(vec![batch.clone(), batch]));
+    }
 }

@@ -28,8 +28,8 @@ pub fn journal(bytes: &[u8]) -> bool {
     for batch in &batches {
         frame.push(batch);
     }
-    let file = frame.finish(&STORE, 1);
-    let [found] = find_all(&STORE, file)[..] else {
+    let file = frame.finish(&STORE, 1).collect::<Vec<_>>().concat();
+    let [found] = find_all(&STORE, &file)[..] else {
         panic!("one frame was written")
     };
     assert_eq!(decode_batches(found.body).as_ref(), Ok(&batches));

@@ -83,20 +83,33 @@ impl JournalFile {
         self.sync()
     }
 
-    fn write(&mut self, position: u64, frame: &[u8]) -> Result<(), StoreError> {
-        let end = position + frame.len() as u64;
-        self.extend_to(end)?;
-        self.written = self.written.start.min(position)..self.written.end.max(end);
+    /// Writes a frame, whose `pieces` fill `range`.
+    fn write<'p>(
+        &mut self,
+        range: Range<u64>,
+        mut pieces: impl Iterator<Item = &'p [u8]>,
+    ) -> Result<(), StoreError> {
+        self.extend_to(range.end)?;
+        self.written = self.written.start.min(range.start)..self.written.end.max(range.end);
+        let write = |at, piece| {
+            let written = self.medium.write(at, piece);
+            written.map_err(|error| self.error("write", &error))
+        };
         // Write the header's page last. A killed process then leaves no header without its body,
         // which would count as damage.
-        let in_page = (PAGE_BYTES - position % PAGE_BYTES) as usize;
-        let (first, rest) = frame.split_at(in_page.min(frame.len()));
-        for (at, piece) in [(position + first.len() as u64, rest), (position, first)] {
-            if !piece.is_empty() {
-                let written = self.medium.write(at, piece);
-                written.map_err(|error| self.error("write", &error))?;
-            }
+        let first = pieces.next().expect("a frame has a header");
+        let in_page = (PAGE_BYTES - range.start % PAGE_BYTES) as usize;
+        let (first, rest) = first.split_at(in_page.min(first.len()));
+        let mut at = range.start + first.len() as u64;
+        for piece in Some(rest)
+            .filter(|rest| !rest.is_empty())
+            .into_iter()
+            .chain(pieces)
+        {
+            write(at, piece)?;
+            at += piece.len() as u64;
         }
+        write(range.start, first)?;
         self.sync()
     }
 
@@ -284,11 +297,9 @@ impl Journal {
     /// Writes a frame, makes it durable, and returns its sequence number. [`StoreError::NoSpace`]
     /// leaves the journal unchanged. After any other error, the file must not be used again.
     pub(super) fn append(&mut self, frame: &mut FrameBuilder) -> Result<u64, StoreError> {
-        let sequence = self.next;
-        let frame = frame.finish(&self.id, sequence);
-        let len = frame.len() as u64;
+        let (sequence, len) = (self.next, frame.len());
         let (number, position) = self.next_position(len);
-        self.files[number].write(position, frame)?;
+        self.files[number].write(position..position + len, frame.finish(&self.id, sequence))?;
         self.files[number].last = sequence;
         (self.active, self.position) = (number, position + len);
         self.next += 1;

@@ -26,7 +26,8 @@ const BATCH_LINGER: Duration = Duration::from_millis(10);
 const FLUSH_BATCHES: usize = 1_024;
 const FLUSH_BYTES: usize = 1 << 20;
 /// These replace `BATCH_LINGER` and `FLUSH_BYTES` while a compaction is expected. Entries that are
-/// compacted while they wait never reach the tables.
+/// compacted while they wait never reach the tables, so each compaction restarts the wait, and the
+/// count of batches. The journal's next checkpoint ends the wait at the latest.
 const HELD_LINGER: Duration = Duration::from_secs(1);
 const HELD_BYTES: usize = BACKLOG_BYTES / 2;
 
@@ -36,6 +37,13 @@ pub(super) struct Frame {
     pub(super) sequence: u64,
     pub(super) batches: Vec<WriteBatch>,
     pub(super) bytes: usize,
+}
+
+impl Frame {
+    pub(super) fn compacts(&self) -> bool {
+        let mut batches = self.batches.iter();
+        batches.any(|batch| batch.compact_through.is_some())
+    }
 }
 
 #[derive(Debug)]
@@ -48,8 +56,9 @@ pub(super) struct Pipeline {
 struct State {
     frames: VecDeque<Frame>,
     order: Option<(Order, Done)>,
-    /// The number of batches in `frames`.
+    /// The number of batches in `frames` since the latest compaction.
     batches: usize,
+    compacted_at: Option<Instant>,
     expects_compaction: bool,
     backlog_bytes: usize,
     journaled: u64,
@@ -110,6 +119,9 @@ impl Pipeline {
     pub(super) fn push(&self, frame: Frame, expects_compaction: bool) {
         let mut state = lock(&self.state);
         state.expects_compaction = expects_compaction;
+        if frame.compacts() {
+            (state.batches, state.compacted_at) = (0, Some(Instant::now()));
+        }
         state.batches += frame.batches.len();
         state.journaled = frame.sequence;
         state.backlog_bytes += frame.bytes;
@@ -204,8 +216,9 @@ impl Pipeline {
         } else {
             BATCH_LINGER
         };
-        let deadline = Instant::now() + linger;
+        let began = Instant::now();
         while !state.frames.is_empty() && !state.is_urgent() {
+            let deadline = state.compacted_at.map_or(began, |at| at.max(began)) + linger;
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
@@ -251,4 +264,24 @@ impl Pipeline {
         lock(&self.state).closed = true;
         self.changed.notify_all();
     }
+}
+
+#[test]
+fn only_the_batches_since_the_latest_compaction_end_the_wait() {
+    let batch = WriteBatch::new(mosaik_protocol::store::GroupId::from_bytes([1; 32]));
+    let pipeline = Pipeline::new(0);
+    let is_urgent_after = |batches| {
+        let frame = Frame {
+            sequence: 1,
+            batches,
+            bytes: 0,
+        };
+        pipeline.push(frame, true);
+        lock(&pipeline.state).is_urgent()
+    };
+    for _ in 0..3 {
+        assert!(!is_urgent_after(vec![batch.clone().compact_through(1)]));
+        assert!(!is_urgent_after(vec![batch.clone(); FLUSH_BATCHES - 2]));
+    }
+    assert!(is_urgent_after(vec![batch]));
 }

@@ -213,19 +213,20 @@ impl Writer {
             let empty = WriteBatch::new(pending.batch.group);
             mem::replace(&mut pending.batch, empty)
         };
-        let batches: Vec<_> = accepted.into_iter().map(take).collect();
-        let compacts = batches.iter().any(|it| it.compact_through.is_some());
+        let frame = Frame {
+            sequence,
+            batches: accepted.into_iter().map(take).collect(),
+            bytes,
+        };
+        let compacts = frame.compacts();
         self.since_compaction = if compacts {
             0
         } else {
             self.since_compaction.saturating_add(self.frame.len())
         };
         let expects_compaction = self.since_compaction < self.journal.capacity();
-        let frame = Frame {
-            sequence,
-            batches,
-            bytes,
-        };
+        // Release the shared data, which an idle store must not keep.
+        self.frame.clear();
         pipeline.push(frame, expects_compaction);
         // The journal alternates between two files, and can reuse one only after its frames are
         // durable in the tables. Request that early, so that the next switch need not wait. A
