@@ -40,6 +40,16 @@ impl<'a> Record<'a> {
 
     /// Appends the record, and returns the new checksum of a segment whose checksum was `before`.
     pub fn encode(&self, before: u64, out: &mut Vec<u8>) -> u64 {
+        self.encode_upto(self.value.len(), before, out)
+    }
+
+    /// Like [`Self::encode`], but leaves out the value, with which a record ends.
+    pub fn encode_head(&self, before: u64, out: &mut Vec<u8>) -> u64 {
+        self.encode_upto(0, before, out)
+    }
+
+    /// Appends the record with the first `len` bytes of its value.
+    fn encode_upto(&self, len: usize, before: u64, out: &mut Vec<u8>) -> u64 {
         const CHECKED: &str = "the topic has checked the lengths";
         let start = out.len();
         for part in [
@@ -54,11 +64,14 @@ impl<'a> Record<'a> {
             &[u8::try_from(self.key.len()).expect(CHECKED)],
             self.key,
             self.note,
-            self.value,
+            &self.value[..len],
         ] {
             out.extend_from_slice(part);
         }
-        let crc = crc32fast::hash(&out[start + 4..]);
+        let mut crc = crc32fast::Hasher::new();
+        crc.update(&out[start + 4..]);
+        crc.update(&self.value[len..]);
+        let crc = crc.finalize();
         out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
         chain(before, crc)
     }

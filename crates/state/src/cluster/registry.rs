@@ -175,7 +175,8 @@ pub struct Object {
 pub struct Name {
     /// Changes whenever the name is bound, or an object with a slot is dropped.
     pub revision: Generation,
-    pub groups: BTreeSet<GroupId>,
+    /// In order. Most names have one object, for which a set would take eleven times the memory.
+    pub groups: Vec<GroupId>,
 }
 
 /// What has become of a stored copy's object.
@@ -328,7 +329,10 @@ impl Directory {
         if is_bound || entry.groups.is_empty() {
             entry.revision = revision;
         }
-        entry.groups.insert(group);
+        if let Err(at) = entry.groups.binary_search(&group) {
+            entry.groups.reserve_exact(1);
+            entry.groups.insert(at, group);
+        }
         self.objects.insert(
             group,
             Object {
@@ -835,7 +839,7 @@ impl State {
             return;
         };
         let groups = &mut directory.names.entry(object.name).or_default().groups;
-        groups.remove(group);
+        groups.retain(|other| other != group);
         if groups.is_empty() && !planted("keeps-names") {
             directory.names.remove(&object.name);
         }

@@ -229,6 +229,7 @@ impl State {
                     segment: position,
                     position,
                     records: records.to_vec(),
+                    value: Bytes::new(),
                 });
             }
             Import::End { end, ids } => {
@@ -328,6 +329,7 @@ impl State {
             segment: id,
             position: id,
             records: records.to_vec(),
+            value: Bytes::new(),
         });
         Some(())
     }

@@ -30,6 +30,7 @@ use {
         compat::is_loss,
         work::{MAX_WORKER_BYTES, clip},
     },
+    bytes::Bytes,
     command::key_hash,
     delays::Line,
     kept::Table,
@@ -96,6 +97,8 @@ pub struct Appended {
     pub segment: u64,
     pub position: u64,
     pub records: Vec<u8>,
+    /// The value of the last record, if `records` ends before it. It is a part of the command.
+    pub value: Bytes,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -290,14 +293,15 @@ impl State {
                         "a topic has at most {MAX_TYPES} types of {MAX_TYPE_BYTES} bytes each"
                     )));
                 }
+                self.types.reserve_exact(1);
                 self.types.push(new);
                 self.types_version = version;
             }
             Operation::Publish(drafts) => {
-                return self.publish(Draft::decode_all(&drafts, false)?, None, out);
+                return self.publish(&drafts, Draft::decode_all(&drafts, false)?, None, out);
             }
             Operation::Append(drafts, whole) => {
-                return self.publish(Draft::decode_all(&drafts, true)?, whole, out);
+                return self.publish(&drafts, Draft::decode_all(&drafts, true)?, whole, out);
             }
             Operation::Cancel(ids) => return Ok(self.cancel(&ids)),
             Operation::Join(name, _) if self.groups.contains_key(&name) => {}

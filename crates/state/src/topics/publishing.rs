@@ -9,6 +9,7 @@ use {
         collections::Raw,
         work::{Due, MAX_DELAY_MS},
     },
+    bytes::Bytes,
     std::collections::BTreeSet,
 };
 
@@ -16,6 +17,10 @@ use {
 const MAX_SMALL_SEGMENTS: usize = 4_096;
 /// The tolerance on the longest delay, because clients check that limit by their own clocks.
 const CLOCK_TOLERANCE_MS: u64 = 86_400_000;
+/// A value of the first size stays in a command of the second until it is written. Smaller values
+/// are cheaper to copy, and those of a small command would keep too much of the log's entry alive.
+pub(super) const SHARED_VALUE_BYTES: usize = 2 << 10;
+pub(super) const SHARED_COMMAND_BYTES: usize = 64 << 10;
 
 /// A draft with the time at which it is due.
 struct Timed<'a> {
@@ -75,6 +80,7 @@ impl State {
 
     pub(super) fn publish(
         &mut self,
+        encoded: &Bytes,
         drafts: Vec<(Draft<'_>, Option<Due>)>,
         whole: Option<Whole>,
         out: &mut Vec<Appended>,
@@ -118,7 +124,7 @@ impl State {
         for item in &items {
             let known = known.next().flatten();
             let known = known.or_else(|| self.offset_of(item.draft.id));
-            let offset = known.map_or_else(|| self.append(item, left, out), Ok);
+            let offset = known.map_or_else(|| self.append(item, (encoded, left), out), Ok);
             left -= item.size();
             match (offset, runs.last_mut()) {
                 (Ok(offset), Some((first, count))) if *first + u64::from(*count) == offset => {
@@ -136,7 +142,7 @@ impl State {
     fn append(
         &mut self,
         item: &Timed<'_>,
-        left: usize,
+        (encoded, left): (&Bytes, usize),
         out: &mut Vec<Appended>,
     ) -> Result<u64, Refusal> {
         let (at, time, draft) = (self.end, self.now, item.draft());
@@ -150,6 +156,9 @@ impl State {
         };
         if !self.is_open || !self.segments.back().is_some_and(has_room) {
             self.is_open = true;
+            // Most idle topics have one segment, and a deque would start with room for four.
+            self.segments
+                .reserve_exact(usize::from(self.segments.is_empty()));
             self.segments.push_back(Segment {
                 start: at,
                 end: at,
@@ -162,19 +171,37 @@ impl State {
             .segments
             .back_mut()
             .expect("there is a segment with room");
-        if out.last().is_none_or(|last| last.segment != segment.id()) {
+        let due = item.due.as_ref().map(|due| due.0).filter(|due| *due > time);
+        let is_shared = due.is_none()
+            && record.value.len() >= SHARED_VALUE_BYTES
+            && encoded.len() >= SHARED_COMMAND_BYTES;
+        if out
+            .last()
+            .is_none_or(|last| last.segment != segment.id() || !last.value.is_empty())
+        {
+            let capacity = match (is_shared, out.is_empty()) {
+                (true, _) => record.size() - record.value.len(),
+                (false, true) => left.min(limit as usize),
+                (false, false) => record.size(),
+            };
             out.push(Appended {
                 segment: segment.id(),
                 position: at.position,
-                records: Vec::with_capacity(left.min(limit as usize)),
+                records: Vec::with_capacity(capacity),
+                value: Bytes::new(),
             });
         }
-        let records = &mut out.last_mut().expect("not empty").records;
+        let Appended { records, value, .. } = out.last_mut().expect("not empty");
         let start = records.len();
-        segment.checksum = record.encode(segment.checksum, records);
+        segment.checksum = if is_shared {
+            *value = encoded.slice_ref(record.value);
+            record.encode_head(segment.checksum, records)
+        } else {
+            record.encode(segment.checksum, records)
+        };
         self.end = at.after(record.size());
         (segment.end, segment.last_time, self.refused_bytes) = (self.end, time, 0);
-        match item.due.as_ref().map(|due| due.0).filter(|due| *due > time) {
+        match due {
             Some(due) => self.delay(&draft, at, due, &records[start..]),
             None => self.offer(&draft, at),
         }

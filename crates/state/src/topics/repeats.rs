@@ -10,20 +10,26 @@ const MAX_IDS: usize = 100_000;
 /// A session weighs 64, plus the entries of its outcome. This is room for about 4,000.
 const MAX_WEIGHT: u64 = 256 << 10;
 
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Request {
+    number: u64,
+    outcome: Outcome,
+    session: u128,
+    /// The topic's end before the request. Snapshots lack this, so no command may depend on it.
+    #[serde(skip)]
+    end: Option<u64>,
+}
+
 /// The latest request of each session, with its outcome.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Sessions {
-    /// The number and outcome of a request, and its session, by the version that executed it.
-    /// They are boxed, because even an idle topic's map has room for eleven.
-    requests: BTreeMap<u64, Box<(u64, Outcome, u128)>>,
+    /// The requests, by the version that executed them. They are boxed, because even an idle topic's
+    /// map has room for eleven.
+    requests: BTreeMap<u64, Box<Request>>,
     versions: BTreeMap<u128, u64>,
     pub(super) weight: u64,
     /// The latest version whose request has been evicted.
     forgotten: u64,
-    /// The number of each session's latest request, and the topic's end before it. Snapshots lack
-    /// this, so no command may depend on it.
-    #[serde(skip)]
-    ends: BTreeMap<u128, (u64, u64)>,
 }
 
 fn weight(outcome: &Outcome) -> u64 {
@@ -41,17 +47,16 @@ impl Sessions {
         self.versions.contains_key(&session)
     }
 
+    fn latest(&self, session: u128) -> Option<&Request> {
+        Some(self.requests.get(self.versions.get(&session)?)?)
+    }
+
     /// Returns the outcome of a request that must not be executed, because it may have been
     /// already.
     pub fn recall(&self, turn: &Turn) -> Option<Outcome> {
-        match self
-            .versions
-            .get(&turn.session)
-            .and_then(|version| self.requests.get(version))
-            .map(|request| &**request)
-        {
-            Some((number, outcome, _)) if *number == turn.number => Some(outcome.clone()),
-            Some((number, ..)) => (*number > turn.number).then_some(Outcome::Forgotten),
+        match self.latest(turn.session) {
+            Some(request) if request.number == turn.number => Some(request.outcome.clone()),
+            Some(request) => (request.number > turn.number).then_some(Outcome::Forgotten),
             None => (turn.after < self.forgotten).then_some(Outcome::Forgotten),
         }
     }
@@ -59,27 +64,29 @@ impl Sessions {
     /// Returns the offset that the request's first new item got, unless this state has the request
     /// from a snapshot.
     pub fn end_before(&self, turn: &Turn) -> Option<u64> {
-        let (number, end) = self.ends.get(&turn.session)?;
-        (*number == turn.number).then_some(*end)
+        let request = self.latest(turn.session)?;
+        request.end.filter(|_| request.number == turn.number)
     }
 
     pub(super) fn record(&mut self, turn: &Turn, version: u64, end: u64, outcome: Outcome) {
-        self.ends.insert(turn.session, (turn.number, end));
         let before = self
             .versions
             .insert(turn.session, version)
             .and_then(|before| self.requests.remove(&before));
         self.weight += weight(&outcome);
-        self.weight -= before.map_or(0, |request| weight(&request.1));
-        self.requests
-            .insert(version, Box::new((turn.number, outcome, turn.session)));
+        self.weight -= before.map_or(0, |request| weight(&request.outcome));
+        let request = Request {
+            number: turn.number,
+            outcome,
+            session: turn.session,
+            end: Some(end),
+        };
+        self.requests.insert(version, Box::new(request));
         while self.weight > MAX_WEIGHT
             && let Some((version, request)) = self.requests.pop_first()
         {
-            let (_, outcome, session) = *request;
-            self.versions.remove(&session);
-            self.ends.remove(&session);
-            self.weight -= weight(&outcome);
+            self.versions.remove(&request.session);
+            self.weight -= weight(&request.outcome);
             self.forgotten = version;
         }
     }

@@ -6,6 +6,7 @@
 
 use {
     super::{Appended, Kept, Place, Segment, State},
+    bytes::Bytes,
     core::ops::Range,
     mosaik_storage::segments::Record,
     serde::{Deserialize, Serialize},
@@ -224,6 +225,7 @@ impl State {
             segment: position,
             position,
             records,
+            value: Bytes::new(),
         });
     }
 }

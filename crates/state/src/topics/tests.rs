@@ -51,8 +51,10 @@ impl Topic {
             segment,
             position,
             records,
+            value,
         } in appended
         {
+            let records = [&records[..], &value].concat();
             let file = self.files.entry(segment).or_default();
             assert_eq!(segment + file.len() as u64, position);
             file.extend(&records);
@@ -382,5 +384,54 @@ fn an_operation_during_an_import_loses_no_item_that_has_become_due() {
             }
         }
         assert_eq!(state.line.arrivals.len(), 1, "{operation:?}");
+    }
+}
+
+#[test]
+fn large_values_stay_in_their_command_and_give_the_same_records() {
+    use publishing::{SHARED_COMMAND_BYTES, SHARED_VALUE_BYTES};
+    const LENGTHS: [usize; 5] = [0, 9, SHARED_VALUE_BYTES - 1, SHARED_VALUE_BYTES, 40 << 10];
+    let mut topic = Topic::new(Settings {
+        max_bytes: Some(32 << 20),
+        ..Settings::default()
+    });
+    let (mut random, mut values, mut shared) = (Prng::new(1), Vec::new(), 0);
+    for _ in 0..100 {
+        let (mut drafts, mut large) = (Vec::new(), 0);
+        for _ in 0..=random.below(20) {
+            let value = vec![values.len() as u8; LENGTHS[random.below(LENGTHS.len())]];
+            let due = (random.below(8) == 0).then_some(Due::After(1_000));
+            let draft = Draft {
+                id: None,
+                schema: 0,
+                key: Raw(b"key"),
+                note: Raw(&[]),
+                value: Raw(&value),
+            };
+            draft.encode_due(due, &mut drafts);
+            large += usize::from(due.is_none() && value.len() >= SHARED_VALUE_BYTES);
+            values.push(value);
+        }
+        let (drafts, mut appended) = (Bytes::from(drafts), Vec::new());
+        let command = Command(None, Operation::Append(drafts.clone(), None));
+        topic.state.apply(command, 0, &mut appended);
+        let is_inside = |part: &&Appended| drafts.as_ptr_range().contains(&part.value.as_ptr());
+        let inside = appended.iter().filter(is_inside).count();
+        assert_eq!(
+            inside,
+            large * usize::from(drafts.len() >= SHARED_COMMAND_BYTES)
+        );
+        shared += inside;
+        topic.write(appended);
+    }
+    assert!(shared > 100 && topic.state.segments.len() > 1);
+    assert!(
+        Record::all(&topic.log)
+            .map(|record| record.value)
+            .eq(&values)
+    );
+    for segment in &topic.state.segments {
+        let verified = mosaik_storage::segments::verify(&topic.files[&segment.id()]);
+        assert_eq!(verified, (segment.len(), segment.checksum));
     }
 }

@@ -52,17 +52,6 @@ pub(super) struct Part {
     records: Bytes,
 }
 
-impl From<Appended> for Part {
-    fn from(mut appended: Appended) -> Self {
-        appended.records.shrink_to_fit();
-        Self {
-            segment: appended.segment,
-            position: appended.position,
-            records: appended.records.into(),
-        }
-    }
-}
-
 impl Part {
     fn end(&self) -> u64 {
         self.position + self.records.len() as u64
@@ -145,6 +134,35 @@ impl Files {
 
     pub(super) fn close(&self) {
         self.writer.lock().is_closed = true;
+    }
+
+    /// Queues a command's records without blocking.
+    pub(super) fn append_new(&self, appended: Appended) {
+        let Appended {
+            segment,
+            position,
+            records,
+            mut value,
+        } = appended;
+        let part = Part {
+            segment,
+            position,
+            records: records.into_boxed_slice().into(),
+        };
+        let position = part.end();
+        self.append(part);
+        if value.is_empty() {
+            return;
+        }
+        // A value that may stay queued for long must not keep the log's whole entry alive.
+        if self.trouble.lock().is_some() {
+            value = Bytes::copy_from_slice(&value);
+        }
+        self.append(Part {
+            segment,
+            position,
+            records: value,
+        });
     }
 
     /// Queues records without blocking.

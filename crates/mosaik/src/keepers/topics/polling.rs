@@ -19,7 +19,7 @@ enum Step {
 
 impl Replica {
     pub(super) async fn read(&self, at: Place) -> Result<Answer, Refusal> {
-        let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
+        let (mut changed, deadline) = (self.store.subscribe(), Instant::now() + POLL);
         while self.store.state.read().end.offset <= at.offset {
             if self.store.has_ended() || timeout_at(deadline, changed.changed()).await.is_err() {
                 // Confirm the majority, so that a keeper that is cut off does not report an idle
@@ -97,7 +97,7 @@ impl Replica {
         worker: String,
         may_wait: bool,
     ) -> Result<Answer, Refusal> {
-        let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
+        let (mut changed, deadline) = (self.store.subscribe(), Instant::now() + POLL);
         let (mut waking, mut is_confirmed) = (None, false);
         let with_scan = loop {
             let step = self.step(&turn, &claim);

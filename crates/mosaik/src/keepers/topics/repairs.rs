@@ -64,7 +64,7 @@ impl Replica {
             });
             !left.unwrap_or(false)
         };
-        let mut changed = self.store.changed.subscribe();
+        let mut changed = self.store.subscribe();
         match timeout(POLL, changed.wait_for(is_over)).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Refusal::offline(

@@ -71,7 +71,7 @@ impl Replica {
         end: u64,
         filter: &Filter,
     ) -> Result<Answer, Refusal> {
-        let (mut changed, deadline) = (self.store.changed.subscribe(), Instant::now() + POLL);
+        let (mut changed, deadline) = (self.store.subscribe(), Instant::now() + POLL);
         let (mut records, mut last) = (Vec::new(), None);
         // Beyond the first match, the search goes on only for a while, and waits for nothing.
         let mut pages_left = MAX_PAGES;

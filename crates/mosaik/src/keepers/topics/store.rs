@@ -140,8 +140,8 @@ pub(super) struct Store {
     pub(super) is_parked: AtomicBool,
     /// Whether the topic has been removed from this log.
     is_retired: AtomicBool,
-    /// Signals each command, and anything else that a waiting request must look at.
-    pub(super) changed: watch::Sender<()>,
+    /// See [`Self::subscribe`]. A channel is large, so an idle topic has none.
+    changed: Mutex<Option<watch::Sender<()>>>,
     /// The duties that already wait for the latest change, one bit each.
     pub(super) scheduled: AtomicU8,
     pub(super) progress: Mutex<Progress>,
@@ -177,7 +177,7 @@ impl Store {
             is_closed: false.into(),
             is_parked: false.into(),
             is_retired: false.into(),
-            changed: watch::Sender::new(()),
+            changed: Mutex::default(),
             scheduled: AtomicU8::new(0),
             progress: Mutex::default(),
             sessions: Mutex::default(),
@@ -212,9 +212,17 @@ impl Store {
         self.is_current() && self.unverified.lock().is_empty()
     }
 
+    /// Signals each command, and anything else that a waiting request must look at.
+    pub(super) fn subscribe(&self) -> watch::Receiver<()> {
+        let mut changed = self.changed.lock();
+        changed.get_or_insert_default().subscribe()
+    }
+
     /// Wakes the waiting requests, and schedules the duties.
     pub(super) fn wake(self: &Arc<Self>) {
-        self.changed.send_replace(());
+        self.changed
+            .lock()
+            .take_if(|changed| changed.send(()).is_err());
         if self.scheduled.load(Ordering::SeqCst) != Duty::ALL_BITS {
             self.site.with_agenda(|agenda| agenda.note_change(self));
         }
@@ -302,7 +310,7 @@ impl Store {
         let due_before = state.next_due();
         let outcome = state.apply_entry(entry, now, &mut appended);
         for records in appended {
-            files.append(records.into());
+            files.append_new(records);
         }
         let due = state.next_due().filter(|due| Some(*due) != due_before);
         drop(state);
