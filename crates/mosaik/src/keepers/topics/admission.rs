@@ -1,7 +1,7 @@
 //! Passes a call to a topic through [`admit`].
 
 use {
-    super::{TopicServer, grants, replica::Replica},
+    super::{TopicServer, creating::Creation, grants, replica::Replica},
     crate::{
         compat::{envelope::Envelope, topics as released},
         peer::PeerInfo,
@@ -37,6 +37,8 @@ struct Incoming<'a> {
     replica: Option<Replica>,
     /// Whether an earlier attempt at the request has succeeded.
     is_done: bool,
+    /// Whether opening the topic has shown that its state has every acknowledged command.
+    is_current: bool,
 }
 
 impl request::Request for Incoming<'_> {
@@ -85,32 +87,27 @@ impl request::Request for Incoming<'_> {
         } = &*self;
         // A moving topic still supplies its files, which the move may be waiting for.
         let is_fetch = matches!(self.request, Some(Request::Fetch { .. }));
-        let found = match host.get(topic) {
-            Some(replica) if is_fetch || !replica.store.has_ended() => Some(replica),
-            _ => {
-                if matches!(self.request, Some(Request::Hello { create: true, .. })) {
-                    Box::pin(host.leave_creation_to_leader(topic)).await?;
-                }
-                Box::pin(host.find(topic)).await?
-            }
-        };
-        let replica = match (found, &self.request) {
-            (Some(replica), _) => replica,
+        let replica = match (host.get(topic), &self.request) {
+            (Some(replica), _) if is_fetch || !replica.store.has_ended() => replica,
             (
-                None,
+                _,
                 Some(Request::Hello {
                     declared,
                     create: true,
                 }),
             ) => {
-                Box::pin(host.check_creation(topic, declared, client)).await?;
-                if released::is_workers_handshake(self.types) || !host.may_write(topic, client) {
-                    Box::pin(host.create_tentatively(topic)).await?
-                } else {
-                    Box::pin(host.create(topic)).await?
-                }
+                let creation = Creation {
+                    name: topic,
+                    declared,
+                    client,
+                    is_tentative: released::is_workers_handshake(self.types)
+                        || !host.may_write(topic, client),
+                };
+                let (replica, is_current) = Box::pin(host.find_or_create(&creation)).await?;
+                self.is_current = is_current;
+                replica
             }
-            _ => return Err(Error::NotFound.into()),
+            _ => Box::pin(host.find(topic)).await?.ok_or(Error::NotFound)?,
         };
         self.replica = Some(replica);
         Ok(())
@@ -123,7 +120,8 @@ impl request::Request for Incoming<'_> {
         let node = &self.host.node;
         match &self.request {
             // A handshake may set the rules, and checks them in the same step.
-            Some(Request::Hello { .. }) => return Ok(()),
+            Some(Request::Hello { .. }) if self.is_current => return Ok(()),
+            Some(Request::Hello { .. }) => return replica.refresh().await,
             Some(Request::Fetch { .. }) => {
                 return admit_client(&node.discovery, &node.keeper.rule, self.client).await;
             }
@@ -191,6 +189,7 @@ impl TopicServer {
             is_alone,
             replica: None,
             is_done: false,
+            is_current: false,
         };
         let (stamp, answer) = admit(&mut incoming, expected).await?;
         let mut reply = Reply {

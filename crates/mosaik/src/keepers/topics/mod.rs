@@ -8,6 +8,7 @@ mod admin;
 mod admission;
 mod agenda;
 mod bundles;
+mod creating;
 mod delaying;
 mod disks;
 mod files;

@@ -1,4 +1,4 @@
-//! Opens a server's logs, and finds and creates the topics in them.
+//! Opens a server's logs, and finds the topics in them.
 
 use {
     super::{
@@ -10,19 +10,13 @@ use {
     },
     crate::{
         groups::{WAKING, naming::TOPIC_PREFIX, sweep::Scope},
-        topics::{
-            Error,
-            wire::{self, Refusal},
-        },
+        topics::wire::{self, Refusal},
     },
-    core::{ops::Bound, time::Duration},
+    core::ops::Bound,
     std::{collections::BTreeMap, sync::Arc},
     tokio::time::timeout,
     tokio_util::task::AbortOnDropHandle,
 };
-
-/// Enough for a read and a commit of the registry within one region.
-const LEADERS_HEAD_START: Duration = Duration::from_millis(50);
 
 /// A log with its task.
 type Running = (Log, AbortOnDropHandle<()>);
@@ -216,7 +210,7 @@ impl TopicServer {
     }
 
     /// Like [`Self::find`], by this server's registry.
-    async fn open(&self, name: &str) -> Result<Option<Replica>, Refusal> {
+    pub(super) async fn open(&self, name: &str) -> Result<Option<Replica>, Refusal> {
         let (keeper, id) = (&self.node.keeper, topic_id(name));
         let (mut registry, mut copies) = (keeper.state.clone(), keeper.changed.subscribe());
         let opened = timeout(wire::POLL, async {
@@ -246,62 +240,5 @@ impl TopicServer {
                 "the server is opening or moving the topic".to_owned()
             })))
         })
-    }
-
-    /// A client asks all servers at once to create a topic. On a follower, this gives the shared
-    /// log's leader a head start, and fails if the topic is listed meanwhile. Otherwise each server
-    /// would commit the same commands.
-    pub(super) async fn leave_creation_to_leader(&self, name: &str) -> Result<(), Refusal> {
-        let (mut registry, id) = (self.node.keeper.state.clone(), topic_id(name));
-        let follows = |log: Log| log.group.leader().is_some() && !log.group.is_leader();
-        if !self.shared().is_some_and(follows) || registry.borrow().descriptions.contains_key(&id) {
-            return Ok(());
-        }
-        let listed = registry.wait_for(|state| state.descriptions.contains_key(&id));
-        match timeout(LEADERS_HEAD_START, listed).await {
-            Ok(Ok(_)) => Err(Refusal::offline("another server is creating the topic")),
-            // If the registry has stopped, creating the topic says why.
-            Ok(Err(_)) | Err(_) => Ok(()),
-        }
-    }
-
-    pub(super) async fn list_topic(
-        &self,
-        name: &str,
-        limit: u32,
-        is_tentative: bool,
-    ) -> Result<Replica, Refusal> {
-        let (ids, description) = (
-            (topic_id(name), *SHARED),
-            [TOPIC_PREFIX, name.as_bytes()].concat(),
-        );
-        let keeper = &self.node.keeper;
-        keeper
-            .describe_topic(ids, description, limit, is_tentative)
-            .await?;
-        Ok(self.open(name).await?.ok_or(Error::NotFound)?)
-    }
-
-    pub(super) async fn create(&self, name: &str) -> Result<Replica, Refusal> {
-        let replica = match self.get(name) {
-            Some(_) => self.find(name).await?.ok_or(Error::NotFound)?,
-            None => self.list_topic(name, self.max_groups, false).await?,
-        };
-        self.give_slot(&replica).await?;
-        Ok(replica)
-    }
-
-    /// Creates a topic that holds no slot yet, because a worker's mistyped name must not use up
-    /// those of publishers.
-    pub(super) async fn create_tentatively(&self, name: &str) -> Result<Replica, Refusal> {
-        self.list_topic(name, self.max_groups, true).await
-    }
-
-    pub(super) async fn give_slot(&self, replica: &Replica) -> Result<(), Refusal> {
-        let given = self
-            .node
-            .keeper
-            .give_slot(&replica.store.id, self.max_groups);
-        Ok(given.await?)
     }
 }

@@ -19,7 +19,6 @@ use {
             },
         },
     },
-    bytes::Bytes,
     core::{convert::Infallible, time::Duration},
     mosaik_state::cluster::{Fate, Generation},
     std::collections::BTreeSet,
@@ -79,17 +78,7 @@ impl TopicServer {
                     Ok(())
                 };
             }
-            None => Change::Add {
-                label: Label {
-                    name: name.to_owned(),
-                    key: Key::Shared(generation),
-                    generation,
-                },
-                seen,
-                len: 0,
-                at: 0,
-                part: Bytes::new(),
-            },
+            None => Change::add_empty(name, generation, seen),
         };
         log.prepare(change.into()).await?;
         // The log refuses a topic from a server whose registry is old.

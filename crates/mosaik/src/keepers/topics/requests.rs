@@ -214,8 +214,6 @@ impl TopicServer {
         create: bool,
         client: &PeerInfo,
     ) -> Result<Settings, Refusal> {
-        let keeper = &self.node.keeper;
-        replica.refresh().await?;
         loop {
             let (exists, settings) = {
                 let state = replica.store.state.read();
@@ -255,16 +253,14 @@ impl TopicServer {
                     checked: settings.rules,
                 })
                 .await?;
-            if declared != Settings::default() {
-                keeper.audit(
-                    client,
-                    format_args!(
-                        "{} the topic {:?}",
-                        grants::configured(&declared),
-                        replica.store.name
-                    ),
-                );
-            }
+            self.audit_declared(&replica.store.name, &declared, client);
+        }
+    }
+
+    pub(super) fn audit_declared(&self, topic: &str, declared: &Settings, client: &PeerInfo) {
+        if *declared != Settings::default() {
+            let (keeper, action) = (&self.node.keeper, grants::configured(declared));
+            keeper.audit(client, format_args!("{action} the topic {topic:?}"));
         }
     }
 

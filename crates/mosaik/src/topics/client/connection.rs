@@ -51,6 +51,8 @@ const TIMING: Timing = Timing {
     stagger: Duration::ZERO,
     head_start: Duration::from_millis(200),
 };
+/// How long a new handle waits for the leader of the node's other handles before it asks further.
+const LEADER_STAGGER: Duration = Duration::from_millis(50);
 /// How long another keeper than the leader is used before the next search.
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long requests fail before that is a problem.
@@ -242,26 +244,28 @@ impl Connection {
         Ok(reply)
     }
 
-    /// Asks all keepers, and returns the leader's reply, or else any. `avoided` is the last choice.
+    /// Asks the keepers, and returns the leader's reply, or else any. `avoided` is the last choice.
     async fn ask_all(
         &self,
         request: &Request,
         avoided: Option<PeerId>,
         limit: Duration,
     ) -> Result<(PeerId, Reply), Refusal> {
-        let servers = self
-            .target
-            .multiplexer
-            .calls
-            .candidates()
-            .borrow()
-            .keys()
-            .copied()
-            .collect();
+        let multiplexer = &self.target.multiplexer;
+        let mut servers = Vec::from_iter(multiplexer.calls.candidates().borrow().keys().copied());
+        let mut timing = TIMING;
+        let leader = *multiplexer.leader.lock();
+        if let Some(at) = servers.iter().position(|server| Some(*server) == leader)
+            && avoided.is_none()
+            && !self.has_connected()
+        {
+            servers.swap(0, at);
+            timing.stagger = LEADER_STAGGER;
+        }
         let located = self
             .target
             .locator
-            .find(TIMING, servers, false, |server, _| async move {
+            .find(timing, servers, false, |server, _| async move {
                 let reply = timeout(limit, self.ask(server, request.clone(), None)).await;
                 let reply = reply.unwrap_or_else(|_| Err(Refusal::unreachable(SILENT)));
                 let rank = match &reply {
@@ -328,8 +332,15 @@ impl Connection {
                 "the topic keeps its retention, although the program declares another; change it with `mosaik topic configure`"
             );
         }
+        *self.target.multiplexer.leader.lock() = reply.is_preferred.then_some(server);
         *self.server.lock() = Some((server, Instant::now()));
         Ok(server)
+    }
+
+    /// Makes the handshake, with retries, so that [`types`](Self::types) are known.
+    pub(super) async fn greet(&self) -> Result<(), Error> {
+        let greeted = self.run(None, Request::Status, Some(Answer::Count(0)));
+        greeted.await.map(drop)
     }
 
     pub(super) async fn request(&self, request: Request) -> Result<Answer, Error> {
@@ -338,11 +349,21 @@ impl Connection {
 
     /// Sends a request, with retries. It fails as `Stale` if [`resets`](Self::resets) differs from
     /// the given count, because its offsets and tokens are then invalid.
-    #[mosaik_macros::precompiled]
-    pub(super) async fn request_unless_reset(
+    pub(super) fn request_unless_reset(
         &self,
         resets: Option<u64>,
         request: Request,
+    ) -> impl Future<Output = Result<Answer, Error>> {
+        self.run(resets, request, None)
+    }
+
+    /// Connects, and sends `request` unless it is already `answered`.
+    #[mosaik_macros::precompiled]
+    async fn run(
+        &self,
+        resets: Option<u64>,
+        request: Request,
+        answered: Option<Answer>,
     ) -> Result<Answer, Error> {
         let timeouts = Timeouts {
             total: self
@@ -358,7 +379,7 @@ impl Connection {
             request,
             resets,
             tried: None,
-            listed: None,
+            answered,
             log_after: PROBLEM_DELAY,
         };
         let outcome = tokio::select! {
@@ -400,8 +421,9 @@ struct TopicRoute<'a> {
     resets: Option<u64>,
     /// The server of the previous attempt.
     tried: Option<PeerId>,
-    /// The answer to a listing, which names no topic and so serves as its own handshake.
-    listed: Option<Answer>,
+    /// The answer, if only the handshake is needed. A listing names no topic, and so serves as its
+    /// own handshake.
+    answered: Option<Answer>,
     log_after: Duration,
 }
 
@@ -417,7 +439,7 @@ impl Route for TopicRoute<'_> {
             None if matches!(self.request, Request::List) => {
                 let (server, reply) =
                     Box::pin(connection.ask_all(&self.request, None, per_server)).await?;
-                self.listed = Some(reply.answer);
+                self.answered = Some(reply.answer);
                 server
             }
             None => Box::pin(connection.handshake(self.tried, per_server)).await?,
@@ -427,8 +449,8 @@ impl Route for TopicRoute<'_> {
     }
 
     async fn send(&mut self, server: PeerId, is_repeat: bool) -> Result<Answer, Refusal> {
-        if let Some(listed) = self.listed.take() {
-            return Ok(listed);
+        if let Some(answer) = self.answered.take() {
+            return Ok(answer);
         }
         let connection = self.connection;
         let reply = connection

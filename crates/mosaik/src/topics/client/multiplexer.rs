@@ -56,6 +56,8 @@ pub(super) struct Multiplexer {
     bundles: Caller<Vec<Bytes>, Replies, Fault>,
     tasks: Tasks,
     queues: Mutex<HashMap<PeerId, Queue>>,
+    /// The leader that the latest search has found. Topics that share a log have the same one.
+    pub(super) leader: Mutex<Option<PeerId>>,
 }
 
 /// A call in flight, with this number of requests.
@@ -100,6 +102,7 @@ impl Multiplexer {
                     .build(),
                 tasks: network.discovery().tasks().clone(),
                 queues: Mutex::default(),
+                leader: Mutex::default(),
             })
         });
         *shared = Arc::downgrade(&multiplexer);

@@ -198,6 +198,14 @@ async fn cancel(session: &mut Session, ids: Vec<u128>) -> Result<Sent, Error> {
     Ok((receipts.collect(), None))
 }
 
+async fn declare(session: &mut Session, ours: &Schema) -> Result<(), Error> {
+    let types = session.connection.types();
+    types.check_publisher(ours)?;
+    let form = Type::of(types.schemas.form_of(ours));
+    let declared = session.execute(Operation::Declare(form, types.version));
+    declared.await.map(drop)
+}
+
 /// Sends parcels that share a command. Those whose dynamic values do not fit the topic are
 /// answered, and removed.
 async fn send(
@@ -223,6 +231,13 @@ async fn send(
                 Ok(()) => parcels.push(parcel),
                 Err(error) => parcel.answer(Err(error)),
             }
+        }
+    } else if !session.connection.has_connected() {
+        // Only types that the handshake has just brought are current enough to go by.
+        session.connection.greet().await?;
+        let types = session.connection.types();
+        if !types.schemas.has(types.schemas.form_of(ours)) {
+            declare(session, ours).await?;
         }
     }
     loop {
@@ -256,14 +271,7 @@ async fn send(
                     "the topic has been created anew".to_owned(),
                 ));
             }
-            Outcome::Undeclared => {
-                let types = session.connection.types();
-                types.check_publisher(ours)?;
-                let form = Type::of(types.schemas.form_of(ours));
-                session
-                    .execute(Operation::Declare(form, types.version))
-                    .await?;
-            }
+            Outcome::Undeclared => declare(session, ours).await?,
             _ => return Err(unexpected()),
         }
     }

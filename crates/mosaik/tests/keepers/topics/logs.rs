@@ -11,7 +11,7 @@ use {
         futures::future::join_all,
         inspect::GroupReport,
         keepers::Server,
-        topics::{Error, Start, Topic},
+        topics::{Config, Error, Start, Topic},
     },
     mosaik_storage::{DiskStore, LogStore, WriteBatch},
     std::fs,
@@ -84,6 +84,53 @@ async fn a_verdict_and_the_claim_of_a_waiting_program_share_an_entry() {
     // A verdict and a claim that follow each other take two.
     let taken = entries().await - before;
     assert!(taken < ITEMS * 3 / 2, "{taken}");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_new_topic_and_its_first_item_take_few_entries() {
+    const TOPICS: u64 = 20;
+    let (site, _server, client) = one_server().await;
+    publish(&Topic::<u64>::new(&client, "first"), [0]).await;
+    let entries = async || -> u64 {
+        let status = mosaik::network::control::status(&site.directory.file("a")).await;
+        let groups = status.unwrap().groups;
+        let log = groups.iter().find(|it| !it.topics.is_empty());
+        log.unwrap().log_entries
+    };
+    let before = entries().await;
+    for number in 0..TOPICS {
+        publish(&Topic::<u64>::new(&client, &format!("topic-{number}")), [0]).await;
+    }
+    // The topic, its type, its item, and at most one that says that the server holds it.
+    let taken = entries().await - before;
+    assert!((3 * TOPICS..=4 * TOPICS + 1).contains(&taken), "{taken}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_create_a_topic_together_get_one_with_one_of_their_limits() {
+    let site = Site::new().await;
+    let _servers = three(&site).await;
+    let clients = [
+        site.client().await,
+        site.client().await,
+        site.client().await,
+    ];
+    let limit = |client: u64| (client + 1) << 24;
+    for number in 0..10 {
+        let topics = clients.iter().zip(0..).map(|(client, nth)| {
+            let config = Config::default().with_max_bytes(limit(nth));
+            Topic::<u64>::with_config(client, &format!("topic-{number}"), config)
+        });
+        let topics: Vec<_> = topics.collect();
+        let sent = topics.iter().zip(0..);
+        join_all(sent.map(|(topic, nth)| publish(topic, [nth]))).await;
+        let mut items = read(&topics[0], Start::First).await;
+        items.sort_unstable();
+        assert_eq!(items, [0, 1, 2]);
+        let status = succeeds("the status", topics[0].status()).await;
+        assert!([0, 1, 2].map(limit).contains(&status.max_bytes));
+    }
 }
 
 // Guarantees: L1, L4

@@ -64,6 +64,27 @@ pub(in crate::keepers) enum Change {
     },
 }
 
+impl Change {
+    /// Adds a topic that the registry has listed in the shared log.
+    pub(in crate::keepers) fn add_empty(
+        name: &str,
+        generation: Generation,
+        seen: Generation,
+    ) -> Self {
+        Self::Add {
+            label: Label {
+                name: name.to_owned(),
+                key: Key::Shared(generation),
+                generation,
+            },
+            seen,
+            len: 0,
+            at: 0,
+            part: Bytes::new(),
+        }
+    }
+}
+
 impl From<Entry> for Command {
     fn from(entry: Entry) -> Self {
         match entry {

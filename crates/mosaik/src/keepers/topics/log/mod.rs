@@ -148,7 +148,15 @@ impl Log {
     /// Executes a command that must precede a request. If that fails, the request has had no
     /// effect.
     pub(super) async fn prepare(&self, command: Command) -> Result<(), Refusal> {
-        let executed = self.group.execute(command).await;
+        self.prepare_all([command]).await
+    }
+
+    /// Like `prepare`, with one commit for all commands.
+    pub(super) async fn prepare_all(
+        &self,
+        commands: impl Into<Vec<Command>>,
+    ) -> Result<(), Refusal> {
+        let executed = self.group.execute_many(commands.into()).await;
         executed
             .map(drop)
             .map_err(|_| Refusal::offline(self.obstacle()))
