@@ -101,7 +101,7 @@ impl Case {
         match self.load {
             Load::Writes { .. } => &[Mosaik, Etcd, JetStream],
             Load::Client(Task::Write | Task::Read) => &[Mosaik, Etcd],
-            Load::Client(_) => &[Mosaik],
+            Load::Client(_) | Load::Topic(TopicTask::BesideFlood) => &[Mosaik],
             Load::Topic(TopicTask::Replay) => &[Mosaik, JetStream],
             Load::Topic(TopicTask::Publish) => &[Mosaik, JetStreamSynced, JetStream, Floor],
             Load::Topic(_) => &[Mosaik, JetStreamSynced, JetStream],
@@ -161,7 +161,7 @@ const fn case(name: &'static str, what: &'static str, load: Load, bytes: usize) 
 }
 
 #[rustfmt::skip]
-pub(crate) const CASES: [Case; 23] = [
+pub(crate) const CASES: [Case; 24] = [
     case("long-clean", "1 KiB items, 80 ms round trip", Load::LongStream { loss: 0.0 }, 1 << 10),
     case("long-loss-0.1", "1 KiB items, 80 ms, 0.1 % loss", Load::LongStream { loss: 0.001 }, 1 << 10),
     case("long-loss-1", "1 KiB items, 80 ms, 1 % loss", Load::LongStream { loss: 0.01 }, 1 << 10),
@@ -180,6 +180,7 @@ pub(crate) const CASES: [Case; 23] = [
     case("topic-publish-4k", "4 KiB publishes to a topic", Load::Topic(TopicTask::Publish), 4 << 10),
     case("topic-publish-many", "256 B publishes to 64 topics", Load::Topic(TopicTask::Publish), 256).with_objects(64),
     case("topic-publish-1", "256 B publishes of one caller", Load::Topic(TopicTask::Publish), 256).one_caller(),
+    case("topic-beside-flood", "the same beside a flood of 1 MiB items", Load::Topic(TopicTask::BesideFlood), 256).one_caller(),
     case("topic-work", "four workers, 64 items each at a time", Load::Topic(TopicTask::Work { at_once: 64 }), 256),
     case("topic-work-1", "four workers, one item each at a time", Load::Topic(TopicTask::Work { at_once: 1 }), 256),
     case("topic-create", "a new topic beside 5,000 (JetStream: 300)", Load::Topic(TopicTask::Create), 8).with_objects(5_000),

@@ -171,6 +171,7 @@ async fn topic(client: Client, job: &Job, task: TopicTask) -> Result<Measured> {
                 let subject = |stream, _| if stream == 0 { TOPIC } else { numbered(stream) };
                 append(context, job, subject).await
             }
+            TopicTask::BesideFlood => Err("only mosaik's topics share a log".into()),
             TopicTask::Create => {
                 // The cluster refuses some of many concurrent creations.
                 for number in 0..job.objects {

@@ -36,6 +36,8 @@ end ROLE --bind IP:PORT [--peer IP:PORT]… [OPTION]…
   client-migrate    prints for how many microseconds a migration of a million entries pauses writes
   topic-publish, topic-replay, topic-work, topic-work-1
                     print the items per second of a topic's client
+  topic-beside-flood
+                    prints the same while another node publishes items of 1 MiB to another topic
   topic-create      prints the median time in microseconds to create a topic and publish once
   client-idle       creates topics and maps, and leaves them idle
   large-topic       starts three servers on the next ports, fills a topic with --bytes, and reports on it
@@ -66,6 +68,7 @@ pub(crate) enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TopicTask {
     Publish,
+    BesideFlood,
     Create,
     Replay,
     Work { at_once: usize },
@@ -75,7 +78,7 @@ impl TopicTask {
     /// Returns how many items the topic has when the measurement begins.
     pub(crate) const fn items(self) -> usize {
         match self {
-            Self::Publish | Self::Create => 1_000,
+            Self::Publish | Self::BesideFlood | Self::Create => 1_000,
             Self::Replay => 500_000,
             Self::Work { at_once: 1 } => 5_000,
             Self::Work { .. } => 100_000,
@@ -125,6 +128,7 @@ impl Job {
             "client-migrate" => Role::Client(Task::Migrate),
             "topic-publish" | "topic-publish-4k" => Role::Topic(TopicTask::Publish),
             "client-idle" => Role::Client(Task::Idle),
+            "topic-beside-flood" => Role::Topic(TopicTask::BesideFlood),
             "topic-create" => Role::Topic(TopicTask::Create),
             "topic-replay" => Role::Topic(TopicTask::Replay),
             "topic-work" => Role::Topic(TopicTask::Work { at_once: 64 }),

@@ -8,12 +8,16 @@ use {
     mosaik::{
         Bytes, Network,
         futures::{StreamExt, TryStreamExt, future::try_join_all, stream},
-        topics::{Config, Start, Topic},
+        network::Preset,
+        topics::{Config, MAX_ITEM_BYTES, Start, Topic},
     },
     std::{sync::Arc, time::Instant},
 };
 
 const CREATED_AT_ONCE: usize = 64;
+/// The largest item, less the prefix of its length.
+const FLOOD_BYTES: usize = MAX_ITEM_BYTES - 8;
+const FLOOD_AT_ONCE: usize = 4;
 
 /// Creates the job's objects, numbered from 0.
 pub(super) async fn populate(job: &Job, create: impl AsyncFn(usize) -> Result<()>) -> Result<()> {
@@ -24,12 +28,12 @@ pub(super) async fn populate(job: &Job, create: impl AsyncFn(usize) -> Result<()
         .await
 }
 
+fn large() -> Config {
+    Config::default().with_max_bytes(1 << 40)
+}
+
 pub(super) fn open(network: &Network) -> Topic<Bytes> {
-    Topic::with_config(
-        network,
-        "compare",
-        Config::default().with_max_bytes(1 << 40),
-    )
+    Topic::with_config(network, "compare", large())
 }
 
 /// Creates a topic by publishing one item.
@@ -60,19 +64,37 @@ pub(super) async fn replay(topic: &Topic<Bytes>, items: usize) -> Result<f64> {
     Ok(items as f64 / started.elapsed().as_secs_f64())
 }
 
+async fn publish(network: &Network, job: &Job, topic: Topic<Bytes>) -> Result<Measured> {
+    let others = (1..job.objects).map(|it| Topic::new(network, &format!("topic-{it}")));
+    let publishers: Arc<[_]> = others.chain([topic]).map(|it| it.publisher()).collect();
+    try_join_all(publishers.iter().map(|it| it.publish(Bytes::new()).send())).await?;
+    method::writes(job, move |topic, _, value| {
+        let sent = publishers[topic].publish(value).send();
+        async move { Ok(sent.await.map(drop)?) }
+    })
+    .await
+}
+
 pub(super) async fn run(network: &Network, job: &Job, task: TopicTask) -> Result<Measured> {
     let topic = open(network);
     fill(&topic, task.items(), job.bytes).await?;
     match task {
-        TopicTask::Publish => {
-            let others = (1..job.objects).map(|it| Topic::new(network, &format!("topic-{it}")));
-            let publishers: Arc<[_]> = others.chain([topic]).map(|it| it.publisher()).collect();
-            try_join_all(publishers.iter().map(|it| it.publish(Bytes::new()).send())).await?;
-            method::writes(job, move |topic, _, value| {
-                let sent = publishers[topic].publish(value).send();
-                async move { Ok(sent.await.map(drop)?) }
-            })
-            .await
+        TopicTask::Publish => publish(network, job, topic).await,
+        TopicTask::BesideFlood => {
+            let other = Network::builder(*network.network_id())
+                .with_preset(Preset::Isolated)
+                .build()
+                .await?;
+            other.discovery().dial(network.local().addr()).await;
+            let flooded = Topic::<Bytes>::with_config(&other, "flood", large()).publisher();
+            let value = method::payload(FLOOD_BYTES);
+            flooded.publish(&value).await?;
+            let items = stream::repeat_with(|| flooded.publish(&value).send());
+            let flood = items.buffered(FLOOD_AT_ONCE).try_for_each(async |_| Ok(()));
+            tokio::select! {
+                measured = publish(network, job, topic) => measured,
+                ended = flood => Err(format!("the flood has ended: {ended:?}").into()),
+            }
         }
         TopicTask::Create => {
             let create = async |number| create(network, number).await;
