@@ -100,7 +100,9 @@ impl<M: StateMachine> Group<M> {
 
     /// Returns whether this node leads the group, as far as it knows.
     pub fn is_leader(&self) -> bool {
-        self.leader() == Some(self.0.local)
+        // Compare bytes, because ids compare in constant time, and servers ask for each request.
+        let leader = self.leader();
+        leader.is_some_and(|leader| leader.as_bytes() == self.0.local.as_bytes())
     }
 
     /// Returns the leader, if this node knows one.

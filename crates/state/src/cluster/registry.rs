@@ -176,7 +176,12 @@ pub struct Name {
     /// Changes whenever the name is bound, or an object with a slot is dropped.
     pub revision: Generation,
     /// In order. Most names have one object, for which a set would take eleven times the memory.
+    #[serde(deserialize_with = "from_set")]
     pub groups: Vec<GroupId>,
+}
+
+fn from_set<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<GroupId>, D::Error> {
+    Ok(BTreeSet::deserialize(from)?.into_iter().collect())
 }
 
 /// What has become of a stored copy's object.

@@ -11,10 +11,10 @@ const MAX_IDS: usize = 100_000;
 const MAX_WEIGHT: u64 = 256 << 10;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
 struct Request {
-    number: u64,
-    outcome: Outcome,
-    session: u128,
+    /// The request's number and outcome, and its session.
+    stored: (u64, Outcome, u128),
     /// The topic's end before the request. Snapshots lack this, so no command may depend on it.
     #[serde(skip)]
     end: Option<u64>,
@@ -54,9 +54,9 @@ impl Sessions {
     /// Returns the outcome of a request that must not be executed, because it may have been
     /// already.
     pub fn recall(&self, turn: &Turn) -> Option<Outcome> {
-        match self.latest(turn.session) {
-            Some(request) if request.number == turn.number => Some(request.outcome.clone()),
-            Some(request) => (request.number > turn.number).then_some(Outcome::Forgotten),
+        match self.latest(turn.session).map(|request| &request.stored) {
+            Some((number, outcome, _)) if *number == turn.number => Some(outcome.clone()),
+            Some((number, ..)) => (*number > turn.number).then_some(Outcome::Forgotten),
             None => (turn.after < self.forgotten).then_some(Outcome::Forgotten),
         }
     }
@@ -64,8 +64,11 @@ impl Sessions {
     /// Returns the offset that the request's first new item got, unless this state has the request
     /// from a snapshot.
     pub fn end_before(&self, turn: &Turn) -> Option<u64> {
-        let request = self.latest(turn.session)?;
-        request.end.filter(|_| request.number == turn.number)
+        let Request {
+            stored: (number, ..),
+            end,
+        } = self.latest(turn.session)?;
+        end.filter(|_| *number == turn.number)
     }
 
     pub(super) fn record(&mut self, turn: &Turn, version: u64, end: u64, outcome: Outcome) {
@@ -74,19 +77,18 @@ impl Sessions {
             .insert(turn.session, version)
             .and_then(|before| self.requests.remove(&before));
         self.weight += weight(&outcome);
-        self.weight -= before.map_or(0, |request| weight(&request.outcome));
+        self.weight -= before.map_or(0, |request| weight(&request.stored.1));
         let request = Request {
-            number: turn.number,
-            outcome,
-            session: turn.session,
+            stored: (turn.number, outcome, turn.session),
             end: Some(end),
         };
         self.requests.insert(version, Box::new(request));
         while self.weight > MAX_WEIGHT
             && let Some((version, request)) = self.requests.pop_first()
         {
-            self.versions.remove(&request.session);
-            self.weight -= weight(&request.outcome);
+            let (_, outcome, session) = request.stored;
+            self.versions.remove(&session);
+            self.weight -= weight(&outcome);
             self.forgotten = version;
         }
     }

@@ -15,7 +15,7 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
-    futures::{StreamExt, stream::FuturesUnordered},
+    futures::{FutureExt, StreamExt, stream::FuturesUnordered},
     mosaik_primitives::{Datum, sharing},
     tokio::time::{Instant, timeout_at},
 };
@@ -29,9 +29,10 @@ const MAX_REPLY_BYTES: usize = 4 << 20;
 async fn gather(
     requests: impl Iterator<Item = impl Future<Output = Result<Bytes, Refusal>>>,
 ) -> Replies {
+    // Box each request first, because the set would move its 3 KB three times.
     let mut running: FuturesUnordered<_> = requests
         .enumerate()
-        .map(|(index, request)| async move { (index, request.await) })
+        .map(|(index, request)| Box::pin(request).map(move |reply| (index, reply)))
         .collect();
     let (started, mut replies, mut bytes) = (Instant::now(), vec![None; running.len()], 0);
     let mut next = running.next().await;

@@ -252,7 +252,8 @@ impl Connection {
         limit: Duration,
     ) -> Result<(PeerId, Reply), Refusal> {
         let multiplexer = &self.target.multiplexer;
-        let mut servers = Vec::from_iter(multiplexer.calls.candidates().borrow().keys().copied());
+        let candidates = multiplexer.calls.candidates();
+        let mut servers: Vec<_> = candidates.borrow().keys().copied().collect();
         let mut timing = TIMING;
         let leader = *multiplexer.leader.lock();
         if let Some(at) = servers.iter().position(|server| Some(*server) == leader)
