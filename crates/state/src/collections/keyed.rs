@@ -304,6 +304,22 @@ impl<K: Kind> State for Keyed<K> {
         }
     }
 
+    fn without_expectation(mut operation: Self::Operation<'_>) -> Self::Operation<'_> {
+        match &mut operation {
+            KeyedOperation::Exchange { expected, .. } => *expected = None,
+            // An exchange that sets a time to live.
+            KeyedOperation::Transact { expected, changes } => {
+                if let ([(key, value)], [Edit::Insert(entry)]) = (&mut expected[..], &changes[..])
+                    && *key == entry.key
+                {
+                    *value = None;
+                }
+            }
+            _ => {}
+        }
+        operation
+    }
+
     fn touch(&self, operations: &[KeyedOperation<'_>]) {
         let keys = operations.iter().filter_map(|operation| match operation {
             KeyedOperation::Insert(Entry { key, .. })

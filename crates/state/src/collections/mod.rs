@@ -119,6 +119,11 @@ pub trait State: Clone + Send + Sync + 'static {
         Need::Write
     }
 
+    /// Removes the expected value of an exchange, which its repeat may have read anew.
+    fn without_expectation(operation: Self::Operation<'_>) -> Self::Operation<'_> {
+        operation
+    }
+
     /// Prefetches the memory that the upcoming operations will modify.
     fn touch(&self, _operations: &[Self::Operation<'_>]) {}
 

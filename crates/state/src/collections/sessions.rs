@@ -330,7 +330,7 @@ impl<S: State> Content<S> {
     fn checksum(command: &[u8]) -> [u8; 8] {
         let operation = match postcard::from_bytes::<Command<'_, S::Operation<'_>>>(command) {
             Ok(Command::Operate(_, operation) | Command::Fenced(_, _, operation)) => {
-                postcard::to_stdvec(&operation).ok()
+                postcard::to_stdvec(&S::without_expectation(operation)).ok()
             }
             _ => None,
         };

@@ -249,6 +249,24 @@ impl DynamicMapClient {
         self.exchange(key, expected, new, ttl).await
     }
 
+    /// Returns whether a [`compare_exchange`](Self::compare_exchange) with this handle's write id has stored `new`. Changes nothing.
+    #[doc(hidden)]
+    #[mosaik_macros::precompiled]
+    pub async fn has_exchanged(
+        &self,
+        key: &Value,
+        new: Option<&Value>,
+        ttl: Option<Duration>,
+    ) -> Result<bool, Error<()>> {
+        // No entry has this value, so only a repeat succeeds.
+        let (key, unmet) = (
+            self.stored_key(key).await?,
+            mosaik_primitives::Digest::random(),
+        );
+        let version = self.replace(&key, Some(unmet.as_bytes()), new, ttl).await?;
+        Ok(version.applied())
+    }
+
     /// Makes all `changes` if each key has its `expected` value, see [`DynamicMap::transact`](super::DynamicMap::transact).
     pub async fn transact(
         &self,

@@ -128,7 +128,9 @@ pub(super) trait Edits {
             if let (Some(item), Some(current), Some(_)) = (&stored, &current, new) {
                 self.check_known(item, current)?;
             }
-            let version = self.replace(&key, stored.as_ref(), new, ttl).await?;
+            let version = self
+                .replace(&key, stored.as_ref().map(Item::value), new, ttl)
+                .await?;
             if version.applied() {
                 return Ok(Ok(version));
             }
@@ -247,11 +249,11 @@ pub(super) trait Edits {
     async fn replace(
         &self,
         key: &[u8],
-        stored: Option<&Item>,
+        stored: Option<&[u8]>,
         new: Option<&Value>,
         ttl: Option<Duration>,
     ) -> Result<Version, Error<()>> {
-        let expected = stored.map(|item| Raw(item.value()));
+        let expected = stored.map(Raw);
         let (writer, new) = match new {
             Some(new) => self.codec().encode_values(self.access(), &[new])?,
             None => (self.access().clone(), Vec::new()),
@@ -295,7 +297,7 @@ pub(super) trait Edits {
             let current = current.map_or_else(|| "0".to_owned(), |value| value.to_json());
             let sum = sum(&current, &delta, self.codec().is_json())?;
             let ttl = ttl.filter(|_| stored.is_none());
-            let replaced = self.replace(&key, stored.as_ref(), Some(&sum), ttl);
+            let replaced = self.replace(&key, stored.as_ref().map(Item::value), Some(&sum), ttl);
             if replaced.await?.applied() {
                 return Ok(sum);
             }

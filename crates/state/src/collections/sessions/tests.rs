@@ -5,7 +5,7 @@ use {
     crate::{
         cluster::grants::Need,
         collections::{
-            Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, snapshot::encode,
+            Edit, Entry, Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, snapshot::encode,
             succession::Transition,
         },
     },
@@ -65,6 +65,39 @@ fn saved(content: &Content<Map>) -> Vec<u8> {
     let mut bytes = Vec::new();
     content.save(&mut bytes).unwrap();
     bytes
+}
+
+#[test]
+fn the_repeat_of_an_exchange_may_expect_another_value_but_not_write_one() {
+    for ttl in [None, Some(1_000)] {
+        let map = &mut empty();
+        let mut exchange = |expected: Option<&[u8]>, new: &[u8]| {
+            let (key, expected, value) = (Raw(&[1]), expected.map(Raw), Raw(new));
+            let operation = match ttl {
+                None => KeyedOperation::Exchange {
+                    key,
+                    expected,
+                    new: Some(value),
+                },
+                Some(_) => KeyedOperation::Transact {
+                    expected: vec![(key, expected)],
+                    changes: vec![Edit::Insert(Entry { key, value, ttl })],
+                },
+            };
+            let tag = tag(map, 0);
+            apply(map, &tag.encode(&Command::Operate(0, operation)).unwrap());
+            map.recall(&tag)
+        };
+        for (expected, new, outcome) in [
+            (Some(&[9][..]), 1, Recall::Known(1, Effect::Unchanged)),
+            (None, 1, Recall::Known(2, Effect::Applied)),
+            (Some(&[9]), 1, Recall::Known(2, Effect::Applied)),
+            (Some(&[1]), 2, Recall::Known(2, Effect::IdReused)),
+        ] {
+            assert_eq!(exchange(expected, &[new]), outcome);
+        }
+        assert_eq!(map.state.table.get(&[1]).unwrap().value(), [1]);
+    }
 }
 
 #[test]
