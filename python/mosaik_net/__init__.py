@@ -1,6 +1,8 @@
 """Processes that share a network name stream to each other, call each other and share state.
 
 Start with `Network` under asyncio, or with `blocking.Network`.
+
+PYTEST_DONT_REWRITE
 """
 
 from . import _native, blocking

@@ -1,7 +1,7 @@
 //! Small text files, such as keys, tickets and settings.
 
 use {
-    mosaik::primitives::text,
+    mosaik::{network::environment::sync_parent, primitives::text},
     std::{
         fs::OpenOptions,
         io::{Error, Read, Result, Write},
@@ -29,7 +29,8 @@ pub fn create(path: &Path, content: &str, is_secret: bool) -> Result<()> {
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_secret { 0o600 } else { 0o666 });
     let mut file = options.write(true).create_new(true).open(path)?;
     file.write_all(content.as_bytes())?;
-    file.sync_all()
+    file.sync_all()?;
+    sync_parent(path)
 }
 
 #[cfg(test)]

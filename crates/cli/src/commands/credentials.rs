@@ -221,7 +221,9 @@ fn rotate(path: &Path, is_finish: bool) -> Result<(), Failure> {
     let path = fs::canonicalize(path).map_err(|why| in_file(path, why))?;
     let new = path.with_added_extension("new");
     create_secret_file(&new, root.to_text().trim_end())?;
-    fs::rename(new, &path).map_err(|why| in_file(&path, why))?;
+    fs::rename(new, &path)
+        .and_then(|()| mosaik::network::environment::sync_parent(&path))
+        .map_err(|why| in_file(&path, why))?;
     let next = if is_finish {
         "again; until then, nodes trust the old key"
     } else {

@@ -12,7 +12,10 @@ use {
         session::{self, meanwhile, say, unless_interrupted},
         terminal::text::safe,
     },
-    clap::{Args, ValueHint},
+    clap::{
+        Args, ValueHint,
+        builder::{PathBufValueParser, TypedValueParser},
+    },
     core::time::Duration,
     mosaik::{
         credentials::{Credentials, Holder},
@@ -97,10 +100,19 @@ pub(crate) struct DropArgs {
     common: PurgeArgs,
 }
 
+fn regular_file(path: PathBuf) -> Result<PathBuf, &'static str> {
+    if path.as_os_str() == "-" {
+        return Err(
+            "an export is a regular file, and cannot be piped; write ./- for a file with this name",
+        );
+    }
+    Ok(path)
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct TransferArgs {
     /// The export's file.
-    #[arg(value_hint = ValueHint::FilePath)]
+    #[arg(value_hint = ValueHint::FilePath, value_parser = PathBufValueParser::new().try_map(regular_file))]
     file: PathBuf,
     /// The names to take [default: all]
     #[arg(value_name = "NAME", value_parser = names::parse)]

@@ -187,13 +187,18 @@ impl Access {
             .as_ref()
             .map(|it| format!(" for the consumer group {it:?}"))
             .unwrap_or_default();
+        let caution = if target.label().ends_with('*') {
+            " The `*` makes that a grant for every name with this prefix."
+        } else {
+            ""
+        };
         Refused::denied(
             format_args!(
                 "service {service:?} lacks the right {} on {:?}{group}",
                 names.join(" or "),
                 target.label()
             ),
-            &format!("An admin lets it {}.", commands.join(", or ")),
+            &format!("An admin lets it {}.{caution}", commands.join(", or ")),
         )
     }
 

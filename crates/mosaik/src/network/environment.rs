@@ -4,7 +4,7 @@ mod mistakes;
 
 pub use {
     super::ticket_file::bare_token,
-    crate::util::paths::{anchored, has_secret_label, shown_path},
+    crate::util::paths::{anchored, has_secret_label, shown_path, sync_parent},
     mistakes::Mistake,
 };
 use {

@@ -2,6 +2,8 @@
 
 use std::{
     borrow::Cow,
+    fs::File,
+    io,
     path::{self, Path, PathBuf},
 };
 
@@ -16,6 +18,22 @@ const MIN_SECRET_BYTES: usize = 40;
 pub fn anchored(path: impl Into<PathBuf>) -> PathBuf {
     let path = path.into();
     path::absolute(&path).unwrap_or(path)
+}
+
+/// Makes the creation or renaming of a file durable. Only Unix can sync a directory.
+pub fn sync_parent(file: &Path) -> io::Result<()> {
+    match anchored(file).parent() {
+        Some(directory) if cfg!(unix) => match File::open(directory) {
+            // A directory may take new files without being readable.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+            opened => match mosaik_storage::sync_file(&opened?) {
+                // The file system cannot sync directories.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+                synced => synced,
+            },
+        },
+        _ => Ok(()),
+    }
 }
 
 /// Returns a path for an error message, or an explanation if it looks like a file's content.

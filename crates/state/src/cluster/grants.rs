@@ -109,9 +109,13 @@ pub fn option(name: impl fmt::Display, value: &str) -> String {
     {
         return format!("--{name}{separator}{value}");
     }
+    // Marks of direction would reorder the command on a terminal.
+    let is_hidden = |it: char| {
+        it.is_control() || matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
     format!(
         "--{name}{separator}'{}'",
-        value.replace(char::is_control, "?").replace('\'', r"'\''")
+        value.replace(is_hidden, "?").replace('\'', r"'\''")
     )
 }
 

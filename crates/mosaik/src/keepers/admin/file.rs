@@ -8,7 +8,7 @@ use {
         Error,
         wire::{Head, Piece},
     },
-    crate::util::GroupId,
+    crate::util::{GroupId, paths::sync_parent},
     std::{
         collections::BTreeMap,
         fs::{self, File},
@@ -81,6 +81,7 @@ impl Writer {
         self.out
             .flush()
             .and_then(|()| mosaik_storage::sync_file(self.out.get_ref()))
+            .and_then(|()| sync_parent(&self.path))
             .map_err(|error| failed(&error).about(&self.path.display()))?;
         self.is_finished = true;
         Ok(())
