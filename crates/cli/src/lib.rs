@@ -14,6 +14,7 @@ mod demo;
 mod environment;
 mod failure;
 mod files;
+mod health;
 mod inspection;
 mod io;
 #[cfg(all(test, feature = "attest", feature = "relay"))]

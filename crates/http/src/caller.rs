@@ -5,7 +5,7 @@ use {
         Config,
         cache::{Cache, IDLE_TIME},
         events::Feeds,
-        limits::{Lookups, Share, Totals},
+        limits::{Share, Totals},
         origins,
         problem::{Kind, Problem},
     },
@@ -18,7 +18,11 @@ use {
     },
     parking_lot::Mutex,
     std::sync::Arc,
-    tokio::{sync::OnceCell, time::Instant},
+    tokio::{
+        sync::{OnceCell, Semaphore},
+        task::spawn_blocking,
+        time::Instant,
+    },
     tokio_util::sync::CancellationToken,
 };
 
@@ -56,8 +60,11 @@ pub(crate) struct Shared {
     pub(crate) feeds: Feeds,
     callers: Cache<Digest, Caller>,
     handles: Cache<Key, Slot>,
-    totals: Totals,
-    new_tokens: Lookups,
+    /// By the holder of the tokens, because a service can issue itself any number of them.
+    shares: Cache<Option<String>, Share>,
+    totals: Arc<Totals>,
+    /// New tokens are checked one at a time, in order. A limit on their rate would let invalid ones shut out the valid.
+    checks: Arc<Semaphore>,
     /// Keeps the ids of callers from being a way to test tokens.
     salt: Digest,
 }
@@ -66,13 +73,7 @@ pub(crate) struct Caller {
     pub(crate) id: Digest,
     pub(crate) network: Network,
     has_token: bool,
-    allowance: Allowance,
-}
-
-/// Limits are for each token, or its holder could multiply them by making tickets up.
-enum Allowance {
-    Own(Share, Lookups),
-    Of(Arc<Caller>),
+    pub(crate) share: Arc<Share>,
 }
 
 impl Caller {
@@ -89,29 +90,24 @@ impl Caller {
         })
     }
 
-    fn limits(&self) -> (&Share, &Lookups) {
-        match &self.allowance {
-            Allowance::Own(share, lookups) => (share, lookups),
-            Allowance::Of(without_tickets) => without_tickets.limits(),
-        }
-    }
-
-    pub(crate) fn share(&self) -> &Share {
-        self.limits().0
-    }
-
     pub(crate) fn count_lookup(&self) -> Result<(), Problem> {
-        self.limits().1.take("to look an object up")
+        self.share.lookups.take("to look an object up")
     }
 }
 
 impl Shared {
-    pub(crate) fn new(network: &Network, config: Config, is_on_loopback: bool) -> Self {
+    pub(crate) fn new(
+        network: &Network,
+        config: Config,
+        is_on_loopback: bool,
+        max_connections: usize,
+    ) -> Self {
         let root = network
             .acting_for(None, &[])
             .expect("there is no token to be malformed");
+        let has_credentials = root.guest_holder().is_some();
         Self {
-            has_credentials: root.guest_holder().is_some(),
+            has_credentials,
             is_on_loopback,
             rivals: Rivals::new(network),
             root,
@@ -120,8 +116,14 @@ impl Shared {
             feeds: Feeds::default(),
             callers: Cache::new(),
             handles: Cache::new(),
-            totals: Totals::new(),
-            new_tokens: Lookups::new(),
+            shares: Cache::new(),
+            // Without credentials, there is no other service to leave connections to.
+            totals: Totals::new(if has_credentials {
+                max_connections * 3 / 4
+            } else {
+                max_connections
+            }),
+            checks: Arc::new(Semaphore::new(1)),
             salt: Digest::random(),
         }
     }
@@ -157,8 +159,8 @@ impl Shared {
         }
     }
 
-    pub(crate) fn caller(
-        &self,
+    pub(crate) async fn caller(
+        self: &Arc<Self>,
         token: Option<&str>,
         tickets: &[&str],
     ) -> Result<Arc<Caller>, Problem> {
@@ -176,18 +178,44 @@ impl Shared {
         if let Some(known) = self.callers.get(&id) {
             return known.check().map(|()| known);
         }
-        self.new_tokens.take("a new token")?;
+        let turn = Arc::clone(&self.checks).acquire_owned().await;
+        let (shared, token) = (Arc::clone(self), token.map(str::to_owned));
+        let tickets: Vec<_> = tickets.iter().map(|it| (*it).to_owned()).collect();
+        let checking = spawn_blocking(move || {
+            let _turn = turn;
+            let tickets: Vec<_> = tickets.iter().map(String::as_str).collect();
+            shared.admit(id, token.as_deref(), &tickets)
+        });
+        checking
+            .await
+            .map_err(|why| Kind::Unavailable.because(why))?
+    }
+
+    /// Checks a new token's signatures, unless a request that was ahead in the queue has had the same token.
+    fn admit(
+        &self,
+        id: Digest,
+        token: Option<&str>,
+        tickets: &[&str],
+    ) -> Result<Arc<Caller>, Problem> {
+        if let Some(known) = self.callers.get(&id) {
+            return known.check().map(|()| known);
+        }
         let network = self.root.acting_for(token, tickets);
+        let network = network.map_err(|why| Kind::Unauthenticated.because(why))?;
+        let holder = network
+            .guest_holder()
+            .and_then(Result::ok)
+            .map(|it| it.to_string());
+        let share = self.shares.get(&holder);
         let caller = Caller {
             id,
-            network: network.map_err(|why| Kind::Unauthenticated.because(why))?,
+            network,
             has_token: token.is_some(),
-            allowance: match tickets {
-                [] => Allowance::Own(Share::new(&self.totals), Lookups::new()),
-                _ => Allowance::Of(self.caller(token, &[])?),
-            },
+            share: share.unwrap_or_else(|| self.shares.insert(holder, Share::new(&self.totals))),
         };
         caller.check()?;
+        caller.share.lookups.take("a new token")?;
         Ok(self.callers.insert(id, caller))
     }
 
@@ -211,6 +239,7 @@ impl Shared {
             tokio::time::sleep(IDLE_TIME / 4).await;
             self.handles.sweep();
             self.callers.sweep();
+            self.shares.sweep();
         }
     }
 

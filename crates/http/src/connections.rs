@@ -5,8 +5,9 @@ use {
     crate::{
         caller::Shared,
         deadlines::{Phase, Timed},
-        dispatch,
-        limits::{CLIENT_TIMEOUT, IDLE_TIMEOUT, MAX_CONNECTIONS, MAX_HEAD_BYTES},
+        dispatch, http2,
+        limits::{CLIENT_TIMEOUT, MAX_CONNECTIONS, MAX_HEAD_BYTES},
+        metrics,
         problem::{Kind, MEDIA_TYPE, Problem},
     },
     core::{convert::Infallible, pin::pin, time::Duration},
@@ -27,12 +28,11 @@ const BACKLOG: u32 = 4_096;
 /// How many clients beyond the limit are being told so. Further ones wait.
 const MAX_REFUSALS: usize = 64;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(250);
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const LINGER: Duration = Duration::from_secs(5);
-/// How long a refused client may take for its handshake, and for reading the refusal.
-const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a refused client may take for its handshake, its request and reading the refusal.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
@@ -48,7 +48,7 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Leaves half of the file descriptors to the node, whose store must not run out of them.
-fn max_connections() -> usize {
+pub(crate) fn max_connections() -> usize {
     #[cfg(unix)]
     {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -82,10 +82,11 @@ pub(crate) async fn serve(
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
     shared: &Arc<Shared>,
+    max: usize,
     stop: impl Future<Output = ()>,
 ) {
     let (mut served, mut refused) = (JoinSet::new(), JoinSet::new());
-    let (mut stop, max) = (pin!(stop), max_connections());
+    let mut stop = pin!(stop);
     loop {
         let accepted = tokio::select! {
             biased;
@@ -104,27 +105,18 @@ pub(crate) async fn serve(
         };
         if served.len() < max {
             served.spawn(async move {
-                if let Some(stream) = handshake(stream, tls, CLIENT_TIMEOUT).await {
-                    connection(stream, shared).await;
-                }
+                let _open = metrics::Open::connection();
+                connection(stream, tls, shared, None).await;
             });
         } else {
-            refused.spawn(async move {
-                if let Some(stream) = handshake(stream, tls, REFUSAL_TIMEOUT).await {
-                    let why = format!("the gateway has reached its limit of {max} connections");
-                    close(
-                        stream,
-                        Some(Kind::Unavailable.because(why)),
-                        REFUSAL_TIMEOUT,
-                    )
-                    .await;
-                }
-            });
+            let why = format!("the gateway has reached its limit of {max} connections");
+            let refusing = connection(stream, tls, shared, Some(Kind::Unavailable.because(why)));
+            refused.spawn(timeout(REFUSAL_TIMEOUT, refusing));
         }
     }
     drop(listener);
     shared.stopping.cancel();
-    if timeout(DRAIN_TIMEOUT, async {
+    if timeout(shared.config.finish_timeout, async {
         while served.join_next().await.is_some() {}
     })
     .await
@@ -134,31 +126,41 @@ pub(crate) async fn serve(
     }
 }
 
-async fn handshake(
+/// Serves a connection. With a `refusal`, that is the answer to its requests.
+async fn connection(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
-    limit: Duration,
-) -> Option<Box<dyn Stream>> {
-    let opened = async {
+    shared: Arc<Shared>,
+    refusal: Option<Problem>,
+) {
+    let opening = async {
         stream.set_nodelay(true)?;
-        Ok::<Box<dyn Stream>, io::Error>(match tls {
-            Some(tls) => Box::new(timeout(limit, Box::pin(tls.accept(stream))).await??),
-            None => Box::new(stream),
+        Ok::<(Box<dyn Stream>, _), io::Error>(match tls {
+            Some(tls) => {
+                let stream =
+                    Box::new(timeout(CLIENT_TIMEOUT, Box::pin(tls.accept(stream))).await??);
+                let is_http2 = stream.get_ref().1.alpn_protocol() == Some(http2::ALPN);
+                (stream, is_http2)
+            }
+            None => (Box::new(stream), false),
         })
     };
-    let failed = |error: &io::Error| tracing::debug!(%error, "an HTTP client's handshake failed");
-    opened.await.inspect_err(failed).ok()
+    match opening.await {
+        Ok((stream, true)) => Box::pin(http2::serve(stream, shared, refusal)).await,
+        Ok((stream, false)) => serve_http1(stream, shared, refusal).await,
+        Err(error) => tracing::debug!(%error, "an HTTP client's handshake failed"),
+    }
 }
 
-async fn connection(stream: Box<dyn Stream>, shared: Arc<Shared>) {
+async fn serve_http1(stream: Box<dyn Stream>, shared: Arc<Shared>, refusal: Option<Problem>) {
     let phase = Arc::new(Phase::default());
     let mut stream = Timed::new(stream, Arc::clone(&phase));
     let service = service_fn(|request| {
-        let (shared, phase) = (Arc::clone(&shared), Arc::clone(&phase));
+        let (shared, phase, refusal) = (Arc::clone(&shared), Arc::clone(&phase), refusal.clone());
         phase.advance();
         async move {
             // Boxed, so that an idle connection does not carry the size of this future.
-            let response = Box::pin(dispatch::respond(&shared, request)).await;
+            let response = Box::pin(dispatch::respond(&shared, request, refusal)).await;
             phase.advance();
             Ok::<_, Infallible>(response)
         }
@@ -167,8 +169,10 @@ async fn connection(stream: Box<dyn Stream>, shared: Arc<Shared>) {
         let mut serving = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(IDLE_TIMEOUT)
-                .max_buf_size(MAX_HEAD_BYTES)
+                .keep_alive(refusal.is_none())
+                .header_read_timeout(shared.config.idle_timeout)
+                .max_header_size(MAX_HEAD_BYTES)
+                .max_buf_size(2 * MAX_HEAD_BYTES)
                 .serve_connection(TokioIo::new(&mut stream), service)
         );
         if let Some(outcome) = shared.stopping.run_until_cancelled(&mut serving).await {
@@ -187,13 +191,13 @@ async fn connection(stream: Box<dyn Stream>, shared: Arc<Shared>) {
                 "the request's head has taken more than {CLIENT_TIMEOUT:?}"
             ))
         };
-        let closing = Box::pin(close(stream.stream, stream.is_head_late.then(late), LINGER));
+        let closing = Box::pin(close(stream.stream, stream.is_head_late.then(late)));
         shared.stopping.run_until_cancelled(closing).await;
     }
 }
 
 /// Reads on for a moment. Closing with unread input would reset the connection, and the client could lose the response.
-async fn close(mut stream: Box<dyn Stream>, last: Option<Problem>, limit: Duration) {
+async fn close(mut stream: Box<dyn Stream>, last: Option<Problem>) {
     let closing = async {
         if let Some(problem) = last {
             let (status, body) = (
@@ -211,5 +215,5 @@ async fn close(mut stream: Box<dyn Stream>, last: Option<Problem>, limit: Durati
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
     // The connection ends in any case.
-    let _ = timeout(limit, closing).await;
+    let _ = timeout(LINGER, closing).await;
 }

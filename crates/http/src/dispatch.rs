@@ -2,85 +2,54 @@
 
 use {
     crate::{
+        body::RequestBody,
         caller::{Context, Shared},
-        json,
+        events,
         limits::Resource,
-        origins,
-        problem::{self, Kind, Problem},
-        request::{self, Params, Request, header_text},
-        routes::{self, ROUTES, Route},
+        metrics, origins,
+        problem::{Kind, Problem},
+        request::{Params, Request, Target, header_text},
+        response::{self, EVENT_STREAM, Reply, Response, set},
+        routes::{self, IDEMPOTENCY_KEY, Route, TICKET},
     },
-    bytes::Bytes,
-    core::convert::Infallible,
-    futures::{StreamExt, stream::BoxStream},
-    http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody},
+    futures::{StreamExt, stream},
     hyper::{
-        Method, StatusCode,
-        body::{Frame, Incoming},
-        header::{self, HeaderName, HeaderValue},
+        Method, Version,
+        body::Incoming,
+        header::{self, HeaderValue},
         http::request::Parts,
     },
-    mosaik::dynamic::Value,
-    std::sync::Arc,
+    mosaik::{dynamic::Value, primitives::text::strip_bom},
+    std::{sync::Arc, time::Instant},
 };
 
-const TICKET_HEADER: &str = "Mosaik-Ticket";
-
-type Response = hyper::Response<UnsyncBoxBody<Bytes, Infallible>>;
-
-pub(crate) enum Reply {
-    Nothing,
-    Json(String),
-    /// JSON with its entity tag.
-    Tagged(String, HeaderValue),
-    Events(BoxStream<'static, Bytes>),
-}
-
-impl From<Value> for Reply {
-    fn from(value: Value) -> Self {
-        Self::Json(json::write(value))
-    }
-}
-
-fn response(status: u16, media_type: Option<&'static str>, body: Bytes) -> Response {
-    let mut response = Response::new(Full::new(body).boxed_unsync());
-    *response.status_mut() = StatusCode::from_u16(status).expect("the statuses are constants");
-    set(
-        &mut response,
-        media_type.map(|it| (header::CONTENT_TYPE, it)),
-    );
-    response
-}
-
-fn set(response: &mut Response, headers: impl IntoIterator<Item = (HeaderName, &'static str)>) {
-    for (name, value) in headers {
-        response
-            .headers_mut()
-            .insert(name, HeaderValue::from_static(value));
-    }
-}
-
-fn failed(problem: &Problem) -> Response {
-    let mut response = response(
-        problem.kind.status(),
-        Some(problem::MEDIA_TYPE),
-        problem.to_json().into(),
-    );
-    let header = match problem.kind {
-        Kind::Unauthenticated => Some((header::WWW_AUTHENTICATE, "Bearer")),
-        Kind::TooMany | Kind::Unavailable => Some((header::RETRY_AFTER, "1")),
-        _ => None,
+/// Answers a request. `refusal` is given if the gateway has no room for the request's connection.
+pub(crate) async fn respond(
+    shared: &Arc<Shared>,
+    request: hyper::Request<Incoming>,
+    refusal: Option<Problem>,
+) -> Response {
+    let (started, (head, body)) = (Instant::now(), request.into_parts());
+    let (mut body, is_head) = (RequestBody::new(body), head.method == Method::HEAD);
+    let method = if is_head { &Method::GET } else { &head.method };
+    let target = Target::all(head.uri.path()).find(|it| it.route.method == *method);
+    let origin = origins::check(shared, &head);
+    let outcome = match (&origin, target, refusal) {
+        (Err(problem), ..) => Err(problem.clone()),
+        (_, None, _) => without_route(&head),
+        (_, _, Some(problem)) => Err(problem),
+        (_, Some(target), None) => answer(shared, target, &head, &mut body).await,
     };
-    set(&mut response, header);
-    response
-}
-
-pub(crate) async fn respond(shared: &Arc<Shared>, request: hyper::Request<Incoming>) -> Response {
-    let (head, body) = request.into_parts();
-    let (mut response, origin) = match origins::check(shared, &head) {
-        Ok(origin) => (route(shared, head, body).await, origin),
-        Err(problem) => (failed(&problem), None),
-    };
+    let route = target.map(|it| it.route);
+    let mut response = outcome.unwrap_or_else(|problem| failed(route, &head, problem));
+    metrics::answered(route, response.status(), started.elapsed());
+    if is_head {
+        response::remove_body(&mut response);
+    }
+    // The client must not send its next request on a connection that hyper is about to close.
+    if head.version < Version::HTTP_2 && !body.discard(&head).await {
+        set(&mut response, [(header::CONNECTION, "close")]);
+    }
     set(
         &mut response,
         [
@@ -88,7 +57,7 @@ pub(crate) async fn respond(shared: &Arc<Shared>, request: hyper::Request<Incomi
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         ],
     );
-    if let Some(origin) = origin {
+    if let Ok(Some(origin)) = origin {
         response
             .headers_mut()
             .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -96,34 +65,59 @@ pub(crate) async fn respond(shared: &Arc<Shared>, request: hyper::Request<Incomi
             &mut response,
             [
                 (header::VARY, "Origin"),
-                (header::ACCESS_CONTROL_EXPOSE_HEADERS, "ETag, Retry-After"),
+                (
+                    header::ACCESS_CONTROL_EXPOSE_HEADERS,
+                    "ETag, Retry-After, WWW-Authenticate",
+                ),
             ],
         );
     }
     response
 }
 
-async fn route(shared: &Arc<Shared>, head: Parts, body: Incoming) -> Response {
-    let matching = |route: &'static Route| Some((route, request::names(route, head.uri.path())?));
-    let mut own = ROUTES.iter().filter(|it| it.method == head.method);
-    if let Some((route, names)) = own.find_map(matching) {
-        let outcome = answer(shared, route, names, head, body).await;
-        return outcome.unwrap_or_else(|problem| failed(&problem));
+fn accepts_events(head: &Parts) -> bool {
+    let lists = head.headers.get_all(header::ACCEPT).iter();
+    let mut words = lists.flat_map(|it| it.to_str().unwrap_or_default().split([',', ';']));
+    words.any(|it| it.trim().eq_ignore_ascii_case(EVENT_STREAM))
+}
+
+fn failed(route: Option<&Route>, head: &Parts, mut problem: Problem) -> Response {
+    metrics::failed(&problem);
+    if let Some(route) = route
+        && matches!(
+            problem.kind,
+            Kind::TooMany | Kind::Unavailable | Kind::Closed
+        )
+    {
+        if route.is_stream() && accepts_events(head) {
+            return response::events(stream::iter([events::refusal(&problem)]));
+        }
+        // No server has looked the key up, and a proxy may have sent the request to another gateway first.
+        if route.takes(&IDEMPOTENCY_KEY) && head.headers.contains_key(IDEMPOTENCY_KEY.name) {
+            problem.has_run = problem.has_run.filter(|it| *it);
+        }
     }
-    let methods: Vec<_> = ROUTES
-        .iter()
-        .filter_map(matching)
-        .map(|it| it.0.method.as_str())
+    response::failed(&problem)
+}
+
+/// Answers a browser's preflight, or says which methods the path has.
+fn without_route(head: &Parts) -> Result<Response, Problem> {
+    let methods: Vec<_> = Target::all(head.uri.path())
+        .map(|it| match &it.route.method {
+            &Method::GET => "GET, HEAD",
+            other => other.as_str(),
+        })
         .collect();
     if methods.is_empty() {
-        return failed(&Kind::NotFound.because(
-            "no such route; /openapi.json lists them. Write a `/` within a name as `%2F`",
+        return Err(Kind::NotFound.because(
+            "no such route; /openapi.json lists them. Write a `/` within a name as `%2F`. \
+             If a proxy decodes that, pass the name as a parameter, as in /map/entry?name=a/b&key=c",
         ));
     }
     let methods = methods.join(", ");
     let allowed = HeaderValue::try_from(&methods).expect("methods are ASCII");
     if head.method == Method::OPTIONS && head.headers.contains_key(header::ORIGIN) {
-        let mut response = response(204, None, Bytes::new());
+        let mut response = response::empty(204);
         set(&mut response, [(header::ACCESS_CONTROL_MAX_AGE, "600")]);
         let asked = head
             .headers
@@ -132,21 +126,27 @@ async fn route(shared: &Arc<Shared>, head: Parts, body: Incoming) -> Response {
         let headers = response.headers_mut();
         headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, allowed);
         headers.extend(asked.map(|it| (header::ACCESS_CONTROL_ALLOW_HEADERS, it)));
-        return response;
+        return Ok(response);
     }
-    let mut response = failed(&Kind::Method.because(format_args!("this route has {methods}")));
+    let mut response = failed(
+        None,
+        head,
+        Kind::Method.because(format_args!("this route has {methods}")),
+    );
     response.headers_mut().insert(header::ALLOW, allowed);
-    response
+    Ok(response)
 }
 
-fn context(
+async fn context(
     shared: &Arc<Shared>,
     head: &Parts,
     params: Option<&Params>,
 ) -> Result<Context, Problem> {
     let mut tokens = Vec::from_iter(params.and_then(|it| it.get(&routes::ACCESS_TOKEN)));
     for value in head.headers.get_all(header::AUTHORIZATION) {
-        let parts = value.to_str().ok().and_then(|it| it.trim().split_once(' '));
+        let parts = str::from_utf8(value.as_bytes())
+            .ok()
+            .and_then(|it| it.trim().split_once(' '));
         let bearer = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let missing =
             || Kind::Unauthenticated.because("the Authorization header must be `Bearer TOKEN`");
@@ -156,43 +156,44 @@ fn context(
         return Err(Kind::Malformed.because("the request has more than one token"));
     }
     let mut tickets = Vec::new();
-    for value in head.headers.get_all(TICKET_HEADER) {
-        let all = header_text(TICKET_HEADER, value.as_bytes())?.split(',');
+    for value in head.headers.get_all(TICKET.name) {
+        let all = header_text(TICKET.name, value.as_bytes())?.split(',');
         tickets.extend(all.map(str::trim).filter(|it| !it.is_empty()));
     }
     if tokens.is_empty() {
         shared.admit_without_token(head)?;
     }
-    let caller = shared.caller(tokens.pop().map(str::trim), &tickets)?;
-    Ok(Context::new(shared, &caller))
+    // The token may come from a file that an editor has saved.
+    let token = tokens.pop().map(|it| strip_bom(it.trim()));
+    Ok(Context::new(shared, &shared.caller(token, &tickets).await?))
 }
 
 async fn answer(
     shared: &Arc<Shared>,
-    route: &Route,
-    names: Result<Vec<String>, Problem>,
-    head: Parts,
-    body: Incoming,
+    target: Target,
+    head: &Parts,
+    body: &mut RequestBody,
 ) -> Result<Response, Problem> {
-    let params = Params::parse(route, &head);
-    let context = match (context(shared, &head, params.as_ref().ok()), &params) {
+    let (route, params) = (target.route, Params::parse(target, head));
+    let context = match (context(shared, head, params.as_ref().ok()).await, &params) {
         // The token may be among the parameters.
         (Err(_), Err(problem)) if !head.headers.contains_key(header::AUTHORIZATION) => {
             return Err(problem.clone());
         }
         (context, _) => context.inspect_err(|problem| shared.record(problem))?,
     };
-    let (names, params, caller) = (names?, params?, Arc::clone(&context.caller));
-    let waits = params.integer(&routes::WAIT).is_some_and(|it| it > 0);
-    let _turn = caller.share().take(
-        if waits {
-            Resource::Waits
-        } else {
-            Resource::Requests
-        },
-        1,
-    )?;
-    let (body, _memory) = request::body(&head, body, caller.share()).await?;
+    let (params, share) = (params?, Arc::clone(&context.caller.share));
+    let names = target.names(head.uri.path(), &params)?;
+    let needed: &[_] = match params.integer(&routes::WAIT) {
+        _ if route.is_stream() => &[Resource::Connections],
+        Some(1..) => &[Resource::Waits, Resource::Connections],
+        _ => &[Resource::Requests],
+    };
+    let permits = needed
+        .iter()
+        .map(|it| share.take(*it, 1))
+        .collect::<Result<Vec<_>, _>>()?;
+    let (body, _memory) = body.read(head, &share).await?;
     let body = match (body, route.body) {
         (Some(body), Some(_)) => body,
         (Some(_), None) => {
@@ -208,7 +209,7 @@ async fn answer(
         context,
         names,
         params,
-        headers: head.headers,
+        headers: head.headers.clone(),
         body,
     };
     let mut outcome = (route.handler)(&request).await;
@@ -220,30 +221,19 @@ async fn answer(
     }
     let json = |text: String| {
         let has_run = Some(!route.is_read());
-        let held = caller
-            .share()
-            .hold(text)
-            .map_err(|it| it.after_running(has_run))?;
-        Ok::<_, Problem>(response(200, Some("application/json"), held))
+        let held = share.hold(text).map_err(|it| it.after_running(has_run))?;
+        Ok::<_, Problem>(response::full(200, "application/json", held))
     };
     Ok(match outcome? {
-        Reply::Nothing => response(204, None, Bytes::new()),
+        Reply::Nothing => response::empty(204),
         Reply::Json(text) => json(text)?,
-        Reply::Tagged(text, tag) => {
-            let mut response = json(text)?;
-            response.headers_mut().insert(header::ETAG, tag);
-            response
-        }
+        Reply::Tagged(text, tag) => response::tagged(json(text)?, tag),
+        Reply::Unchanged(tag) => response::tagged(response::empty(304), tag),
         Reply::Events(events) => {
-            let mut response =
-                Response::new(StreamBody::new(events.map(|it| Ok(Frame::data(it)))).boxed_unsync());
-            // nginx would hold events back.
-            let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
-            set(
-                &mut response,
-                [(header::CONTENT_TYPE, "text/event-stream"), unbuffered],
-            );
-            response
+            let held = (permits, metrics::Open::stream());
+            response::events(events.inspect(move |_| {
+                let _until_the_end = &held;
+            }))
         }
     })
 }

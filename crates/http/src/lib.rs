@@ -7,25 +7,30 @@
 //! This library exists for the tool. It has no stable API.
 
 mod api;
+mod body;
 mod cache;
 mod caller;
 mod connections;
 mod deadlines;
 mod dispatch;
 mod events;
+mod http2;
 mod json;
 mod limits;
+mod metrics;
 mod objects;
 mod openapi;
 mod origins;
 mod problem;
 mod request;
+mod response;
 mod routes;
 mod services;
 
 pub use origins::{Origin, is_loopback};
 use {
     caller::Shared,
+    core::time::Duration,
     mosaik::{Network, tickets::TicketValidator},
     mosaik_relay::{TlsFiles, tls::Certificate},
     std::{io, net::SocketAddr, path::PathBuf, sync::Arc},
@@ -34,7 +39,7 @@ use {
 };
 
 /// The settings of a [`Gateway`].
-#[derive(Clone, Default)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct Config {
     /// PEM files with the certificate chain and its key, which are reloaded when they change.
@@ -47,6 +52,24 @@ pub struct Config {
     pub validators: Vec<Arc<dyn TicketValidator>>,
     /// The services that may answer calls of functions. If there are none, any node may.
     pub services: Vec<String>,
+    /// How long a connection stays open without a request. Default: 90 s.
+    pub idle_timeout: Duration,
+    /// How long running requests get to finish when the gateway stops. Default: 3 s.
+    pub finish_timeout: Duration,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            tls: None,
+            origins: Vec::new(),
+            is_open: false,
+            validators: Vec::new(),
+            services: Vec::new(),
+            idle_timeout: Duration::from_secs(90),
+            finish_timeout: Duration::from_secs(3),
+        }
+    }
 }
 
 /// Why a [`Gateway`] cannot start.
@@ -74,6 +97,7 @@ pub struct Gateway {
     listener: TcpListener,
     address: SocketAddr,
     tls: Option<(TlsAcceptor, Arc<Certificate>)>,
+    max_connections: usize,
     shared: Arc<Shared>,
 }
 
@@ -83,9 +107,19 @@ impl Gateway {
         let mut tls = None;
         if let Some((certificates, key)) = config.tls.clone() {
             let certificate = Certificate::load(TlsFiles { certificates, key })?;
-            tls = Some((Arc::new(certificate.config()?).into(), certificate));
+            let mut server = certificate.config()?;
+            server.alpn_protocols = [http2::ALPN, b"http/1.1", b"http/1.0"]
+                .map(Vec::from)
+                .into();
+            tls = Some((Arc::new(server).into(), certificate));
         }
-        let shared = Arc::new(Shared::new(network, config, address.ip().is_loopback()));
+        let max_connections = connections::max_connections();
+        let shared = Arc::new(Shared::new(
+            network,
+            config,
+            address.ip().is_loopback(),
+            max_connections,
+        ));
         if !shared.config.services.is_empty() && !shared.has_credentials {
             return Err(Error::NoCredentials);
         }
@@ -106,6 +140,7 @@ impl Gateway {
             listener,
             address,
             tls,
+            max_connections,
             shared,
         })
     }
@@ -116,7 +151,7 @@ impl Gateway {
         format!("{scheme}://{}", self.address)
     }
 
-    /// Serves until `stop` resolves. Running requests then get 3 s to finish.
+    /// Serves until `stop` resolves. Running requests then get [`Config::finish_timeout`].
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         let (acceptor, certificate) = self.tls.unzip();
         let upkeep = async {
@@ -124,7 +159,7 @@ impl Gateway {
             tokio::join!(renewal, self.shared.choose_cluster(), self.shared.sweep());
         };
         tokio::select! {
-            () = connections::serve(self.listener, acceptor, &self.shared, stop) => {}
+            () = connections::serve(self.listener, acceptor, &self.shared, self.max_connections, stop) => {}
             () = upkeep => {}
         }
         self.shared.clear();

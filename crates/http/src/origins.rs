@@ -8,7 +8,7 @@ use {
     },
     core::str::FromStr,
     hyper::{
-        Uri,
+        Uri, Version,
         header::{HOST, HeaderValue, ORIGIN},
         http::request::Parts,
     },
@@ -54,10 +54,17 @@ pub fn is_loopback(host: &str) -> bool {
 }
 
 pub(crate) fn has_local_host(head: &Parts) -> bool {
-    let hosts: Vec<_> = head.headers.get_all(HOST).iter().collect();
-    // A request target that names a host would take precedence over the header.
-    head.uri.authority().is_none()
-        && matches!(hosts[..], [host] if host.to_str().is_ok_and(is_loopback))
+    let headers = head.headers.get_all(HOST).iter();
+    let mut hosts: Vec<_> = headers.map(|it| it.to_str().unwrap_or_default()).collect();
+    if let Some(authority) = head.uri.authority() {
+        // In HTTP/1, a request target that names a host would take precedence over the header.
+        if head.version != Version::HTTP_2 {
+            return false;
+        }
+        hosts.push(authority.as_str());
+        hosts.dedup();
+    }
+    matches!(hosts[..], [host] if is_loopback(host))
 }
 
 /// Returns the request's origin, if it has one. The API serves no page, so only listed origins pass.

@@ -80,6 +80,10 @@ impl Kind {
         KINDS[self as usize].0
     }
 
+    pub(crate) const fn name(self) -> &'static str {
+        KINDS[self as usize].1
+    }
+
     /// Returns whether the same request may succeed later, without anything that its sender has to do.
     pub(crate) const fn may_pass(self) -> bool {
         matches!(

@@ -5,21 +5,11 @@ use {
         caller::Context,
         events::Position,
         json::Parsed,
-        limits::{
-            CLIENT_TIMEOUT, ELEMENT_BYTES, MAX_BODY_BYTES, MAX_ELEMENTS, Permit, Resource, Share,
-        },
         problem::{Kind, Problem},
-        routes::{self, Form, Param, Route},
+        routes::{self, Form, Param, ROUTES, Route},
     },
     core::time::Duration,
-    http_body_util::BodyExt,
-    hyper::{
-        HeaderMap, Method,
-        body::{Body, Incoming},
-        header::CONTENT_ENCODING,
-        http::request::Parts,
-    },
-    mosaik::primitives::text,
+    hyper::{HeaderMap, Method, http::request::Parts},
     percent_encoding::percent_decode_str,
 };
 
@@ -49,29 +39,64 @@ fn decode(encoded: &str) -> Result<String, Problem> {
     })
 }
 
-/// Returns the names in `path`, if it belongs to the route.
-pub(crate) fn names(route: &Route, path: &str) -> Option<Result<Vec<String>, Problem>> {
-    let (mut given, mut names) = (path.split('/'), Vec::new());
-    for expected in route.path.split('/') {
-        match given.next()? {
-            name if expected.starts_with('{') && !name.is_empty() => names.push(name),
-            word if word == expected => {}
-            _ => return None,
-        }
+/// A route, and the form of its path that a request has.
+#[derive(Clone, Copy)]
+pub(crate) struct Target {
+    pub(crate) route: &'static Route,
+    has_names_in_query: bool,
+}
+
+impl Target {
+    /// Returns the routes that have this path.
+    pub(crate) fn all(path: &str) -> impl Iterator<Item = Self> {
+        ROUTES.iter().filter_map(move |route| {
+            let has_names_in_query = route.query_path == Some(path);
+            let mut given = path.split('/');
+            let fits = |expected: &str| {
+                given
+                    .next()
+                    .is_some_and(|it| it == expected || expected.starts_with('{') && !it.is_empty())
+            };
+            let is_match =
+                has_names_in_query || route.path.split('/').all(fits) && given.next().is_none();
+            is_match.then_some(Self {
+                route,
+                has_names_in_query,
+            })
+        })
     }
-    let names = names
-        .into_iter()
-        .map(|it| decode(it.strip_prefix(ESCAPE).unwrap_or(it)));
-    given.next().is_none().then(|| names.collect())
+
+    pub(crate) fn names(self, path: &str, params: &Params) -> Result<Vec<String>, Problem> {
+        if self.has_names_in_query {
+            let given = |param: &Param| {
+                let missing = || {
+                    Kind::Malformed.because(format_args!(
+                        "this route needs the parameter {}",
+                        param.name
+                    ))
+                };
+                params.get(param).map(str::to_owned).ok_or_else(missing)
+            };
+            return self.route.segments().map(given).collect();
+        }
+        let segments = self.route.path.split('/').zip(path.split('/'));
+        segments
+            .filter(|(expected, _)| expected.starts_with('{'))
+            .map(|(_, it)| decode(it.strip_prefix(ESCAPE).unwrap_or(it)))
+            .collect()
+    }
 }
 
 pub(crate) struct Params(Vec<(&'static str, String)>);
 
 impl Params {
     /// Refuses what the route does not know, because a misspelled or ignored condition would let a write through.
-    pub(crate) fn parse(route: &Route, head: &Parts) -> Result<Self, Problem> {
-        let mut params = Self(Vec::new());
-        let in_query = || route.params.iter().filter(|it| !it.is_header);
+    pub(crate) fn parse(target: Target, head: &Parts) -> Result<Self, Problem> {
+        let (mut params, route) = (Self(Vec::new()), target.route);
+        let in_query = || {
+            let names = route.segments().filter(|_| target.has_names_in_query);
+            names.chain(route.params.iter().filter(|it| !it.is_header))
+        };
         let query = head.uri.query().unwrap_or_default();
         for pair in query.split('&').filter(|it| !it.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -87,7 +112,7 @@ impl Params {
         }
         for param in routes::HEADERS {
             for value in head.headers.get_all(param.name) {
-                if route.params.iter().any(|it| it.name == param.name) {
+                if let Some(param) = route.params.iter().find(|it| it.name == param.name) {
                     params.add(param, header_text(param.name, value.as_bytes())?.to_owned())?;
                 } else if route.method != Method::GET {
                     return Err(Kind::Malformed.because(format_args!(
@@ -102,6 +127,7 @@ impl Params {
 
     fn add(&mut self, param: &Param, value: String) -> Result<(), Problem> {
         let expected = match param.form {
+            Form::List(_) => None,
             _ if self.get(param).is_some() => Some("one value".to_owned()),
             Form::Integer(min, max) if !value.parse().is_ok_and(|it| (min..=max).contains(&it)) => {
                 Some(format!("an integer from {min} to {max}"))
@@ -119,9 +145,16 @@ impl Params {
         Ok(())
     }
 
+    pub(crate) fn all(&self, param: &Param) -> impl Iterator<Item = &str> + use<'_> {
+        let name = param.name;
+        self.0
+            .iter()
+            .filter(move |it| it.0 == name)
+            .map(|it| &*it.1)
+    }
+
     pub(crate) fn get(&self, param: &Param) -> Option<&str> {
-        let found = self.0.iter().find(|it| it.0 == param.name);
-        found.map(|it| &*it.1)
+        self.all(param).next()
     }
 
     pub(crate) fn integer(&self, param: &Param) -> Option<u64> {
@@ -162,79 +195,4 @@ impl Params {
 pub(crate) fn header_text<'v>(name: &str, value: &'v [u8]) -> Result<&'v str, Problem> {
     str::from_utf8(value)
         .map_err(|_| Kind::Malformed.because(format_args!("the header {name} is not UTF-8")))
-}
-
-/// Counts the elements of arrays and objects, before parsing allocates them.
-fn elements(json: &str) -> usize {
-    let (mut count, mut is_quoted, mut is_escaped) = (0, false, false);
-    for byte in json.bytes() {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = true,
-            b'"' => is_quoted = !is_quoted,
-            b',' | b':' | b'[' | b'{' if !is_quoted => count += 1,
-            _ => {}
-        }
-    }
-    count
-}
-
-/// Reads a body as JSON, whatever its `Content-Type`, because `curl -d` sends another. Returns `None` if it is empty.
-pub(crate) async fn body(
-    head: &Parts,
-    mut body: Incoming,
-    share: &Share,
-) -> Result<(Option<Parsed>, Permit), Problem> {
-    if head
-        .headers
-        .get(CONTENT_ENCODING)
-        .is_some_and(|it| it != "identity")
-    {
-        return Err(Kind::Encoded.because("send the body without a Content-Encoding"));
-    }
-    let too_large =
-        || Kind::TooLarge.because(format_args!("a body can have {MAX_BODY_BYTES} bytes"));
-    if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
-        return Err(too_large());
-    }
-    let (mut bytes, mut memory) = (Vec::new(), share.take(Resource::Memory, 0)?);
-    let reading = async {
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|why| {
-                Kind::Malformed.because(format_args!("the body is incomplete: {why}"))
-            })?;
-            let part = frame.into_data().unwrap_or_default();
-            if bytes.len() + part.len() > MAX_BODY_BYTES {
-                return Err(too_large());
-            }
-            // The parsed, the converted and the encoded value each hold the bytes again.
-            memory.merge(share.take(Resource::Memory, 4 * part.len())?);
-            bytes.extend_from_slice(&part);
-        }
-        Ok(())
-    };
-    let late = |_| {
-        Kind::Slow.because(format_args!(
-            "the body has taken more than {CLIENT_TIMEOUT:?}"
-        ))
-    };
-    tokio::time::timeout(CLIENT_TIMEOUT, reading)
-        .await
-        .map_err(late)??;
-
-    let json = text::decode(&bytes)
-        .map_err(|why| Kind::Malformed.because(format_args!("the body is not UTF-8: {why}")))?;
-    drop(bytes);
-    let count = elements(&json);
-    if count > MAX_ELEMENTS {
-        return Err(Kind::TooLarge.because(format_args!("a body can have {MAX_ELEMENTS} elements")));
-    }
-    memory.merge(share.take(Resource::Memory, count * ELEMENT_BYTES)?);
-    let parsed = (!json.trim().is_empty()).then(|| Parsed::new(json));
-    Ok((
-        parsed
-            .transpose()
-            .map_err(|why| Kind::Malformed.because(why))?,
-        memory,
-    ))
 }

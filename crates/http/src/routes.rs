@@ -3,11 +3,11 @@
 use {
     crate::{
         api::{functions, leases, locks, machines, maps, queues, topics},
-        dispatch::Reply,
         json::MAX_SAFE,
         openapi,
         problem::Problem,
         request::Request,
+        response::Reply,
     },
     futures::future::BoxFuture,
     hyper::Method,
@@ -21,6 +21,8 @@ pub(crate) enum Form {
     OneOf(&'static [&'static str]),
     /// Text that its handler checks. The regular expression is for the document.
     Pattern(&'static str),
+    /// May be given several times. The regular expression is for each.
+    List(&'static str),
     Key,
     Prefix,
     Priority,
@@ -57,6 +59,13 @@ const MAX_DELAY_MS: u64 = 366 * DAY_MS;
 const POSITION: Form = Form::Pattern("^([0-9a-f]{16}-[0-9]{1,19}-[0-9]{1,15})?$");
 const START: Form = Form::Pattern("^(first|now|[0-9]{1,19}|[0-9a-f]{16}-[0-9]{1,19}-[0-9]{1,15})$");
 
+/// The parts of a path that its [other form](Route::query_path) takes as parameters.
+const SEGMENTS: [&Param; 3] = [
+    &query("name", Form::Text, "The object's name."),
+    &query("key", Form::Key, "The key of the entry or job."),
+    &query("group", Form::Text, "The consumer group."),
+];
+
 pub(crate) const PREFIX: Param = query(
     "prefix",
     Form::Prefix,
@@ -90,6 +99,11 @@ pub(crate) const GROUP_START: Param = query(
 );
 pub(crate) const ITEM_KEY: Param =
     query("key", Form::Text, "The ordering key, of up to 255 bytes.");
+pub(crate) const ITEM_HEADER: Param = query(
+    "header",
+    Form::List("^[!-9;<>-~]+:"),
+    "A header of the item, as `NAME:VALUE`.",
+);
 pub(crate) const LOCK_KEY: Param =
     query("key", Form::Text, "Chooses one lock of a set of `Locks`.");
 pub(crate) const DELAY: Param = query(
@@ -153,6 +167,16 @@ pub(crate) const IF_NONE_MATCH: Param = header(
     Form::OneOf(&["*"]),
     "Writes only if the key is absent.",
 );
+const READ_IF_MATCH: Param = header(
+    IF_MATCH.name,
+    Form::Text,
+    "Gives 412 unless the value has this `ETag`.",
+);
+const READ_IF_NONE_MATCH: Param = header(
+    IF_NONE_MATCH.name,
+    Form::Text,
+    "Gives 304 if the value has this `ETag`.",
+);
 pub(crate) const FENCE: Param = header(
     "Mosaik-Fence",
     Form::Text,
@@ -166,7 +190,29 @@ pub(crate) const IDEMPOTENCY_KEY: Param = header(
 const WRITE_ID: Param = header(
     IDEMPOTENCY_KEY.name,
     IDEMPOTENCY_KEY.form,
-    "Makes the write safe to repeat. Needs feature level 2. A map's write cannot also have a condition.",
+    "Makes the write safe to repeat. Needs feature level 2.",
+);
+const SETTLEMENT_ID: Param = header(
+    IDEMPOTENCY_KEY.name,
+    IDEMPOTENCY_KEY.form,
+    "Says that the request may be a repeat, so that `lease-lost` leaves `has_run` open. A lease is settled only once.",
+);
+pub(crate) const TRACEPARENT: Param = header(
+    "traceparent",
+    Form::Text,
+    "The W3C trace context, which is passed on.",
+);
+pub(crate) const TRACESTATE: Param = header(
+    "tracestate",
+    Form::Text,
+    "Becomes a header of the item, if there is room.",
+);
+pub(crate) const BAGGAGE: Param = header("baggage", Form::Text, TRACESTATE.about);
+/// Every route takes this one.
+pub(crate) const TICKET: Param = header(
+    "Mosaik-Ticket",
+    Form::Text,
+    "The caller's tickets for the object's rules, separated by commas.",
 );
 pub(crate) const LAST_EVENT_ID: Param = header(
     "Last-Event-ID",
@@ -210,6 +256,8 @@ type Handler = for<'r> fn(&'r Request) -> BoxFuture<'r, Result<Reply, Problem>>;
 pub(crate) struct Route {
     pub(crate) method: Method,
     pub(crate) path: &'static str,
+    /// The path that takes the names as query parameters, which proxies leave alone.
+    pub(crate) query_path: Option<&'static str>,
     pub(crate) operation: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) params: &'static [Param],
@@ -220,6 +268,23 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// Returns the parameters that replace the path's names, in their order.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = &'static Param> + Clone {
+        let names = self
+            .path
+            .split('/')
+            .filter_map(|it| it.strip_prefix('{')?.strip_suffix('}'));
+        names.flat_map(|name| SEGMENTS.into_iter().filter(move |it| it.name == name))
+    }
+
+    pub(crate) fn takes(&self, param: &Param) -> bool {
+        self.params.iter().any(|it| it.name == param.name)
+    }
+
+    pub(crate) const fn is_stream(&self) -> bool {
+        matches!(self.success.0, Some(Body::MapEvents | Body::TopicEvents))
+    }
+
     /// A function or a query without arguments takes `null`, which a caller should not have to send.
     pub(crate) fn may_lack_body(&self) -> bool {
         self.success.0 == Some(Body::Answer)
@@ -231,11 +296,12 @@ impl Route {
 }
 
 macro_rules! routes {
-    ($($method:ident $path:literal $operation:literal $summary:literal
+    ($($method:ident $path:literal $(or $query_path:literal)?: $operation:literal $summary:literal
         [$($param:ident),*] $body:expr => $success:expr, $handler:expr;)*) => {
         &[$(Route {
             method: Method::$method,
             path: $path,
+            query_path: <[&str]>::first(&[$($query_path)?]).copied(),
             operation: $operation,
             summary: $summary,
             params: &[$($param),*],
@@ -257,59 +323,59 @@ const DONE: (Option<Body>, Option<&str>) = (
 const NO_JOB: Option<&str> = Some("There is no job.");
 
 pub(crate) static ROUTES: &[Route] = routes! {
-    GET "/maps/{name}/entries" "listEntries" "Lists a page of entries, in the order of their keys."
+    GET "/maps/{name}/entries" or "/map/entries": "listEntries" "Lists a page of entries, in the order of their keys."
         [PREFIX, AFTER, LIMIT] None => json(Body::Entries), maps::list;
-    GET "/maps/{name}/entries/{key}" "getEntry" "Returns a value, with its `ETag`."
-        [] None => json(Body::Value), maps::get;
-    PUT "/maps/{name}/entries/{key}" "putEntry" "Sets a value, and creates the map if necessary."
+    GET "/maps/{name}/entries/{key}" or "/map/entry": "getEntry" "Returns a value, with its `ETag`."
+        [READ_IF_MATCH, READ_IF_NONE_MATCH] None => json(Body::Value), maps::get;
+    PUT "/maps/{name}/entries/{key}" or "/map/entry": "putEntry" "Sets a value, and creates the map if necessary."
         [TTL, IF_MATCH, IF_NONE_MATCH, FENCE, WRITE_ID] Some(Body::Value) => DONE, maps::put;
-    DELETE "/maps/{name}/entries/{key}" "deleteEntry" "Removes an entry."
+    DELETE "/maps/{name}/entries/{key}" or "/map/entry": "deleteEntry" "Removes an entry."
         [IF_MATCH, FENCE, WRITE_ID] None => DONE, maps::delete;
-    GET "/maps/{name}/events" "watchMap" "Sends the content, and then every change."
+    GET "/maps/{name}/events" or "/map/events": "watchMap" "Sends the content, and then every change."
         [PREFIX, SINCE, FOR, ACCESS_TOKEN, LAST_EVENT_ID] None => json(Body::MapEvents), maps::events;
 
-    POST "/topics/{name}/items" "publish" "Publishes an item, and creates the topic if necessary. `traceparent` and `Mosaik-Header-NAME` become its headers."
-        [ITEM_KEY, DELAY, IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Offset), topics::publish;
-    GET "/topics/{name}/items" "listItems" "Lists a page of items."
+    POST "/topics/{name}/items" or "/topic/items": "publish" "Publishes an item, and creates the topic if necessary. `traceparent` and `Mosaik-Header-NAME` become its headers."
+        [ITEM_KEY, ITEM_HEADER, DELAY, IDEMPOTENCY_KEY, TRACEPARENT, TRACESTATE, BAGGAGE] Some(Body::Value) => json(Body::Offset), topics::publish;
+    GET "/topics/{name}/items" or "/topic/items": "listItems" "Lists a page of items."
         [FROM, ITEM_KEY, LIMIT] None => json(Body::Items), topics::list;
-    GET "/topics/{name}/events" "followTopic" "Sends every item."
+    GET "/topics/{name}/events" or "/topic/events": "followTopic" "Sends every item."
         [FROM, ITEM_KEY, FOR, ACCESS_TOKEN, LAST_EVENT_ID] None => json(Body::TopicEvents), topics::events;
-    POST "/topics/{name}/groups/{group}/claims" "claimItem" "Leases an item of a consumer group, and creates both if necessary."
+    POST "/topics/{name}/groups/{group}/claims" or "/topic/claims": "claimItem" "Leases an item of a consumer group, and creates both if necessary."
         [LEASE, WAIT, MAX_ATTEMPTS, GROUP_START] None => (Some(Body::TopicJob), NO_JOB), topics::claim;
 
-    PUT "/queues/{name}/jobs/{key}" "putJob" "Adds or replaces a job, and creates the queue if necessary. A delayed job replaces none."
+    PUT "/queues/{name}/jobs/{key}" or "/queue/job": "putJob" "Adds or replaces a job, and creates the queue if necessary. A delayed job replaces none."
         [PRIORITY, DELAY, IF_NONE_MATCH, WRITE_ID] Some(Body::Value) => DONE, queues::put;
-    GET "/queues/{name}/jobs/{key}" "getJob" "Returns the value of an unfinished job."
+    GET "/queues/{name}/jobs/{key}" or "/queue/job": "getJob" "Returns the value of an unfinished job."
         [] None => json(Body::Value), queues::get;
-    DELETE "/queues/{name}/jobs/{key}" "deleteJob" "Removes a job."
+    DELETE "/queues/{name}/jobs/{key}" or "/queue/job": "deleteJob" "Removes a job."
         [WRITE_ID] None => DONE, queues::delete;
-    POST "/queues/{name}/claims" "claimJob" "Leases the free job with the lowest priority."
+    POST "/queues/{name}/claims" or "/queue/claims": "claimJob" "Leases the free job with the lowest priority."
         [LEASE, WAIT, MAX_ATTEMPTS] None => (Some(Body::QueueJob), NO_JOB), queues::claim;
 
-    POST "/locks/{name}/claims" "acquireLock" "Acquires a lock."
+    POST "/locks/{name}/claims" or "/lock/claims": "acquireLock" "Acquires a lock."
         [LOCK_KEY, LEASE, WAIT] None => json(Body::Lock), locks::claim;
 
-    POST "/leases/renew" "renew" "Starts the lease of a job or a lock anew."
-        [] Some(Body::Lease) => json(Body::Renewal), |it| leases::settle(it, Action::Renew);
-    POST "/leases/done" "done" "Completes a job."
-        [] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Done);
-    POST "/leases/retry" "retry" "Fails an attempt. The job returns after `delay_ms`, or after a backoff."
-        [] Some(Body::Failure) => DONE, |it| leases::settle(it, Action::Retry(None, None));
-    POST "/leases/release" "release" "Releases a lock, or hands a job back without counting the attempt."
-        [] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Release);
-    POST "/leases/reject" "reject" "Makes a job a dead letter."
-        [] Some(Body::Rejection) => DONE, |it| leases::settle(it, Action::Reject(String::new()));
+    POST "/leases/renew": "renew" "Starts the lease of a job or a lock anew."
+        [SETTLEMENT_ID] Some(Body::Lease) => json(Body::Renewal), |it| leases::settle(it, Action::Renew);
+    POST "/leases/done": "done" "Completes a job."
+        [SETTLEMENT_ID] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Done);
+    POST "/leases/retry": "retry" "Fails an attempt. The job returns after `delay_ms`, or after a backoff."
+        [SETTLEMENT_ID] Some(Body::Failure) => DONE, |it| leases::settle(it, Action::Retry(None, None));
+    POST "/leases/release": "release" "Releases a lock, or hands a job back without counting the attempt."
+        [SETTLEMENT_ID] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Release);
+    POST "/leases/reject": "reject" "Makes a job a dead letter."
+        [SETTLEMENT_ID] Some(Body::Rejection) => DONE, |it| leases::settle(it, Action::Reject(String::new()));
 
-    POST "/functions/{name}/calls" "call" "Calls a function."
-        [TIMEOUT, REQUIRE_SERVICE, IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Answer), functions::call;
+    POST "/functions/{name}/calls" or "/function/calls": "call" "Calls a function."
+        [TIMEOUT, REQUIRE_SERVICE, IDEMPOTENCY_KEY, TRACEPARENT] Some(Body::Value) => json(Body::Answer), functions::call;
 
-    GET "/machines/{name}" "getMachine" "Returns a machine's active version, with its types as text."
+    GET "/machines/{name}" or "/machine": "getMachine" "Returns a machine's active version, with its types as text."
         [] None => json(Body::Version), machines::describe;
-    POST "/machines/{name}/commands" "execute" "Executes a command, and returns its outcome."
+    POST "/machines/{name}/commands" or "/machine/commands": "execute" "Executes a command, and returns its outcome."
         [IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Outcome), machines::execute;
-    POST "/machines/{name}/queries" "query" "Answers a query."
+    POST "/machines/{name}/queries" or "/machine/queries": "query" "Answers a query."
         [] Some(Body::Query) => json(Body::Answer), machines::query;
 
-    GET "/openapi.json" "describe" "Describes the routes, and the caller's objects with their types."
+    GET "/openapi.json": "describe" "Describes the routes, and the caller's objects with their types."
         [NAMES] None => json(Body::Document), openapi::document;
 };

@@ -6,15 +6,17 @@ use std::{
 };
 
 /// Each program with its package, which is Debian's unless it says otherwise.
-const PACKAGES: [(&str, &str); 13] = [
+const PACKAGES: [(&str, &str); 15] = [
     ("apt-get", "apt"),
     ("bash", "bash"),
+    ("caddy", "caddy"),
     ("chromium", "chromium"),
     ("curl", "curl"),
     ("git", "git"),
     ("ip", "iproute2"),
     ("mount", "mount"),
     ("nft", "nftables"),
+    ("nginx", "nginx-light"),
     ("node", "nodejs"),
     ("script", "bsdutils"),
     ("tmux", "tmux"),

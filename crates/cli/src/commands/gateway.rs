@@ -3,17 +3,28 @@
 use {
     crate::{
         admission::{RoleArgs, Rule},
-        args::NetworkArgs,
+        args::{NetworkArgs, parse_time},
         failure::Failure,
+        health::{self, Health},
         session::{self, interrupted, say},
     },
     clap::{Args, ValueHint},
-    mosaik::{CollectionConfig, Network, collections::dynamic::Search, keepers::Role},
+    core::{convert::Infallible, time::Duration},
+    mosaik::{
+        CollectionConfig, Network,
+        collections::dynamic::Search,
+        keepers::{self, Cluster, Role},
+    },
     mosaik_http::{Config, Error, Gateway, Origin},
     std::{
         net::{Ipv4Addr, SocketAddr},
         path::PathBuf,
         sync::Arc,
+    },
+    tokio::{
+        net::TcpListener,
+        sync::watch,
+        time::{sleep, timeout},
     },
 };
 
@@ -26,6 +37,12 @@ With --credentials, every request needs a token from `mosaik credentials token`.
 Under `report-only`, a request needs none on loopback, or with --http-open.";
 
 const HEADING: &str = "HTTP API";
+const DEFAULT_DRAIN: Duration = Duration::from_secs(5);
+/// The default deadline of a call.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Outlasts an election, which should not take every gateway out of service.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct HttpArgs {
@@ -44,9 +61,20 @@ pub(crate) struct HttpArgs {
     /// Without --credentials, or under `report-only`, serve any address and Host without a token. Everyone who reaches the port can then use all data.
     #[arg(long, help_heading = HEADING, requires = "http")]
     http_open: bool,
+    /// Close a connection that has had no request for this long. It should exceed the time for which a proxy reuses one [default: 90s]
+    #[arg(long, value_name = "TIME", help_heading = HEADING, requires = "http", value_parser = parse_idle)]
+    http_idle: Option<Duration>,
     /// Send HTTP calls of functions only to handlers of this service. Repeatable. Otherwise, any service can serve any name.
     #[arg(long, value_name = "NAME", help_heading = HEADING, requires = "http", value_parser = parse_service)]
     require_service: Vec<String>,
+}
+
+fn parse_idle(text: &str) -> Result<Duration, &'static str> {
+    let time = parse_time(text)?;
+    let is_usable = (Duration::from_secs(1)..=Duration::from_hours(24)).contains(&time);
+    is_usable
+        .then_some(time)
+        .ok_or("expected a time from 1s to 1d")
 }
 
 fn parse_service(text: &str) -> Result<String, String> {
@@ -68,6 +96,7 @@ impl HttpArgs {
         self,
         network: &Network,
         rules: &[Rule],
+        finish_timeout: Duration,
     ) -> Result<Option<Gateway>, Failure> {
         let Some(address) = self.http else {
             return Ok(None);
@@ -76,6 +105,8 @@ impl HttpArgs {
         config.tls = self.http_cert.zip(self.http_key);
         (config.origins, config.is_open) = (self.http_origin, self.http_open);
         config.services = self.require_service;
+        config.idle_timeout = self.http_idle.unwrap_or(config.idle_timeout);
+        config.finish_timeout = finish_timeout;
         config.validators = rules
             .iter()
             .map(|it| Arc::new(it.validator()) as _)
@@ -90,18 +121,69 @@ impl HttpArgs {
     }
 }
 
-/// Serves the API, if there is one, until the process is interrupted.
-pub(crate) async fn serve(network: &Network, gateway: Option<Gateway>) {
-    let Some(gateway) = gateway else {
-        return interrupted().await;
-    };
+/// Waits until the gateway can serve, and says so. Returns `false` if the process is interrupted first.
+async fn announce(network: &Network, gateway: &Gateway) -> bool {
     // Until the node knows its first peers, their functions would seem not to exist.
     let search = Search::new(network, "", CollectionConfig::default());
     tokio::select! {
         () = search.settled() => say!("the HTTP API is at {}", gateway.url()),
-        () = interrupted() => return,
+        () = interrupted() => return false,
     }
-    gateway.serve(interrupted()).await;
+    true
+}
+
+/// Serves a server's API, if it has one, until the process is interrupted.
+pub(crate) async fn serve(network: &Network, gateway: Option<Gateway>) {
+    match gateway {
+        Some(gateway) if announce(network, &gateway).await => gateway.serve(interrupted()).await,
+        _ => interrupted().await,
+    }
+}
+
+/// Asks the servers at a fixed rate, so that requests for `/readyz` cannot load them.
+async fn watch_servers(network: &Network, health: &watch::Sender<Health>) -> Infallible {
+    let cluster = Cluster::new(network).with_timeout(PROBE_TIMEOUT / 2);
+    loop {
+        // This request needs no grant, but a server that is in touch with its majority.
+        let ready = match timeout(PROBE_TIMEOUT, cluster.grants()).await {
+            // Servers without credentials answer that they have no grants.
+            Ok(Ok(_) | Err(keepers::Error::Invalid(_))) => Ok(()),
+            Ok(Err(why)) => Err(why.to_string()),
+            Err(_) => Err(format!("no server has answered within {PROBE_TIMEOUT:?}")),
+        };
+        health.send_modify(|shown| shown.ready = ready);
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Serves until the process is interrupted, and then for the time to `drain`.
+async fn serve_and_drain(
+    network: &Network,
+    gateway: Gateway,
+    probes: Option<&TcpListener>,
+    drain: Duration,
+) {
+    let health = watch::Sender::new(Health {
+        alive: Ok(()),
+        ready: Err("the gateway is starting".to_owned()),
+    });
+    let stop = async {
+        tokio::select! {
+            never = watch_servers(network, &health), if probes.is_some() => match never {},
+            () = interrupted() => {}
+        }
+        health.send_modify(|shown| shown.ready = Err("the gateway is stopping".to_owned()));
+        sleep(drain).await;
+    };
+    let serving = async {
+        if announce(network, &gateway).await {
+            gateway.serve(stop).await;
+        }
+    };
+    tokio::select! {
+        () = serving => {}
+        never = health::serve(probes, health.subscribe()) => match never {},
+    }
 }
 
 #[derive(Debug, Args)]
@@ -114,6 +196,15 @@ pub(crate) struct GatewayArgs {
     /// Also serve the collections and functions that require tickets with this rule. Repeatable. Callers bring their own tickets.
     #[arg(long, value_name = "RULE")]
     validator: Vec<Rule>,
+    /// Serve /livez and /readyz over HTTP. The gateway is ready while its servers answer.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    health: Option<SocketAddr>,
+    /// Serve Prometheus metrics over HTTP.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    metrics: Option<SocketAddr>,
+    /// When asked to stop, fail /readyz and keep serving for this long, so that load balancers notice [default: 5s with --health, otherwise 0]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    drain: Option<Duration>,
     #[command(flatten)]
     http: HttpArgs,
 }
@@ -125,10 +216,20 @@ pub(crate) async fn run(args: GatewayArgs) -> Result<(), Failure> {
         ));
     }
     let node = args.role.apply(args.network.builder(Vec::new())?)?;
-    let network = session::start(node.with(|it| it.with_role(Role::Client))).await?;
-    let outcome = match args.http.bind(&network, &args.validator) {
+    let probes = health::bind(args.health).await?;
+    let drain = args
+        .drain
+        .or(args.health.map(|_| DEFAULT_DRAIN))
+        .unwrap_or_default();
+    let node = node.with(|it| {
+        it.with_role(Role::Client)
+            .with_prometheus_addr(args.metrics)
+    });
+    let network = session::start(node).await?;
+    let outcome = match args.http.bind(&network, &args.validator, FINISH_TIMEOUT) {
         Ok(gateway) => {
-            serve(&network, gateway).await;
+            let gateway = gateway.expect("the command requires --http");
+            Box::pin(serve_and_drain(&network, gateway, probes.as_ref(), drain)).await;
             Ok(())
         }
         Err(failure) => Err(failure),

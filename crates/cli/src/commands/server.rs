@@ -10,27 +10,19 @@ use {
         args::{ListenArgs, NetworkArgs, parse_time},
         environment,
         failure::Failure,
+        health::{self, Health},
         offsite::{Backups, OffsiteArgs},
         session::{self, say},
     },
-    bytes::Bytes,
     clap::{Args, ValueHint},
-    core::{
-        convert::Infallible,
-        future::{pending, ready},
-        ops::ControlFlow,
-        time::Duration,
-    },
-    http_body_util::Full,
-    hyper::{Response, StatusCode, header::CONTENT_TYPE},
+    core::{convert::Infallible, future::pending, ops::ControlFlow, time::Duration},
     mosaik::{
         Network,
-        keepers::{Role, RoleError, Server},
-        network::{NetworkBuilder, http::HttpServer},
+        keepers::{Role, Server},
+        network::NetworkBuilder,
     },
     std::{
         collections::BTreeSet,
-        io,
         net::SocketAddr,
         path::{Path, PathBuf},
     },
@@ -45,12 +37,9 @@ Or start three, each with its own directory. Any one of them may then fail, and 
 Programs and commands use them in the role of a client:
   mosaik map set -n shop --role client prices tea 250";
 
+/// How long HTTP requests get to finish. The cluster should not wait long for a server that is stopping.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
-const HTTP: HttpServer = HttpServer {
-    max_connections: 64,
-    header_timeout: Duration::from_secs(5),
-    connection_timeout: Some(Duration::from_secs(5)),
-};
 
 #[derive(Debug, Args)]
 pub(crate) struct ServerArgs {
@@ -101,17 +90,10 @@ fn positive_size(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-struct Health {
-    alive: Result<(), RoleError>,
-    ready: Result<(), RoleError>,
-}
-
-impl Health {
-    fn of(network: &Network) -> Self {
-        Self {
-            alive: Server::check_alive(network),
-            ready: Server::check_ready(network),
-        }
+fn health_of(network: &Network) -> Health {
+    Health {
+        alive: Server::check_alive(network).map_err(|why| why.to_string()),
+        ready: Server::check_ready(network).map_err(|why| why.to_string()),
     }
 }
 
@@ -128,13 +110,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
         .or_else(environment::data_dir)
         .ok_or_else(|| Failure::usage("a server needs --data-dir DIR or MOSAIK_DATA_DIR"))?;
     let backups = args.offsite.open(&directory)?;
-    let mut listener = None;
-    if let Some(address) = args.health {
-        let bound = TcpListener::bind(address).await;
-        let bound = bound.map_err(|why| Failure::new(format!("--health {address}: {why}")))?;
-        say!("readiness is at http://{}/readyz", bound.local_addr()?);
-        listener = Some(bound);
-    }
+    let listener = health::bind(args.health).await?;
     while serve(&args, role, &directory, backups.as_ref(), listener.as_ref())
         .await?
         .is_continue()
@@ -170,7 +146,11 @@ async fn serve(
             .with_prometheus_addr(args.metrics)
     });
     let network = session::start(node.with_data_dir(directory)).await?;
-    let gateway = match args.http.clone().bind(&network, &args.validator) {
+    let gateway = match args
+        .http
+        .clone()
+        .bind(&network, &args.validator, FINISH_TIMEOUT)
+    {
         Ok(gateway) => gateway,
         Err(failure) => {
             network.close().await;
@@ -192,7 +172,7 @@ async fn serve(
         .max_bytes
         .into_iter()
         .fold(server, Server::with_max_bytes);
-    let health = watch::Sender::new(Health::of(&network));
+    let health = watch::Sender::new(health_of(&network));
     let hand_over = async {
         session::interrupted().await;
         Server::hand_over(&network).await;
@@ -210,7 +190,7 @@ async fn serve(
         ((), ()) = stop => Ok(ControlFlow::Break(())),
         restart = back_up => restart.map(ControlFlow::Continue),
         never = watch_health(&network, &health) => match never {},
-        never = serve_health(listener, health.subscribe()) => match never {},
+        never = health::serve(listener, health.subscribe()) => match never {},
     };
     network.close().await;
     outcome
@@ -220,44 +200,11 @@ async fn serve(
 async fn watch_health(network: &Network, health: &watch::Sender<Health>) -> Infallible {
     let mut was_ready = false;
     loop {
-        let now = Health::of(network);
+        let now = health_of(network);
         if now.ready.is_ok() && !core::mem::replace(&mut was_ready, true) {
             say!("the server is ready");
         }
         health.send_modify(|shown| *shown = now);
         sleep(HEALTH_INTERVAL).await;
     }
-}
-
-async fn serve_health(
-    listener: Option<&TcpListener>,
-    health: watch::Receiver<Health>,
-) -> Infallible {
-    let Some(listener) = listener else {
-        return pending().await;
-    };
-    HTTP.serve(listener, move |request| {
-        let probe = match request.uri().path() {
-            "/livez" => Some(health.borrow().alive.clone()),
-            "/readyz" => Some(health.borrow().ready.clone()),
-            _ => None,
-        };
-        let (status, text) = match probe {
-            Some(Ok(())) => (StatusCode::OK, "ok".to_owned()),
-            Some(Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
-            None => (
-                StatusCode::NOT_FOUND,
-                "the paths are /livez and /readyz".to_owned(),
-            ),
-        };
-        let response = Response::builder()
-            .status(status)
-            .header(CONTENT_TYPE, "text/plain; charset=utf-8");
-        ready(
-            response
-                .body(Full::new(Bytes::from(text + "\n")))
-                .map_err(io::Error::other),
-        )
-    })
-    .await
 }

@@ -3,11 +3,11 @@
 use {
     crate::{
         caller::Context,
-        dispatch::Reply,
         json,
         problem::{Kind, Problem},
         request::Request,
-        routes::TIMEOUT,
+        response::Reply,
+        routes::{TIMEOUT, TRACEPARENT},
         services::Services,
     },
     core::time::Duration,
@@ -15,7 +15,7 @@ use {
         Digest,
         discovery::PeerEntry,
         dynamic::Value,
-        functions::{CallError, Caller, Preference, Shapes, caller::Builder},
+        functions::{CallError, Caller, Preference, Shapes, TraceContext, caller::Builder},
     },
     std::collections::BTreeSet,
 };
@@ -121,6 +121,22 @@ pub(crate) async fn open(
     })
 }
 
+/// Reads a later version of `traceparent` by the fields of the first, as W3C Trace Context prescribes.
+fn trace(header: &str) -> Option<TraceContext> {
+    let (version, rest) = header.split_once('-')?;
+    match u8::from_str_radix(version, 16)
+        .ok()
+        .filter(|_| version.len() == 2)?
+    {
+        0 => header.parse().ok(),
+        0xff => None,
+        _ => {
+            let known: Vec<_> = rest.split('-').take(3).collect();
+            format!("00-{}", known.join("-")).parse().ok()
+        }
+    }
+}
+
 pub(crate) async fn call(request: &Request) -> Result<Reply, Problem> {
     let (context, name, key) = (
         &request.context,
@@ -146,13 +162,14 @@ pub(crate) async fn call(request: &Request) -> Result<Reply, Problem> {
     let mut call = caller
         .request(argument)
         .timeout(request.params.millis(&TIMEOUT).unwrap_or(DEFAULT_TIMEOUT));
-    if let Some(key) = key.map(|it| Digest::hash(it.as_bytes())) {
-        call = call.key(key).prefer(Preference::Sticky(key));
-    }
+    call = match key.map(|it| Digest::hash(it.as_bytes())) {
+        Some(key) => call.key(key).prefer(Preference::Sticky(key)),
+        None => call.prefer(Preference::LeastLoaded),
+    };
     if let Some(trace) = request
         .headers
-        .get("traceparent")
-        .and_then(|it| it.to_str().ok()?.parse().ok())
+        .get(TRACEPARENT.name)
+        .and_then(|it| trace(it.to_str().ok()?))
     {
         call = call.trace(trace);
     }
@@ -165,5 +182,25 @@ pub(crate) async fn call(request: &Request) -> Result<Reply, Problem> {
                 .with("error", json::shown(error, shapes.error.as_slice())))
         }
         Err(error) => Err(error.into()),
+    }
+}
+
+#[test]
+fn a_later_version_of_traceparent_is_read_by_its_first_fields() {
+    let fields = "0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    for (version, more, is_valid) in [
+        ("00", "", true),
+        ("01", "", true),
+        ("cc", "-more", true),
+        ("00", "-more", false),
+        ("ff", "", false),
+        ("1", "", false),
+    ] {
+        let read = trace(&format!("{version}-{fields}{more}")).map(|it| it.to_string());
+        assert_eq!(
+            read,
+            is_valid.then(|| format!("00-{fields}")),
+            "{version}{more}"
+        );
     }
 }

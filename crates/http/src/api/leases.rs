@@ -6,10 +6,10 @@ use {
     super::{locks, queues, topics},
     crate::{
         caller::Context,
-        dispatch::Reply,
         json::{self, number, object, text},
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
         routes::{Body, LEASE},
     },
     core::time::Duration,
@@ -152,10 +152,12 @@ pub(crate) async fn settle(request: &Request, action: Action) -> Result<Reply, P
         Instant::now(),
         matches!(action, Action::Renew),
     );
+    // The servers keep no record of a settled lease, so the request that has settled it may have been this one.
+    let may_have_run = request.params.idempotency_key()?.is_some() && !is_renewal;
     let lost = || {
         Kind::Lost.because(
             "the lease has expired or has been settled, or the object has been dropped or restored",
-        )
+        ).after_running((!may_have_run).then_some(false))
     };
     match lease.settle(&request.context, action).await {
         Ok(Some(length)) if is_renewal => {

@@ -4,10 +4,10 @@ use {
     super::leases::{self, Lease},
     crate::{
         caller::Context,
-        dispatch::Reply,
         objects,
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
         routes::{LOCK_KEY, WAIT},
     },
     core::time::Duration,

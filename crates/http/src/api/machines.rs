@@ -4,11 +4,11 @@ use {
     super::functions,
     crate::{
         caller::Context,
-        dispatch::Reply,
         json::{self, number, object, text},
         limits::SERVER_TIMEOUT,
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
     },
     core::slice,
     mosaik::{

@@ -4,12 +4,12 @@ use {
     super::{DEFAULT_PAGE, leases::Lease},
     crate::{
         caller::Context,
-        dispatch::Reply,
         events::{self, Event, Position, Source},
         json::{self, object, text},
         objects::{self, Choice, Shapes},
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
         routes::{AFTER, FENCE, IF_MATCH, IF_NONE_MATCH, LAST_EVENT_ID, LIMIT, PREFIX, SINCE, TTL},
     },
     futures::{
@@ -25,6 +25,9 @@ use {
     },
     std::sync::Arc,
 };
+
+const OTHER_TAG: &str = "the value has another ETag";
+const ABSENT: &str = "the key is absent";
 
 pub(crate) fn client(
     context: &Context,
@@ -77,6 +80,15 @@ fn tag(value: &Value) -> String {
     )
 }
 
+/// Returns whether the list in `If-Match` or `If-None-Match` covers `own`.
+fn is_listed(tags: &str, own: &str) -> bool {
+    tags.split(',').any(|tag| {
+        // A proxy that compresses a response marks its tag as weak, or appends the coding. Users leave the quotes out.
+        let tag = tag.trim().trim_start_matches("W/").trim_matches('"');
+        tag == "*" || tag.split('-').next() == Some(own.trim_matches('"'))
+    })
+}
+
 fn no_key(request: &Request) -> Problem {
     request.context.confirm();
     let [name, key] = [&request.names[0], &request.names[1]];
@@ -87,7 +99,16 @@ pub(crate) async fn get(request: &Request) -> Result<Reply, Problem> {
     let (map, shapes) = open(&request.context, &request.names[0], false).await?;
     let value = map.get(&json::key(&request.names[1], &shapes.key)?).await?;
     let value = value.ok_or_else(|| no_key(request))?;
-    let tag = tag(&value).try_into().expect("hex digits are ASCII");
+    let tag = tag(&value);
+    let lists = |param| request.params.get(param).map(|tags| is_listed(tags, &tag));
+    if lists(&IF_MATCH) == Some(false) {
+        return Err(Kind::Unmet.because(OTHER_TAG));
+    }
+    let is_known = lists(&IF_NONE_MATCH) == Some(true);
+    let tag = tag.try_into().expect("hex digits are ASCII");
+    if is_known {
+        return Ok(Reply::Unchanged(tag));
+    }
     Ok(Reply::Tagged(
         json::write(json::shown(value, &shapes.values)),
         tag,
@@ -106,25 +127,25 @@ async fn write(request: &Request, new: Option<&json::Parsed>) -> Result<Reply, P
     let params = &request.params;
     let (ttl, tags) = (params.millis(&TTL), params.get(&IF_MATCH));
     let must_be_absent = params.get(&IF_NONE_MATCH).is_some();
-    let has_condition = tags.is_some() || must_be_absent;
     let id = params.idempotency_key()?;
-    // The gateway checks a condition itself, so a repeat would get 412 before any server saw its id.
-    if has_condition && id.is_some() {
-        return Err(Kind::Conflict.because(
-            "a map's write with a condition does not honour Idempotency-Key; leave one of them out",
-        ));
-    }
     let fence = params
         .get(&FENCE)
         .map(|it| Lease::parse(it)?.fence())
         .transpose()?;
-    let (map, shapes) = open(&request.context, &request.names[0], new.is_some()).await?;
+    // `If-Match` cannot hold in a new map, and asking for the id would give that map its types.
+    let creates = new.is_some() && !(tags.is_some() && id.is_some());
+    let (map, shapes) = match open(&request.context, &request.names[0], creates).await {
+        Err(problem) if problem.kind == Kind::NotFound && new.is_some() && !creates => {
+            return Err(Kind::Unmet.because(ABSENT));
+        }
+        opened => opened?,
+    };
     let map = fence.map_or_else(|| Arc::clone(&map), |token| Arc::new(map.fenced(token)));
+    let map = id.map_or_else(|| Arc::clone(&map), |id| Arc::new(map.with_write_id(id)));
+    let problem = |error| Problem::of_write(error, id);
     let key = json::key(&request.names[1], &shapes.key)?;
     let new = new.map(|it| json::fitted(it, &shapes.values)).transpose()?;
-    if !has_condition {
-        let map = id.map_or_else(|| Arc::clone(&map), |id| Arc::new(map.with_write_id(id)));
-        let problem = |error| Problem::of_write(error, id);
+    if tags.is_none() && !must_be_absent {
         match new {
             Some(value) => drop(map.insert(&key, &value, ttl).await.map_err(problem)?),
             None if map.remove(&[key]).await.map_err(problem)?.applied() => {}
@@ -137,36 +158,29 @@ async fn write(request: &Request, new: Option<&json::Parsed>) -> Result<Reply, P
     } else {
         map.get(&key).await?
     };
-    loop {
-        // A proxy that compresses responses marks their tags as weak, and users leave the quotes out.
-        let bare = |tag: &str| {
-            tag.trim()
-                .trim_start_matches("W/")
-                .trim_matches('"')
-                .to_owned()
-        };
-        let holds = match (&current, tags) {
-            (Some(value), Some(tags)) => {
-                !must_be_absent
-                    && tags
-                        .split(',')
-                        .map(bare)
-                        .any(|it| it == "*" || it == bare(&tag(value)))
-            }
-            (current, tags) => current.is_none() && tags.is_none(),
-        };
-        if !holds {
-            return Err(Kind::Unmet.because(match current {
-                None => "the key is absent",
-                Some(_) if must_be_absent => "the key exists",
-                Some(_) => "the value has another ETag",
-            }));
+    let why = loop {
+        match (&current, tags) {
+            (None, Some(_)) => break ABSENT,
+            (Some(_), _) if must_be_absent => break "the key exists",
+            (Some(value), Some(tags)) if !is_listed(tags, &tag(value)) => break OTHER_TAG,
+            _ => {}
         }
-        match Box::pin(map.compare_exchange(&key, current.as_ref(), new.as_ref(), ttl)).await? {
+        let exchange = Box::pin(map.compare_exchange(&key, current.as_ref(), new.as_ref(), ttl));
+        match exchange.await.map_err(problem)? {
             Ok(_) => return Ok(Reply::Nothing),
             Err(now) => current = now,
         }
+    };
+    // The condition may have failed because an earlier attempt has succeeded.
+    if id.is_some()
+        && map
+            .has_exchanged(&key, new.as_ref(), ttl)
+            .await
+            .map_err(problem)?
+    {
+        return Ok(Reply::Nothing);
     }
+    Err(Kind::Unmet.because(why))
 }
 
 pub(crate) async fn list(request: &Request) -> Result<Reply, Problem> {

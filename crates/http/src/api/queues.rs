@@ -4,11 +4,11 @@ use {
     super::leases::{self, Lease},
     crate::{
         caller::Context,
-        dispatch::Reply,
         json::{self, number},
         objects::{self, Choice, Shapes},
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
         routes::{DELAY, IF_NONE_MATCH, MAX_ATTEMPTS, PRIORITY, WAIT},
     },
     core::time::Duration,

@@ -102,7 +102,7 @@ async fn fill(
                     break Err(Kind::Unavailable.because("the server has ended the stream"));
                 }
                 Some(Some(event)) => {
-                    event.and_then(|it| Ok((it.step, context.caller.share().hold(it.text)?)))
+                    event.and_then(|it| Ok((it.step, context.caller.share.hold(it.text)?)))
                 }
             };
             match held {
@@ -224,7 +224,7 @@ impl Cursor {
             self.place = Some((feed, next));
             return Ok(());
         }
-        let permit = context.caller.share().take(Resource::Feeds, 1)?;
+        let permit = context.caller.share.take(Resource::Feeds, 1)?;
         let (sender, ring) = watch::channel(Ring {
             end: self.position,
             ..Ring::default()

@@ -9,21 +9,21 @@ mod position;
 use {
     crate::{
         caller::Context,
-        dispatch::Reply,
         json::{self, object},
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
         routes::FOR,
     },
     bytes::Bytes,
-    core::time::Duration,
+    core::{ops::Range, time::Duration},
     feed::Cursor,
     futures::{
         StreamExt,
         future::BoxFuture,
         stream::{self, BoxStream},
     },
-    mosaik::dynamic::Value,
+    mosaik::{Digest, dynamic::Value},
     std::sync::Arc,
     tokio::time::{Instant, sleep, timeout_at},
 };
@@ -32,8 +32,25 @@ pub(crate) use {feed::Feeds, position::Position};
 /// Keeps proxies from closing a quiet stream, and shows a client that the gateway is alive.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Tells a browser how soon to reconnect.
-const PREAMBLE: &str = "retry: 1000\n\n";
+/// How soon a browser reconnects. Each gets another time, so that a gateway's readers do not return at once.
+const RECONNECT_MS: Range<u16> = 500..2_500;
+
+fn preamble() -> String {
+    let random = Digest::random();
+    let random = u16::from_le_bytes([random.as_bytes()[0], random.as_bytes()[1]]);
+    let Range { start, end } = RECONNECT_MS;
+    format!("retry: {}\n\n", start + random % (end - start))
+}
+
+/// Returns the whole stream of a reader that the gateway cannot take now. A browser then reconnects, and keeps its id.
+pub(crate) fn refusal(problem: &Problem) -> Bytes {
+    (preamble() + &Event::problem(Move::Stay, problem).text).into()
+}
+
+async fn start(source: &dyn Source, context: &Context) -> Result<Option<Position>, Problem> {
+    let _turn = context.caller.share.turn_to_start().await;
+    source.start(context).await
+}
 
 pub(crate) trait Source: Send + Sync {
     /// Sources with equal keys have the same events.
@@ -166,7 +183,7 @@ impl Reader {
             sleep(RETRY_DELAY).await;
         }
         let Some(cursor) = &mut self.cursor else {
-            let started = self.source.start(&self.context).await;
+            let started = start(&*self.source, &self.context).await;
             return self.note_start(started);
         };
         if let Err(problem) = cursor.attach(&self.context, &self.source) {
@@ -208,8 +225,8 @@ pub(crate) async fn follow(request: &Request, source: Arc<dyn Source>) -> Result
     let duration = request.params.millis(&FOR).unwrap_or(Duration::MAX);
     let (begun, mut deadline) = (Instant::now(), Box::pin(sleep(duration)));
     let starting = async {
-        match source.start(context).await {
-            Err(problem) if context.forget_if_outdated(&problem) => source.start(context).await,
+        match start(&*source, context).await {
+            Err(problem) if context.forget_if_outdated(&problem) => start(&*source, context).await,
             started => started,
         }
     };
@@ -232,10 +249,7 @@ pub(crate) async fn follow(request: &Request, source: Arc<dyn Source>) -> Result
         has_ended: false,
         check_at: Instant::now() + HEARTBEAT,
     };
-    let first = [
-        Some(Bytes::from_static(PREAMBLE.as_bytes())),
-        reader.note_start(started),
-    ];
+    let first = [Some(preamble().into()), reader.note_start(started)];
     let events = stream::unfold(reader, |mut reader| async move {
         Some((reader.next().await?, reader))
     });

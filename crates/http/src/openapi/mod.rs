@@ -7,10 +7,10 @@ use {
     crate::{
         api::{functions, machines::Machine, maps, queues, topics},
         caller::Context,
-        dispatch::Reply,
         objects::{self, Shapes},
         problem::{Kind, Problem},
         request::{ESCAPE, Request},
+        response::Reply,
         routes::{ACCESS_TOKEN, NAMES, REQUIRE_SERVICE, ROUTES},
         services::Services,
     },
@@ -22,6 +22,7 @@ use {
     },
     operations::Types,
     percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode},
+    schemas::Side,
     serde_json::{Map, Value, json},
     std::{collections::BTreeSet, sync::Arc},
     tokio::sync::Semaphore,
@@ -38,8 +39,8 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 static TURNS: Semaphore = Semaphore::const_new(2);
 
 const ABOUT: &str = "Maps, topics, queues, locks, functions and machines of a mosaik network. \
-    Percent-encode names and keys, and put `;` before one that is empty, `.` or `..`. \
-    Tickets for an object's own rules go into the header `Mosaik-Ticket`.";
+    Proxies may alter the names in a path, so prefer the routes that take them as parameters, as in `/map/entry?name=invoices/open&key=17`. \
+    In a path, percent-encode names and keys, and put `;` before one that is empty, `.` or `..`.";
 
 #[derive(Default)]
 struct Described {
@@ -192,9 +193,10 @@ impl Described {
     }
 
     fn types(&self, identifier: &str, components: &mut Map<String, Value>) -> Types {
-        let mut schema = |shape: &Option<Arc<Shape>>, role: &str| {
+        let mut schema = |shape: &Option<Arc<Shape>>, side, role: &str| {
             schemas::of(
                 shape.as_deref(),
+                side,
                 &format!("{identifier}.{role}"),
                 components,
             )
@@ -203,8 +205,13 @@ impl Described {
             Node::Number(kind) => schemas::integer(kind),
             _ => None,
         };
-        let (any, key) = (Types::default(), schema(&self.key, "Key"));
+        let (any, key) = (Types::default(), schema(&self.key, Side::Request, "Key"));
         let as_text = Some(key.clone()).filter(|it| it["type"] == "string");
+        let stored = if self.value.as_deref().is_some_and(schemas::has_sides) {
+            "StoredValue"
+        } else {
+            "Value"
+        };
         Types {
             key_text: self
                 .key
@@ -223,11 +230,12 @@ impl Described {
                 .and_then(integer)
                 .unwrap_or(any.priority),
             key,
-            value: schema(&self.value, "Value"),
-            answer: schema(&self.answer, "Answer"),
-            error: schema(&self.error, "Error"),
-            outcome: schema(&self.outcome, "Outcome"),
-            query: schema(&self.query, "Query"),
+            value: schema(&self.value, Side::Request, "Value"),
+            stored: schema(&self.value, Side::Response, stored),
+            answer: schema(&self.answer, Side::Response, "Answer"),
+            error: schema(&self.error, Side::Response, "Error"),
+            outcome: schema(&self.outcome, Side::Response, "Outcome"),
+            query: schema(&self.query, Side::Request, "Query"),
         }
     }
 
@@ -243,8 +251,10 @@ fn build(objects: &[Described], needs_tokens: bool) -> Value {
     let ((mut components, responses), mut paths, mut taken) =
         (operations::common(), json!({}), BTreeSet::new());
     for route in ROUTES {
-        let operation = Types::default().operation(route, route.path, "", &mut components);
-        paths[route.path][route.method.as_str().to_ascii_lowercase()] = operation;
+        for path in route.query_path.into_iter().chain([route.path]) {
+            let operation = Types::default().operation(route, path, "", &mut components);
+            paths[path][route.method.as_str().to_ascii_lowercase()] = operation;
+        }
     }
     for object in objects {
         let (identifier, start) = (object.identifier(&mut taken), format!("/{}/", object.root));

@@ -1,11 +1,11 @@
 //! Describes one route, for any object or with the types of a particular one.
 
 use {
-    super::schemas::{self, reference},
+    super::schemas::{self, Side, reference},
     crate::{
         api::leases,
         problem::{KINDS, MEDIA_TYPE, TYPE_PREFIX},
-        routes::{Body, Form, Route},
+        routes::{Body, Form, IF_NONE_MATCH, Param, Route, TICKET},
     },
     serde_json::{Map, Value, json},
 };
@@ -19,6 +19,8 @@ pub(super) struct Types {
     pub(super) priority: Value,
     /// A value, an item, a command, or a function's argument.
     pub(super) value: Value,
+    /// The same in a response.
+    pub(super) stored: Value,
     pub(super) answer: Value,
     pub(super) error: Value,
     pub(super) outcome: Value,
@@ -33,6 +35,7 @@ impl Default for Types {
             has_text_keys: true,
             priority: json!({ "type": "integer", "minimum": i64::MIN, "maximum": i64::MAX }),
             value: json!({}),
+            stored: json!({}),
             answer: json!({}),
             error: json!({}),
             outcome: json!({}),
@@ -113,7 +116,7 @@ pub(super) fn common() -> (Map<String, Value>, Map<String, Value>) {
         (Body::Failure, "Failure"),
         (Body::Rejection, "Rejection"),
     ] {
-        schemas::of(Some(&leases::shape(body)), name, &mut all);
+        schemas::of(Some(&leases::shape(body)), Side::Request, name, &mut all);
     }
     let responses = KINDS.chunk_by(|one, next| one.0 == next.0).map(|kinds| {
         let titles: Vec<_> = kinds
@@ -154,7 +157,7 @@ impl Types {
             ),
             ("due_ms?", simple("integer")),
             ("dead_letter?", reference("DeadLetter")),
-            ("value", self.value.clone()),
+            ("value", self.stored.clone()),
         ]
     }
 
@@ -163,13 +166,13 @@ impl Types {
             "entries",
             list(&record([
                 ("key", self.key.clone()),
-                ("value", self.value.clone()),
+                ("value", self.stored.clone()),
             ])),
         )
     }
 
     fn body(&self, body: Body) -> Value {
-        let (key, value) = (("key", self.key.clone()), ("value", self.value.clone()));
+        let (key, value) = (("key", self.key.clone()), ("value", self.stored.clone()));
         let (attempt, expiry) = (
             ("attempt", simple("integer")),
             ("expires_in_ms", simple("integer")),
@@ -227,7 +230,7 @@ impl Types {
             Body::MapEvents => {
                 let op = |names: &[&str]| ("op", json!({ "type": "string", "enum": names }));
                 let change = json!({ "oneOf": [
-                    record([op(&["put"]), ("key", self.key.clone()), ("value", self.value.clone())]),
+                    record([op(&["put"]), ("key", self.key.clone()), ("value", self.stored.clone())]),
                     record([op(&["delete", "expire"]), ("key", self.key.clone())]),
                     record([op(&["clear"])]),
                 ] });
@@ -258,22 +261,44 @@ impl Types {
             };
             json!({ "name": name, "in": "path", "required": true, "schema": schema })
         });
-        let others = route.params.iter().filter_map(|param| {
-            let schema = match param.form {
-                Form::Prefix if !self.has_text_keys => return None,
-                Form::Text | Form::Prefix => simple("string"),
- Form::Key => self.key_text.clone(),
- // This one is a security scheme.
- Form::Token => return None,
-                Form::Integer(min, max) => json!({ "type": "integer", "minimum": min, "maximum": max }),
-                Form::OneOf(words) => json!({ "type": "string", "enum": words }),
-                Form::Pattern(pattern) => json!({ "type": "string", "pattern": pattern }),
-                Form::Priority => self.priority.clone(),
-            };
-            let place = if param.is_header { "header" } else { "query" };
-            Some(json!({ "name": param.name, "in": place, "description": param.about, "schema": schema }))
+        let in_query = route.segments().filter(|_| route.query_path == Some(path));
+        let in_query = in_query.filter_map(|param| {
+            let mut parameter = self.parameter(param)?;
+            parameter["required"] = true.into();
+            parameter["example"] = match param.name {
+                "name" => "invoices/open",
+                "key" => "2026/17",
+                _ => "billing",
+            }
+            .into();
+            Some(parameter)
         });
-        in_path.chain(others).collect()
+        let others = route
+            .params
+            .iter()
+            .chain([&TICKET])
+            .filter_map(|it| self.parameter(it));
+        in_path.chain(in_query).chain(others).collect()
+    }
+
+    fn parameter(&self, param: &Param) -> Option<Value> {
+        let matching = |pattern| json!({ "type": "string", "pattern": pattern });
+        let schema = match param.form {
+            Form::Prefix if !self.has_text_keys => return None,
+            Form::Text | Form::Prefix => simple("string"),
+            Form::Key => self.key_text.clone(),
+            // This one is a security scheme.
+            Form::Token => return None,
+            Form::Integer(min, max) => json!({ "type": "integer", "minimum": min, "maximum": max }),
+            Form::OneOf(words) => json!({ "type": "string", "enum": words }),
+            Form::Pattern(pattern) => matching(pattern),
+            Form::List(pattern) => list(&matching(pattern)),
+            Form::Priority => self.priority.clone(),
+        };
+        let place = if param.is_header { "header" } else { "query" };
+        Some(
+            json!({ "name": param.name, "in": place, "description": param.about, "schema": schema }),
+        )
     }
 
     /// `suffix` tells the object's operations and components from those of others.
@@ -322,6 +347,12 @@ impl Types {
                 .1
                 .map(|it| ("204".to_owned(), json!({ "description": it }))),
         );
+        if route.is_read() && route.takes(&IF_NONE_MATCH) {
+            responses.insert(
+                "304".to_owned(),
+                json!({ "description": "The value still has this `ETag`." }),
+            );
+        }
         if self.error != json!({}) {
             let schema = json!({ "allOf": [reference("Problem"), record([("error?", self.error.clone())])] });
             responses.insert(
@@ -332,17 +363,26 @@ impl Types {
                 ),
             );
         }
+        let form = if route.query_path == Some(path) {
+            "ByQuery"
+        } else {
+            ""
+        };
         let mut operation = json!({
-            "operationId": format!("{}{suffix}", route.operation),
+            "operationId": format!("{}{suffix}{form}", route.operation),
             "summary": route.summary,
             "parameters": self.parameters(route, path),
             "responses": responses,
         });
         if let Some(body) = route.body {
-            let schema = self.body(body);
+            let schema = if body == Body::Value {
+                self.value.clone()
+            } else {
+                self.body(body)
+            };
             let is_required =
                 !route.may_lack_body() || schema != json!({}) && schema != simple("null");
-            operation["requestBody"] = json!({ "required": is_required, "content": json(body) });
+            operation["requestBody"] = json!({ "required": is_required, "content": { "application/json": { "schema": schema } } });
         }
         operation
     }

@@ -92,7 +92,24 @@ pub(super) fn closed(properties: Map<String, Value>, required: &[&str]) -> Value
     schema
 }
 
+/// A response has `null` for a float that is not finite, which a request cannot send.
+#[derive(Clone, Copy)]
+pub(super) enum Side {
+    Request,
+    Response,
+}
+
+const fn is_float(node: &Node) -> bool {
+    matches!(node, Node::Number(Number::F32 | Number::F64))
+}
+
+/// Returns whether a shape's schema depends on the [`Side`].
+pub(super) fn has_sides(shape: &Shape) -> bool {
+    shape.nodes().iter().any(is_float)
+}
+
 struct Writer<'s> {
+    side: Side,
     shape: &'s Shape,
     uuid: Option<Id>,
     name: &'s str,
@@ -129,6 +146,9 @@ impl Writer<'_> {
         let nodes = self.shape.nodes();
         match &nodes[usize::from(id)] {
             _ if self.uuid == Some(id) => json!({ "type": "string", "format": "uuid" }),
+            node if is_float(node) && matches!(self.side, Side::Response) => {
+                json!({ "type": ["number", "null"] })
+            }
             Node::Unit => json!({ "type": "null" }),
             Node::Bool => json!({ "type": "boolean" }),
             Node::Number(Number::F32) => {
@@ -205,7 +225,12 @@ impl Writer<'_> {
 }
 
 /// Returns the schema of a shape, and adds its structs and enums to `components`, with names that begin with `name`.
-pub(super) fn of(shape: Option<&Shape>, name: &str, components: &mut Map<String, Value>) -> Value {
+pub(super) fn of(
+    shape: Option<&Shape>,
+    side: Side,
+    name: &str,
+    components: &mut Map<String, Value>,
+) -> Value {
     let Some((shape, uuid)) = shape.map(Shape::split_uuids) else {
         return json!({});
     };
@@ -214,6 +239,7 @@ pub(super) fn of(shape: Option<&Shape>, name: &str, components: &mut Map<String,
         uses[usize::from(id)] += 1;
     }
     let mut writer = Writer {
+        side,
         shape,
         uuid,
         name,

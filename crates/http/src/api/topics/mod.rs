@@ -7,17 +7,17 @@ pub(super) use working::settler;
 use {
     crate::{
         caller::Context,
-        dispatch::Reply,
         json::{self, number, object, text},
         limits::SERVER_TIMEOUT,
         objects::is_plain,
         problem::{Kind, Problem},
         request::{Request, header_text},
-        routes::{DELAY, ITEM_KEY},
+        response::Reply,
+        routes::{BAGGAGE, DELAY, ITEM_HEADER, ITEM_KEY, TRACEPARENT, TRACESTATE},
     },
     mosaik::{
         dynamic::{Shape, Value},
-        topics::{Item, Topic},
+        topics::{Item, MAX_HEADER_BYTES, Topic},
     },
     std::{sync::Arc, time::SystemTime},
 };
@@ -27,6 +27,8 @@ pub(crate) use {
 };
 
 const HEADER_PREFIX: &str = "mosaik-header-";
+/// The most that storing a header adds to its name and value.
+const HEADER_OVERHEAD: usize = 4;
 const MAX_NAME_BYTES: usize = 128;
 const MAX_KEY_BYTES: usize = 255;
 
@@ -83,9 +85,47 @@ fn members(item: Item<Value>, shapes: &[Arc<Shape>]) -> Vec<(&'static str, Value
     members
 }
 
+/// Returns the headers for an item. A later one replaces an earlier one with its name.
+fn item_headers(request: &Request) -> Result<Vec<(&str, String)>, Problem> {
+    let mut headers = Vec::new();
+    for (name, value) in &request.headers {
+        let name = name.as_str();
+        if let Some(name) = name
+            .strip_prefix(HEADER_PREFIX)
+            .or((name == TRACEPARENT.name).then_some(name))
+        {
+            headers.push((name, header_text(name, value.as_bytes())?.to_owned()));
+        }
+    }
+    for header in request.params.all(&ITEM_HEADER) {
+        let is_name = |name: &str| {
+            !name.is_empty() && name.bytes().all(|it| it.is_ascii_graphic() && it != b'=')
+        };
+        let (name, value) = header.split_once(':').filter(|it| is_name(it.0)).ok_or_else(|| {
+            Kind::Malformed.because(format_args!("header takes NAME:VALUE, with a name in ASCII without spaces or `=`, but got {header:?}"))
+        })?;
+        headers.push((name, value.to_owned()));
+    }
+    // Tracing libraries add these without the program's knowledge, so they must not make a publish fail.
+    for name in [TRACESTATE.name, BAGGAGE.name] {
+        let lines = request
+            .headers
+            .get_all(name)
+            .iter()
+            .filter_map(|it| it.to_str().ok());
+        let value = lines.collect::<Vec<_>>().join(",");
+        let size = |(name, value): &(&str, String)| name.len() + value.len() + HEADER_OVERHEAD;
+        let (header, taken) = ((name, value), headers.iter().map(size).sum::<usize>());
+        if !header.1.is_empty() && taken + size(&header) <= MAX_HEADER_BYTES {
+            headers.insert(0, header);
+        }
+    }
+    Ok(headers)
+}
+
 pub(crate) async fn publish(request: &Request) -> Result<Reply, Problem> {
     let (context, name, key) = (&request.context, &request.names[0], item_key(request)?);
-    let id = request.params.idempotency_key()?;
+    let (id, headers) = (request.params.idempotency_key()?, item_headers(request)?);
     let opening = async {
         let publisher = topic(context, name)?.publisher();
         publisher.online().await?;
@@ -95,14 +135,8 @@ pub(crate) async fn publish(request: &Request) -> Result<Reply, Problem> {
     let mut item = publisher
         .publish(json::fitted(&request.body, &publisher.shapes())?)
         .key(key);
-    for (name, value) in &request.headers {
-        let name = name.as_str();
-        if let Some(name) = name
-            .strip_prefix(HEADER_PREFIX)
-            .or((name == "traceparent").then_some(name))
-        {
-            item = item.header(name, header_text(name, value.as_bytes())?);
-        }
+    for (name, value) in &headers {
+        item = item.header(name, value);
     }
     let has_id = id.is_some();
     if let Some(id) = id {

@@ -5,11 +5,11 @@ use {
     crate::{
         api::DEFAULT_PAGE,
         caller::Context,
-        dispatch::Reply,
         events::{self, Event, Position, Source},
         json::{self, number, object, text},
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
         routes::{FROM, LAST_EVENT_ID, LIMIT},
     },
     core::time::Duration,

@@ -5,10 +5,10 @@ use {
     crate::{
         api::leases::{self, Lease},
         caller::Context,
-        dispatch::Reply,
         json::number,
         problem::{Kind, Problem},
         request::Request,
+        response::Reply,
         routes::{GROUP_START, MAX_ATTEMPTS, WAIT},
     },
     core::{pin::pin, time::Duration},
