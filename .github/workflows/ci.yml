@@ -55,7 +55,7 @@ jobs:
         if: contains(matrix.steps, 'test')
         run: |
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends iproute2 nftables tmux
+          sudo apt-get install --yes --no-install-recommends iproute2 nftables tmux nginx-light caddy
           sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
       - uses: mamba-org/setup-micromamba@v2
         if: contains(matrix.steps, 'test')

@@ -68,6 +68,7 @@ pub(crate) fn variations(root: &Path) -> Result<()> {
                 "or_say_why_they_wait_across_machines",
                 "kills::",
                 "with_16_clients",
+                "every_route_works_behind",
                 "topics_move_under_load",
             ])
             .env(testkit::ALL_VARIATIONS, "1"),

@@ -26,6 +26,7 @@ const WINDOW: Duration = Duration::from_secs(3);
 const READERS: usize = 1_000;
 const PUBLISHES: usize = 200;
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
+const RUSHING_READERS: usize = 3_000;
 const IDLE_CONNECTIONS: usize = 2_000;
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -177,6 +178,18 @@ async fn fan_out(port: u16) -> Result<Vec<Duration>> {
     Ok(times)
 }
 
+/// Returns the time until all readers that connect at once to a new gateway have their stream.
+async fn rush(tool: &str, directory: &Path) -> Result<Duration> {
+    let [port] = free_ports()?;
+    let _gateway = start(tool, directory, &format!("gateway -n bench --http {port}"));
+    wait_for(port, &operations(false, 0)[1]).await?;
+    let started = Instant::now();
+    let readers: JoinSet<_> = (0..RUSHING_READERS).map(|_| reader(port)).collect();
+    let all = timeout(START_TIMEOUT, readers.join_all()).await?;
+    let time = started.elapsed();
+    all.into_iter().collect::<Result<Vec<_>>>().map(|_| time)
+}
+
 fn resident_kib(process: &Process) -> Result<f64> {
     let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
     let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
@@ -280,6 +293,15 @@ async fn measure(tool: &str) -> Result<()> {
     let times = fan_out(ours[0]).await?;
     let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
     println!("from a publish to {READERS} readers: median {median:.1?}, p99 {p99:.1?}");
+    let mut times = Vec::new();
+    for _ in 0..ROUNDS {
+        times.push(rush(tool, directory).await?);
+    }
+    times.sort();
+    let [least, median, most] = [0, ROUNDS / 2, ROUNDS - 1].map(|it| times[it]);
+    println!(
+        "until {RUSHING_READERS} new readers have their stream: {median:.2?} ({least:.2?} to {most:.2?})"
+    );
     for (name, follows) in [("idle connection", false), ("idle reader", true)] {
         println!(
             "memory for each {name}: {:.1} KiB",

@@ -18,6 +18,7 @@ pub(crate) const FILE: &str = "docs/metrics.md";
 pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
 const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
+const HTTP: &str = "crates/http/src/metrics.rs";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
 const NOT_METRICS: [&str; 20] = [
@@ -93,7 +94,9 @@ fn rows(reference: &str) -> BTreeMap<&str, &str> {
 fn mentions(file: &str, text: &str) -> Vec<Mention> {
     if file == RELAY {
         of_relay(text)
-    } else if (file.starts_with(LIBRARY) || file.starts_with(STATES)) && !file.contains("tests") {
+    } else if file == HTTP
+        || (file.starts_with(LIBRARY) || file.starts_with(STATES)) && !file.contains("tests")
+    {
         of_library(file, text)
     } else {
         Vec::new()

@@ -1,7 +1,9 @@
 // Prints the origin of a page, reads a gateway's URL, and follows the topic `orders` in Chromium.
 // Prints the id of each order that the page gets, and ends with its input.
+// A line that is no URL names a file, which the page runs as a script.
 
 import { once } from "node:events";
+import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { createInterface } from "node:readline";
@@ -25,12 +27,16 @@ const browser = await chromium.launch({
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
   ],
 });
-const page = await browser.newPage();
+const page = await browser.newPage({ ignoreHTTPSErrors: true });
 page.on("console", (message) => message.type() === "log" && console.log(message.text()));
 await page.goto(origin);
 console.log(origin);
 
-for await (const gateway of createInterface({ input: process.stdin })) {
+for await (const line of createInterface({ input: process.stdin })) {
+  if (!URL.canParse(line)) {
+    await page.evaluate(await readFile(line, "utf8"));
+    continue;
+  }
   await page.evaluate((url) => {
     const events = new EventSource(`${url}/topics/orders/events?from=first`);
     events.addEventListener("gap", () => console.log("gap"));
@@ -38,7 +44,7 @@ for await (const gateway of createInterface({ input: process.stdin })) {
       const item = JSON.parse(event.data) as Events["item"];
       console.log(String(item.value.id));
     });
-  }, gateway);
+  }, line);
 }
 await browser.close();
 site.close();

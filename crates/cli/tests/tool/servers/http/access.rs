@@ -112,7 +112,7 @@ pub(super) fn as_holder(api: &Api, shell: &Shell, arguments: &str) -> Api {
     api.with(&format!("Authorization: Bearer {token}"))
 }
 
-fn service(shell: &Shell, name: &str, grant: &str) {
+pub(super) fn service(shell: &Shell, name: &str, grant: &str) {
     save(
         shell,
         name,
@@ -152,7 +152,11 @@ fn every_route_takes_the_callers_right_and_none_of_its_gateways() {
         .values()
         .flat_map(|it| it.as_object().unwrap().values())
     {
-        let id = operation["operationId"].as_str().unwrap();
+        // Both forms of a path have one handler.
+        let id = operation["operationId"]
+            .as_str()
+            .unwrap()
+            .trim_end_matches("ByQuery");
         assert!(
             OTHERS.contains(&id) || ROWS.iter().any(|it| it.0 == id),
             "`{id}` has no row"
@@ -268,7 +272,18 @@ fn only_a_valid_token_counts_and_its_end_ends_streams() {
     ] {
         bearing(token).send(put, 2).refused(401, why);
     }
-    assert_eq!(api.send(put, 2).header("www-authenticate"), Some("Bearer"));
+    for (api, challenge) in [
+        (&api, r#"Bearer realm="mosaik""#),
+        (
+            &bearing(key),
+            r#"Bearer realm="mosaik", error="invalid_token""#,
+        ),
+    ] {
+        assert_eq!(api.send(put, 2).header("www-authenticate"), Some(challenge));
+    }
+    bearing(&format!("\u{feff}{token}"))
+        .ask("GET /openapi.json")
+        .ok();
     api.ask("GET /openapi.json")
         .refused(401, "credentials token");
     api.with(&format!("Mosaik-Ticket: {ticket}"))

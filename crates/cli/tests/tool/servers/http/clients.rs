@@ -1,8 +1,15 @@
 //! Tests the document with the programs in `tests/clients`: schemathesis, a generated TypeScript client, and Chromium.
 
 use {
-    super::{Api, Order, Shop, order, server, single, succeeds},
-    crate::{dashboard::browser, map::Shell, servers::wait_kept, tool::Place},
+    super::{
+        Api, Order, Shop, gateway, order, protocol::certificate, proxies, server, single, succeeds,
+    },
+    crate::{
+        dashboard::browser,
+        map::{Shell, says},
+        servers::wait_kept,
+        tool::Place,
+    },
     mosaik::{collections::PriorityQueue, topics::Topic},
     std::{
         collections::BTreeSet,
@@ -181,4 +188,90 @@ fn a_generated_client_and_a_page_miss_nothing_while_a_gateway_and_a_server_are_k
     page.close_input();
     finish(page);
     drop(successor);
+}
+
+// Guarantees: W1
+#[test]
+fn the_manuals_page_misses_nothing_behind_nginx_and_http2_carries_many_streams() {
+    let programs = || {
+        Ok::<_, String>((
+            find("node")?,
+            browser()?,
+            installed("node_modules")?,
+            find("nginx")?,
+        ))
+    };
+    let Some((node, browser, modules, _)) =
+        or_skip("Node.js, TypeScript, Chromium and nginx", programs())
+    else {
+        return;
+    };
+    let (shell, _server, direct) = single();
+    std::os::unix::fs::symlink(&modules, shell.0.file("node_modules")).unwrap();
+    for file in ["package.json", "page.ts"] {
+        fs::copy(installed(file).unwrap(), shell.0.file(file)).unwrap();
+    }
+    let run = |arguments: &[&str]| start(&shell, Command::new(&node).args(arguments));
+    // The other test checks the types.
+    finish(run(&[
+        "node_modules/typescript/bin/tsc",
+        "--noCheck",
+        "--noResolve",
+        "--target",
+        "es2023",
+        "--module",
+        "nodenext",
+        "page.ts",
+    ]));
+    let mut page = run(&["page.js", browser.to_str().unwrap()]);
+    let origin = page.wait_lines(1).remove(0);
+    let evaluate = |page: &mut Process, file: &str, script: &str| {
+        fs::write(shell.0.file(file), script).unwrap();
+        page.write(&format!("{file}\n"));
+    };
+    let publish = |values: core::ops::Range<u8>| {
+        for value in values {
+            direct.send("POST /topic/items?name=orders", value).ok();
+        }
+    };
+
+    let (mut first, api) = gateway_at(&shell, "127.0.0.1:0", &origin);
+    let (nginx, proxy) = proxies::nginx(&shell, &proxies::careless(), [&api; 2]);
+    publish(0..3);
+    evaluate(
+        &mut page,
+        "follow.js",
+        &proxies::manual("js").replace("127.0.0.1:8080", &proxy.address),
+    );
+    page.wait_lines(1 + 3);
+    first.kill();
+    publish(3..6);
+    // The page gets a 502, after which an `EventSource` does not reconnect.
+    says(&nginx, "connect() failed");
+    let _second = gateway_at(&shell, &api.address, &origin);
+    page.wait_lines(1 + 6);
+    publish(6..9);
+    assert_eq!(
+        page.wait_lines(1 + 9)[1..],
+        ["0", "1", "2", "3", "4", "5", "6", "7", "8"]
+    );
+
+    certificate(&shell);
+    let (_third, secure) = gateway(
+        &shell,
+        &format!("--http-origin {origin} --http-cert cert --http-key key"),
+    );
+    let script = r#"(async () => {
+        const open = (nth) => new Promise((resolve) =>
+            new EventSource(`https://@/topic/events?name=orders&key=${nth}`).addEventListener("ready", resolve));
+        await Promise.all(Array.from({ length: 20 }, (_, nth) => open(nth)));
+        const entry = "https://@/map/entry?name=large&key=k";
+        await fetch(entry, { method: "PUT", body: JSON.stringify("x".repeat(900000)) });
+        const [head, whole] = await Promise.all([fetch(entry, { method: "HEAD" }), fetch(entry)]);
+        console.log(head.headers.get("content-length"), (await whole.json()).length);
+    })()"#;
+    evaluate(&mut page, "many.js", &script.replace('@', &secure.address));
+    assert_eq!(page.wait_lines(1 + 10)[10], "900002 900000");
+    page.close_input();
+    finish(page);
 }

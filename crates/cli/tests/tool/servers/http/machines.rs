@@ -91,19 +91,19 @@ impl Machine for NewSum {
 }
 
 /// A secured server with a member of the machine `sum`, and a gateway that has every right.
-struct Host {
+pub(super) struct Host {
     member: Option<Member<Sum>>,
-    api: Api,
+    pub(super) api: Api,
     _gateway: Process,
     /// The option with which the tool finds the server.
     seed: String,
     network: Arc<Network>,
     runtime: Runtime,
-    shell: Shell,
+    pub(super) shell: Shell,
 }
 
 impl Host {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
         shell.output("credentials init root");
         save(&shell, "server", "credentials issue root --server");
@@ -140,7 +140,7 @@ impl Host {
     }
 
     /// Returns the tool's arguments, in which `%` stands for those that join the network.
-    fn line(&self, holder: &str, line: &str) -> String {
+    pub(super) fn line(&self, holder: &str, line: &str) -> String {
         let options = format!("-n shop {} --credentials {holder}", self.seed);
         line.replace('%', &options)
     }

@@ -4,10 +4,13 @@ mod access;
 mod clients;
 mod clusters;
 mod events;
+mod health;
 mod limits;
 mod machines;
 mod objects;
 mod oversight;
+mod protocol;
+mod proxies;
 mod released;
 mod shared;
 mod values;
@@ -121,6 +124,8 @@ impl Shop {
 #[derive(Clone)]
 struct Api {
     address: String,
+    /// The path under which a proxy serves the API.
+    prefix: &'static str,
     headers: String,
 }
 
@@ -146,7 +151,8 @@ impl Response {
     fn header(&self, name: &str) -> Option<&str> {
         self.head
             .lines()
-            .find_map(|it| it.strip_prefix(name)?.strip_prefix(": "))
+            .filter_map(|it| it.split_once(": "))
+            .find_map(|(it, value)| it.eq_ignore_ascii_case(name).then_some(value))
     }
 
     #[track_caller]
@@ -180,6 +186,7 @@ impl Api {
         let line = says(gateway, "the HTTP API is at");
         Self {
             address: line.rsplit('/').next().unwrap().to_owned(),
+            prefix: "",
             headers: String::new(),
         }
     }
@@ -204,6 +211,7 @@ impl Api {
         } else {
             "Host: localhost\r\n"
         };
+        let line = line.replacen(' ', &format!(" {}", self.prefix), 1);
         let head = format!(
             "{line} HTTP/1.0\r\n{host}{}Content-Length: {}\r\n\r\n",
             self.headers,
@@ -292,6 +300,22 @@ impl Events {
             }
         }
     }
+}
+
+/// Returns an address for a program that cannot choose its own port.
+fn free_address() -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.local_addr().unwrap().to_string()
+}
+
+/// Lets the test hold more connections than a shell allows by default.
+fn allow_many_files() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit
+        .current
+        .map(|it| it.max(limit.maximum.unwrap_or(u64::MAX).min(10_000)));
+    setrlimit(Resource::Nofile, limit).unwrap();
 }
 
 fn server(shell: &Shell, name: &str, of: usize, options: &str) -> (Process, Api) {

@@ -594,9 +594,55 @@ fn repeated_writes_undo_no_later_ones(first: &Api, second: &Api) {
     for _ in 0..2 {
         conditional.send("PUT /queues/q/jobs/c", 1).ok();
     }
-    conditional
-        .send("PUT /maps/m/entries/c", 1)
-        .refused(409, "with a condition");
+    conditional_writes_to_a_map_are_repeated(first, second);
+}
+
+fn conditional_writes_to_a_map_are_repeated(first: &Api, second: &Api) {
+    let cases = [
+        ("PUT", "If-None-Match: *", ""),
+        ("PUT", "If-None-Match: *", "?ttl_ms=3600000"),
+        ("PUT", "If-Match: TAG", ""),
+        ("PUT", "If-Match: TAG", "?ttl_ms=3600000"),
+        ("PUT", "If-Match: *", ""),
+        ("DELETE", "If-Match: TAG", ""),
+        ("DELETE", "If-Match: *", ""),
+    ];
+    for (nth, (method, condition, query)) in cases.into_iter().enumerate() {
+        let path = format!("/maps/m/entries/conditional{nth}");
+        let (line, body) = (
+            format!("{method} {path}{query}"),
+            if method == "PUT" { "1" } else { "" },
+        );
+        let (put, get) = (format!("PUT {path}"), format!("GET {path}"));
+        if condition.starts_with("If-Match") {
+            first.send(&put, 0).ok();
+        }
+        let condition =
+            condition.replace("TAG", first.ask(&get).header("etag").unwrap_or_default());
+        let keyed = |api: &Api, key: &str| {
+            api.with(&condition)
+                .with(&format!("Idempotency-Key: {key}{nth}"))
+        };
+        for api in [first, second] {
+            keyed(api, "own").send(&line, body).ok();
+        }
+        first.send(&put, 2).ok();
+        keyed(second, "own").send(&line, body).ok();
+        keyed(second, "own")
+            .send(&put, 3)
+            .refused(409, "different write");
+        if condition != "If-Match: *" {
+            keyed(second, "other").send(&line, body).refused(412, "");
+        }
+        assert_eq!(first.ask(&get).ok(), 2, "{line} with {condition}");
+    }
+    let missing = first.with("Idempotency-Key: missing").with("If-Match: *");
+    missing
+        .send("PUT /maps/missing/entries/k", 1)
+        .refused(412, "absent");
+    first
+        .ask("GET /maps/missing/entries")
+        .refused(404, "no map");
 }
 
 // Guarantees: W1

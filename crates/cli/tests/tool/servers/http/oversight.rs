@@ -169,6 +169,7 @@ fn every_refusal_is_counted_and_no_service_floods_the_log() {
     let (server, api) = ready(&shell, &format!("--metrics {address}"));
     let metrics = Api {
         address: address.to_string(),
+        prefix: "",
         headers: String::new(),
     };
     let count = |reason: &str| {

@@ -1,7 +1,7 @@
 //! One server for the cases that break nothing. Each case uses objects of its own.
 
 use {
-    super::{Api, objects, single, values},
+    super::{Api, objects, protocol, single, values},
     crate::map::Shell,
     std::thread,
     testkit::Process,
@@ -26,6 +26,12 @@ fn values_and_conditions_mean_the_same_on_every_route() {
         objects::a_value_that_is_written_back_keeps_its_integers_and_its_strings_where_the_type_tells_neither,
         objects::conditions_lose_no_update_and_pages_no_entry,
         objects::a_publish_with_a_key_says_whether_it_is_a_repeat,
+        protocol::reads_take_conditions_and_head_and_tags_survive_compression,
+        protocol::an_item_gets_its_headers_from_the_query_and_its_whole_trace_context,
+        protocol::names_in_the_query_are_all_required,
+        protocol::a_refusal_keeps_its_connection_or_says_that_it_closes,
+        protocol::the_limit_on_a_head_is_exact,
+        protocol::a_lost_lease_may_have_been_settled_by_a_request_with_a_key,
         values::similar_variants_keep_their_numbers,
         values::the_api_refuses_the_numbers_that_the_tool_refuses_and_knows_a_seeded_type,
     ];
