@@ -133,6 +133,20 @@ async fn clients_that_create_a_topic_together_get_one_with_one_of_their_limits()
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn creating_a_topic_without_a_majority_names_the_cause() {
+    let site = Site::new().await;
+    let (mut servers, client) = (three(&site).await, site.client().await);
+    publish(&Topic::<u64>::new(&client, "first"), [0]).await;
+    ready(&servers[0].node).await;
+    join_all(servers.drain(1..).map(Running::stop)).await;
+    let publisher = Topic::<u64>::new(&client, "second").publisher();
+    tokio::select! {
+        sent = publisher.publish(0).send() => panic!("{sent:?}"),
+        found = problem(&client, "registry has no leader") => assert_eq!(found.subject.name, "second"),
+    }
+}
+
 // Guarantees: L1, L4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_whose_files_cannot_be_written_keeps_its_items_and_stops_no_other() {

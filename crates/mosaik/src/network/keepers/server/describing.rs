@@ -54,6 +54,8 @@ impl Keeper {
         if self.level() < Level::SECOND {
             return self.describe(topic, description, limit).await;
         }
+        // No read may have preceded this. The command would fail without naming the cause.
+        self.check_registry()?;
         let command = Command::Share {
             topic,
             description: description.clone(),
