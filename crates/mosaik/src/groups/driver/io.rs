@@ -126,6 +126,12 @@ impl Io {
         self.now = Instant::ZERO + self.origin.elapsed();
     }
 
+    /// Returns the wall-clock time that belongs to `now`. The current one would put a group's time
+    /// ahead by as long as the round has taken so far, and end leases and delays that much early.
+    pub(super) fn wall_time(&self) -> UnixMillis {
+        wall_clock_at(self.origin + self.now.since(Instant::ZERO))
+    }
+
     pub(super) fn clock(&self) -> impl Fn() -> Instant + use<> {
         let origin = self.origin;
         move || Instant::ZERO + origin.elapsed()
@@ -202,6 +208,11 @@ pub(crate) fn wall_clock() -> UnixMillis {
     UnixMillis(since.map_or(0, |since| since.as_millis() as u64))
 }
 
+fn wall_clock_at(past: tokio::time::Instant) -> UnixMillis {
+    let UnixMillis(wall) = wall_clock();
+    UnixMillis(wall.saturating_sub(past.elapsed().as_millis() as u64))
+}
+
 pub(crate) fn random() -> u64 {
     let mut bytes = [0; 8];
     bytes.copy_from_slice(&Digest::random().as_bytes()[..8]);
@@ -224,6 +235,14 @@ pub(super) fn backoff(failures: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wall_time_of_a_round_leaves_out_how_long_the_round_has_taken() {
+        let began = tokio::time::Instant::now();
+        tokio::time::advance(Duration::from_mins(1)).await;
+        let (before, at, after) = (wall_clock(), wall_clock_at(began), wall_clock());
+        assert!((before.0..=after.0).contains(&(at.0 + 60_000)));
+    }
 
     #[test]
     fn retry_delay_grows_up_to_a_limit() {

@@ -4,7 +4,7 @@ use {
     super::{
         health::Health,
         inbox::{Action, Slot},
-        io::{Io, peer_key, wall_clock},
+        io::{Io, peer_key},
         leaving::Leaving,
         log::Log,
         membership::Membership,
@@ -153,7 +153,7 @@ impl Member {
         // Leases depend on the timestamps of commands, which must not fall behind with the driver's clock.
         if self.discounted != io.discounted && has_commands(&input) {
             self.discounted = io.discounted;
-            self.handle(Input::Clock(wall_clock()), io);
+            self.handle(Input::Clock(io.wall_time()), io);
         }
         let Some(input) = self.log.compaction.defer(input) else {
             return;
@@ -299,7 +299,7 @@ impl Member {
             .is_none_or(|at| io.now.since(at) >= CLOCK_INTERVAL);
         if due {
             self.clock_at = Some(io.now);
-            self.handle(Input::Clock(wall_clock()), io);
+            self.handle(Input::Clock(io.wall_time()), io);
         }
     }
 
