@@ -18,6 +18,7 @@ use {
         task::{Context, Poll, ready},
         time::Duration,
     },
+    futures::future::Either,
     hyper::{
         body::{Body, Frame, SizeHint},
         server::conn::http2::Builder,
@@ -27,7 +28,7 @@ use {
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::{
-        sync::{Semaphore, SemaphorePermit, TryAcquireError},
+        sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, TryAcquireError},
         time::{Instant, sleep_until},
     },
 };
@@ -39,7 +40,10 @@ const MAX_REQUESTS: u32 = 1_024;
 const WINDOW_BYTES: u32 = 256 << 10;
 const PIECE_BYTES: usize = 16 << 10;
 
-/// Bounds the open requests of all connections.
+/// A connection always has this many places, so that a few clients cannot shut out the others.
+const OWN_PLACES: usize = 6;
+
+/// Bounds the further open requests of all connections.
 static PLACES: Semaphore = Semaphore::const_new(MAX_CONNECTIONS);
 
 /// Counts something that a connection has, and tells since when the count has stood still.
@@ -83,7 +87,7 @@ impl Drop for Counted {
 
 /// A request's place, which lasts until the last piece of its response has been sent.
 struct Place {
-    _permit: SemaphorePermit<'static>,
+    _permit: Either<OwnedSemaphorePermit, SemaphorePermit<'static>>,
     _open: Counted,
 }
 
@@ -150,8 +154,11 @@ pub(crate) async fn serve(stream: Box<dyn Stream>, shared: Arc<Shared>, refusal:
     let (open, unsent, phase) = (Count::new(), Count::new(), Arc::new(Phase::default()));
     // No deadline for heads: a connection that completes none is idle.
     phase.advance();
+    let own = Arc::new(Semaphore::new(OWN_PLACES));
     let service = service_fn(|request| {
-        let place = PLACES.try_acquire().map(|permit| Place {
+        let permit = Arc::clone(&own).try_acquire_owned().map(Either::Left);
+        let permit = permit.or_else(|_| PLACES.try_acquire().map(Either::Right));
+        let place = permit.map(|permit| Place {
             _permit: permit,
             _open: open.add(),
         });

@@ -3,7 +3,6 @@
 // A line that is no URL names a file, which the page runs as a script.
 
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { createInterface } from "node:readline";
@@ -34,7 +33,7 @@ console.log(origin);
 
 for await (const line of createInterface({ input: process.stdin })) {
   if (!URL.canParse(line)) {
-    await page.evaluate(await readFile(line, "utf8"));
+    await page.addScriptTag({ path: line });
     continue;
   }
   await page.evaluate((url) => {

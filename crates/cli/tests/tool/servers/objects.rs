@@ -51,6 +51,9 @@ fn a_server_without_a_role_lists_exports_drops_and_imports_its_objects() {
     }
     shell.output("export -n shop saved prices --kind map");
     shell.fails("import -n shop saved", 1, "the name is in use");
+    for line in ["export -n shop -", "import -n shop -"] {
+        shell.fails(line, 2, "cannot be piped");
+    }
     shell.output(&format!("drop MAP --kind map --yes --cluster {cluster}"));
     assert_eq!(list()["objects"][0]["kind"], "queue");
     shell.output("import -n shop saved");

@@ -479,3 +479,14 @@ fn https_uses_the_certificate_from_pem_files() {
     curl.succeed(seconds(60));
     assert_eq!(curl.lines(), [r#"{"offset":0}"#]);
 }
+
+#[test]
+fn a_suggested_grant_is_safe_to_copy() {
+    let (shell, _server, api) = secured();
+    service(&shell, "web", "--read web/*");
+    let web = as_holder(&api, &shell, "web");
+    web.ask("GET /map/entries?name=a*")
+        .refused(403, "for every name with this prefix");
+    web.ask("GET /map/entries?name=a%E2%80%AEb")
+        .refused(403, "'a?b'");
+}

@@ -169,7 +169,8 @@ fn gateway_for_100_connections(shell: &Shell, options: &str) -> (Process, Api) {
     limited
         .args(["-c", r#"ulimit -n 200 && exec "$@""#, "sh"])
         .arg(gateway.get_program())
-        .args(gateway.get_args());
+        .args(gateway.get_args())
+        .current_dir(shell.0.file(""));
     for (name, value) in gateway.get_envs() {
         match value {
             Some(value) => limited.env(name, value),

@@ -1,7 +1,7 @@
 //! The rules of HTTP that clients and proxies rely on.
 
 use {
-    super::{Api, Response, gateway, shared::Shared, single},
+    super::{Api, Response, Shop, gateway, shared::Shared, single},
     crate::map::Shell,
     rustls::{
         ClientConfig, ClientConnection, RootCertStore, StreamOwned, pki_types::CertificateDer,
@@ -303,5 +303,50 @@ fn http2_checks_the_host_and_closes_idle_and_stalled_connections() {
     assert!(until_closed(foreign).contains("the Host header must be"));
     for stream in stalled {
         assert!(!until_closed(stream).contains("the value"));
+    }
+}
+
+#[test]
+fn the_document_has_the_headers_of_every_request_and_the_nulls_of_every_response() {
+    let (_shell, server, api) = single();
+    let _shop = Shop::start(&server);
+    let document = api.ask("GET /openapi.json").ok();
+    let publish = document["paths"]["/topic/items"]["post"]["parameters"]
+        .as_array()
+        .unwrap();
+    for name in [
+        "name",
+        "header",
+        "traceparent",
+        "tracestate",
+        "Mosaik-Ticket",
+    ] {
+        assert!(publish.iter().any(|it| it["name"] == name), "{name}");
+    }
+    let entry = &document["paths"]["/maps/orders/entries/{key}"];
+    for (body, name, float) in [
+        (
+            &entry["put"]["requestBody"],
+            "MapsOrders.Value",
+            json!("number"),
+        ),
+        (
+            &entry["get"]["responses"]["200"],
+            "MapsOrders.StoredValue",
+            json!(["number", "null"]),
+        ),
+    ] {
+        assert_eq!(
+            body["content"]["application/json"]["schema"]["$ref"],
+            format!("#/components/schemas/{name}")
+        );
+        let parts = document["components"]["schemas"]
+            .as_object()
+            .unwrap()
+            .iter();
+        let rate = parts
+            .filter(|it| it.0.starts_with(name))
+            .find_map(|it| it.1.pointer("/properties/rate/type"));
+        assert_eq!(rate, Some(&float));
     }
 }
