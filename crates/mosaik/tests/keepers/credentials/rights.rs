@@ -285,7 +285,7 @@ impl Table<'_> {
             READ => get(one), contains_key(one), keys("").try_next(), entries("").try_next(), changes("").try_next(),
                 shapes(), page("", None, 1);
             WRITE => insert(one, one, None), extend(pairs, None), compare_exchange(one, None, Some(one), None), add(one, one, None),
-                remove(keys), transact(&[], changes), clear();
+                remove(keys), transact(&[], changes), has_exchanged(one, Some(one), None), clear();
         );
         let set =
             DynamicSetClient::open(node, there, &CollectionType::set(shape), config()).unwrap();

@@ -326,8 +326,7 @@ fn a_write_with_a_key_runs_once_and_succeeds_although_nginx_repeats_it() {
     let ((_gateway, second), (first, losses)) = (gateway(&shell, ""), dying(&direct));
     let settings = manual("nginx")
         .replace("next_upstream off", "next_upstream error non_idempotent")
-        .replace("8081;", "8081 max_fails=0;")
-        .replace("8082;", "8082 backup;");
+        .replace("8082 ", "8082 backup ");
     let (_nginx, proxy) = nginx(&shell, &settings, [&first, &second]);
     let (entry, job) = ("/map/entry?name=m&key=k", "/queue/job?name=q&key=k");
     let writes = [
