@@ -123,11 +123,11 @@ fn calls_without_a_key_are_spread_over_busy_handlers() {
     let (shell, _server, api) = single();
     let names = ["a", "b", "c"];
     let _handlers = names.map(|name| {
-        shell.start(&format!("serve -n shop work -- sh -c | touch {name}.ran; until [ -e done ]; do sleep 0.1; done; printf {name}"))
+        shell.start(&format!("serve -n shop busy -- sh -c | touch {name}.ran; until [ -e done ]; do sleep 0.1; done; printf {name}"))
     });
     until("the gateway knows the function", || {
         api.ask("GET /openapi.json").json["paths"]
-            .get("/functions/work/calls")
+            .get("/functions/busy/calls")
             .is_some()
     });
     // By default, a caller turns to a second handler only after 64 calls.
@@ -139,7 +139,7 @@ fn calls_without_a_key_are_spread_over_busy_handlers() {
     };
     while !is_spread() {
         assert!(calls.len() < 30, "a handler has got no call");
-        calls.push(api.begin("POST /functions/work/calls?timeout_ms=600000", b"\"\""));
+        calls.push(api.begin("POST /functions/busy/calls?timeout_ms=600000", b"\"\""));
         testkit::poll(seconds(0.5), 20, || is_spread().then_some(()));
     }
     std::fs::write(shell.0.file("done"), "").unwrap();
