@@ -19,7 +19,7 @@ use {
     },
     std::{fs, path::Path},
     testkit::seconds,
-    tokio::time::timeout,
+    tokio::time::{Instant, timeout},
 };
 
 pub(super) const PRIVATE: &str = "a-private-value";
@@ -102,6 +102,58 @@ async fn a_keeper_that_was_down_or_is_restored_erases_what_was_dropped() {
         open().have(None).await;
         server.stop().await;
     }
+}
+
+/// The objects get three of five servers as voters. Two of those are a majority of each object, and
+/// the other three servers are a majority of the registry. The two sides run one after the other.
+// Guarantees: R3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_kind_serves_apart_from_the_registry_and_a_drop_outlasts_such_servers() {
+    let site = Site::new().await;
+    let start = |names: &'static [&str]| {
+        join_all(
+            names
+                .iter()
+                .map(|name| Running::start(site.keeper(name, 5), Server::new())),
+        )
+    };
+    let mut servers = start(&["a", "b", "c", "d", "e"]).await;
+    join_all(servers.drain(3..).map(Running::stop)).await;
+    let client = site.client().await;
+    let kinds = Kinds::all(&client);
+    kinds.write("first").await;
+
+    servers.pop().unwrap().stop().await;
+    for server in &servers {
+        until("every group is suspended", || {
+            let problems = server.node.inspect().problems;
+            let suspended = problems
+                .iter()
+                .filter(|problem| problem.detail.contains("different voters"));
+            suspended.count() == kinds.0.len()
+        })
+        .await;
+    }
+    kinds.refuse(Action::Write("late"), "").await;
+
+    join_all(servers.into_iter().map(Running::stop)).await;
+    client.close().await;
+    let others = ["c", "d", "e"].map(|name| Running::spawn(site.keeper(name, 5), Server::new()));
+    let _others = join_all(others).await;
+    let client = site.client().await;
+    // The shared log cannot erase a topic without its majority, so do not wait for that.
+    let (cluster, hasty) = (
+        Cluster::new(&client),
+        Cluster::new(&client).with_timeout(seconds(1)),
+    );
+    join_all(kinds.0.iter().map(async |kind| {
+        let objects = succeeds(kind.name, cluster.to_drop(kind.name.into())).await;
+        let asked = Instant::now();
+        let erasure = succeeds(kind.name, hasty.drop_listed(&objects)).await;
+        assert!(erasure.pending.len() >= 2, "{erasure:?}");
+        assert!(asked.elapsed() >= seconds(6), "{}", kind.name);
+    }))
+    .await;
 }
 
 // Guarantees: R3

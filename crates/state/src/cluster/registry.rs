@@ -270,6 +270,13 @@ impl Directory {
         }
     }
 
+    /// Returns whether `keeper` has erased what was dropped or purged up to this index.
+    pub fn has_erased(&self, keeper: &Digest, upto: u64) -> bool {
+        self.erased
+            .get(keeper)
+            .is_some_and(|erased| erased.upto >= upto)
+    }
+
     pub fn holds_slot(&self, group: &GroupId) -> bool {
         self.is_lasting(group) && !self.tentative.contains(group)
     }

@@ -31,6 +31,8 @@ impl Admin {
             .filter_map(|target| self.target(*target).ok())
             .collect();
         let Some((first, details)) = objects.first().cloned() else {
+            // The first attempt may have ended before its wait.
+            self.keeper.outlast_absent_keepers().await;
             return Ok(());
         };
         let topics = self.topics_of(&first, &details);
@@ -75,7 +77,8 @@ impl Admin {
                 .map_err(|why| why.about(&format_args!("cannot drop the {object}")))?
                 .clamp(token, MAX_TOKEN_FLOOR);
         }
-        let groups = objects.iter().map(|(object, _)| object.id).collect();
+        let groups: Vec<_> = objects.iter().map(|(object, _)| object.id).collect();
+        let shares_quorums = groups.iter().all(|id| self.keeper.shares_quorums(id));
         self.keeper
             .execute(Command::Drop {
                 groups,
@@ -89,6 +92,9 @@ impl Admin {
         }
         self.keeper
             .audit(&asker.peer, format_args!("dropped the {first}"));
+        if !shares_quorums {
+            self.keeper.outlast_absent_keepers().await;
+        }
         Ok(())
     }
 
@@ -149,13 +155,7 @@ impl Admin {
 
     pub(super) async fn erased(&self, upto: u64) -> Answer {
         let (mut state, running) = (self.keeper.state.clone(), self.keeper.running());
-        let is_done = |state: &State, id: &Digest| {
-            state
-                .directory
-                .erased
-                .get(id)
-                .is_some_and(|erased| erased.upto >= upto)
-        };
+        let is_done = |state: &State, id: &Digest| state.directory.has_erased(id, upto);
         let is_final = timeout(
             POLL,
             state.wait_for(|state| {

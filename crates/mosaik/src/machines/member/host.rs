@@ -56,7 +56,7 @@ impl Host {
             .peer_policy()
             .is_some_and(|policy| policy.is_suspended)
         {
-            let why = "the server's copy is from before a recovery, or its cluster is disputed";
+            let why = "the server's copy is from before a recovery, its cluster is disputed, or its registry has no leader";
             return Err(Error::Unavailable(self.obstacle(&why)));
         }
         if !shared.leadership.borrow().online {

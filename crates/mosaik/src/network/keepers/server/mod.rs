@@ -2,7 +2,7 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | the checks that admission calls | `cluster` (stamps), `grants`, `objects` (names) |
+//! | the checks that admission calls | `cluster` (stamps), `grants`, `objects` (names), `quorums` |
 //! | the keepers' function | `requests`, `describing`, `orders`, `operator`, `level` |
 //! | repairs under `server:N` | `survey`, `planning`, `plan`, `readiness` |
 //! | background tasks | `keeper`, `machines`, `erasing`, `logs`, `noting`, `recoveries`, `conflicts`, `spreading` |
@@ -26,6 +26,7 @@ mod orders;
 mod plan;
 mod planning;
 mod problems;
+mod quorums;
 mod readiness;
 mod recoveries;
 mod requests;

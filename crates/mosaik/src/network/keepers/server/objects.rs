@@ -49,6 +49,7 @@ impl Keeper {
         let (is_suspended, is_serving) = (
             self.check_undisputed()
                 .and(self.check_recovered(member))
+                .and(self.check_quorum(member))
                 .is_err(),
             self.serving().is_ok(),
         );

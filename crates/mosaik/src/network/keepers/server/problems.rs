@@ -99,7 +99,9 @@ impl Keeper {
                     group,
                     problem_kind::WAITING_FOR_KEEPERS,
                     true,
-                    wait.flatten().or_else(|| self.check_recovered(group).err()),
+                    wait.flatten()
+                        .or_else(|| self.check_recovered(group).err())
+                        .or_else(|| self.check_quorum(group).err().filter(|_| has_leader(group))),
                 );
                 show(
                     group,

@@ -1,0 +1,71 @@
+//! Keeps a group from serving on one side of a partition while the registry drops its object on the
+//! other (ADR 68). That takes a group whose voters are not the registry's.
+
+use {
+    super::{INTERVAL, Keeper, Refusal, kept_of, registry},
+    crate::{
+        groups::{GroupStatus, Overview, sweep::Scope},
+        util::{GroupId, PeerId},
+    },
+    core::time::Duration,
+    std::collections::BTreeSet,
+    tokio::time::timeout,
+};
+
+/// Returns the time within which a server that is cut off from the registry's majority suspends its
+/// groups. The registry's leader steps down, its followers time out, and `steer` runs. One more
+/// round of that is the margin.
+fn suspension_time() -> Duration {
+    let consensus = registry::consensus();
+    2 * consensus.election_timeout + consensus.election_timeout_jitter + 3 * INTERVAL
+}
+
+fn voters(status: &GroupStatus) -> BTreeSet<PeerId> {
+    status.voters().map(|voter| voter.peer).collect()
+}
+
+impl Keeper {
+    fn has_registrys_voters(&self, group: &Overview) -> bool {
+        let own = voters(&group.shared.status.lock());
+        own == voters(&self.registry.shared().status.lock())
+    }
+
+    /// Fails if the group could have a majority that knows nothing of a drop.
+    pub(super) fn check_quorum(&self, group: &Overview) -> Result<(), Refusal> {
+        let has_objects = || {
+            let (id, state) = (group.config.group_id(), self.state.borrow());
+            state.directory.objects.contains_key(id) || state.logs.all.contains_key(id)
+        };
+        if self.registry.shared().status.lock().leader.is_some()
+            || !has_objects()
+            || self.has_registrys_voters(group)
+        {
+            return Ok(());
+        }
+        Err(Refusal::unavailable(
+            "the group does not serve while the keepers' registry has no leader, because the two have different voters",
+            "Start or reconnect a majority of the keepers.",
+        ))
+    }
+
+    /// Returns whether every majority of the object's group overlaps every majority of the registry.
+    /// This is `false` for an object that this server lacks.
+    pub(crate) fn shares_quorums(&self, object: &GroupId) -> bool {
+        let group = self.state.borrow().group_of(object);
+        kept_of(&self.node.groups, &Scope::Only([group].into()))
+            .first()
+            .is_some_and(|group| self.has_registrys_voters(group))
+    }
+
+    /// Waits until each keeper has either erased the objects that were dropped so far, or has had
+    /// time to suspend their groups.
+    pub(crate) async fn outlast_absent_keepers(&self) {
+        let mut state = self.state.clone();
+        let upto = state.borrow().directory.erase_upto;
+        let erased = state.wait_for(|state| {
+            let mut keepers = state.keepers.iter();
+            keepers.all(|keeper| state.directory.has_erased(keeper, upto))
+        });
+        drop(timeout(suspension_time(), erased).await);
+    }
+}
