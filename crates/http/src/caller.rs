@@ -73,6 +73,8 @@ pub(crate) struct Caller {
     pub(crate) id: Digest,
     pub(crate) network: Network,
     has_token: bool,
+    /// The token's holder. Empty without a token.
+    pub(crate) service: String,
     pub(crate) share: Arc<Share>,
 }
 
@@ -212,6 +214,7 @@ impl Shared {
             id,
             network,
             has_token: token.is_some(),
+            service: holder.clone().unwrap_or_default(),
             share: share.unwrap_or_else(|| self.shares.insert(holder, Share::new(&self.totals))),
         };
         caller.check()?;

@@ -95,7 +95,7 @@ impl Kind {
 
 impl Problem {
     /// Converts the error of a write whose key and value fit, so that `Invalid` is about its id, if it has one.
-    pub(crate) fn of_write(error: collections::Error<()>, id: Option<&str>) -> Self {
+    pub(crate) fn of_write(error: collections::Error<()>, id: Option<impl Copy>) -> Self {
         match error {
             collections::Error::Invalid((), why) if id.is_some() => Kind::Conflict.because(why),
             other => other.into(),

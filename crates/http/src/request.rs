@@ -192,6 +192,15 @@ impl Params {
     }
 }
 
+impl Request {
+    /// Returns the lines of a header that is a list, without those that are not ASCII.
+    pub(crate) fn joined_header(&self, param: &Param) -> String {
+        let lines = self.headers.get_all(param.name).iter();
+        let lines: Vec<_> = lines.filter_map(|line| line.to_str().ok()).collect();
+        lines.join(",")
+    }
+}
+
 pub(crate) fn header_text<'v>(name: &str, value: &'v [u8]) -> Result<&'v str, Problem> {
     str::from_utf8(value)
         .map_err(|_| Kind::Malformed.because(format_args!("the header {name} is not UTF-8")))

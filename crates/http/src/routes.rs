@@ -192,10 +192,10 @@ const WRITE_ID: Param = header(
     IDEMPOTENCY_KEY.form,
     "Makes the write safe to repeat. Needs feature level 2.",
 );
-const SETTLEMENT_ID: Param = header(
+const CLAIM_ID: Param = header(
     IDEMPOTENCY_KEY.name,
     IDEMPOTENCY_KEY.form,
-    "Says that the request may be a repeat, so that `lease-lost` leaves `has_run` open. A lease is settled only once.",
+    "Makes a repeat return the same lease. Use a new key for each claim. Needs feature level 2.",
 );
 pub(crate) const TRACEPARENT: Param = header(
     "traceparent",
@@ -205,9 +205,13 @@ pub(crate) const TRACEPARENT: Param = header(
 pub(crate) const TRACESTATE: Param = header(
     "tracestate",
     Form::Text,
+    "Is passed on with `traceparent`, as far as there is room.",
+);
+pub(crate) const BAGGAGE: Param = header(
+    "baggage",
+    Form::Text,
     "Becomes a header of the item, if there is room.",
 );
-pub(crate) const BAGGAGE: Param = header("baggage", Form::Text, TRACESTATE.about);
 /// Every route takes this one.
 pub(crate) const TICKET: Param = header(
     "Mosaik-Ticket",
@@ -341,7 +345,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/topics/{name}/events" or "/topic/events": "followTopic" "Sends every item."
         [FROM, ITEM_KEY, FOR, ACCESS_TOKEN, LAST_EVENT_ID] None => json(Body::TopicEvents), topics::events;
     POST "/topics/{name}/groups/{group}/claims" or "/topic/claims": "claimItem" "Leases an item of a consumer group, and creates both if necessary."
-        [LEASE, WAIT, MAX_ATTEMPTS, GROUP_START] None => (Some(Body::TopicJob), NO_JOB), topics::claim;
+        [LEASE, WAIT, MAX_ATTEMPTS, GROUP_START, CLAIM_ID] None => (Some(Body::TopicJob), NO_JOB), topics::claim;
 
     PUT "/queues/{name}/jobs/{key}" or "/queue/job": "putJob" "Adds or replaces a job, and creates the queue if necessary. A delayed job replaces none."
         [PRIORITY, DELAY, IF_NONE_MATCH, WRITE_ID] Some(Body::Value) => DONE, queues::put;
@@ -350,24 +354,24 @@ pub(crate) static ROUTES: &[Route] = routes! {
     DELETE "/queues/{name}/jobs/{key}" or "/queue/job": "deleteJob" "Removes a job."
         [WRITE_ID] None => DONE, queues::delete;
     POST "/queues/{name}/claims" or "/queue/claims": "claimJob" "Leases the free job with the lowest priority."
-        [LEASE, WAIT, MAX_ATTEMPTS] None => (Some(Body::QueueJob), NO_JOB), queues::claim;
+        [LEASE, WAIT, MAX_ATTEMPTS, CLAIM_ID] None => (Some(Body::QueueJob), NO_JOB), queues::claim;
 
     POST "/locks/{name}/claims" or "/lock/claims": "acquireLock" "Acquires a lock."
-        [LOCK_KEY, LEASE, WAIT] None => json(Body::Lock), locks::claim;
+        [LOCK_KEY, LEASE, WAIT, CLAIM_ID] None => json(Body::Lock), locks::claim;
 
     POST "/leases/renew": "renew" "Starts the lease of a job or a lock anew."
-        [SETTLEMENT_ID] Some(Body::Lease) => json(Body::Renewal), |it| leases::settle(it, Action::Renew);
+        [WRITE_ID] Some(Body::Lease) => json(Body::Renewal), |it| leases::settle(it, Action::Renew);
     POST "/leases/done": "done" "Completes a job."
-        [SETTLEMENT_ID] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Done);
+        [WRITE_ID] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Done);
     POST "/leases/retry": "retry" "Fails an attempt. The job returns after `delay_ms`, or after a backoff."
-        [SETTLEMENT_ID] Some(Body::Failure) => DONE, |it| leases::settle(it, Action::Retry(None, None));
+        [WRITE_ID] Some(Body::Failure) => DONE, |it| leases::settle(it, Action::Retry(None, None));
     POST "/leases/release": "release" "Releases a lock, or hands a job back without counting the attempt."
-        [SETTLEMENT_ID] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Release);
+        [WRITE_ID] Some(Body::Lease) => DONE, |it| leases::settle(it, Action::Release);
     POST "/leases/reject": "reject" "Makes a job a dead letter."
-        [SETTLEMENT_ID] Some(Body::Rejection) => DONE, |it| leases::settle(it, Action::Reject(String::new()));
+        [WRITE_ID] Some(Body::Rejection) => DONE, |it| leases::settle(it, Action::Reject(String::new()));
 
     POST "/functions/{name}/calls" or "/function/calls": "call" "Calls a function."
-        [TIMEOUT, REQUIRE_SERVICE, IDEMPOTENCY_KEY, TRACEPARENT] Some(Body::Value) => json(Body::Answer), functions::call;
+        [TIMEOUT, REQUIRE_SERVICE, IDEMPOTENCY_KEY, TRACEPARENT, TRACESTATE] Some(Body::Value) => json(Body::Answer), functions::call;
 
     GET "/machines/{name}" or "/machine": "getMachine" "Returns a machine's active version, with its types as text."
         [] None => json(Body::Version), machines::describe;

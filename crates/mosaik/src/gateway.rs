@@ -22,5 +22,8 @@ pub use crate::{
     credentials::token::TokenInfo,
     groups::naming::MACHINE_PREFIX,
     topics::client::{detached::TopicLease, reader::Location},
-    util::{leases::Action, logged::AlreadyLogged},
+    util::{
+        leases::{Action, LeaseId},
+        logged::AlreadyLogged,
+    },
 };

@@ -7,7 +7,7 @@ use {
         problem::{Kind, Problem},
         request::Request,
         response::Reply,
-        routes::{TIMEOUT, TRACEPARENT},
+        routes::{TIMEOUT, TRACEPARENT, TRACESTATE},
         services::Services,
     },
     core::time::Duration,
@@ -171,7 +171,7 @@ pub(crate) async fn call(request: &Request) -> Result<Reply, Problem> {
         .get(TRACEPARENT.name)
         .and_then(|it| trace(it.to_str().ok()?))
     {
-        call = call.trace(trace);
+        call = call.trace_with_state(trace, &request.joined_header(&TRACESTATE));
     }
     match call.await {
         Ok(answer) => Ok(json::shown(answer, shapes.response.as_slice()).into()),

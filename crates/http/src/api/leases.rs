@@ -16,9 +16,9 @@ use {
     data_encoding::BASE64URL_NOPAD,
     mosaik::{
         Digest,
-        collections::Token,
+        collections::{self, Token},
         dynamic::{Shape, Value},
-        gateway::{Action, LockLease, QueueLease, TopicLease},
+        gateway::{Action, LeaseId, LockLease, QueueLease, TopicLease},
     },
     serde::{Deserialize, Serialize},
     std::sync::Arc,
@@ -41,6 +41,32 @@ pub(super) enum Lease {
 
 pub(super) fn length(request: &Request) -> Duration {
     request.params.millis(&LEASE).unwrap_or(DEFAULT_LENGTH)
+}
+
+/// Derives an id from the request's key, if it has one. Two services never share a lease by choosing
+/// the same key, and `scope` tells apart the requests that use one object's ids.
+pub(super) fn id(request: &Request, scope: &[&str]) -> Result<Option<LeaseId>, Problem> {
+    let service = Digest::hash(request.context.caller.service.as_bytes());
+    let scope = scope.iter().fold(service, |id, part| id.derive(part));
+    Ok(request
+        .params
+        .idempotency_key()?
+        .map(|key| LeaseId(scope.derive(key))))
+}
+
+/// The answer to a repeated claim that has come too late.
+pub(super) fn ended() -> Problem {
+    Kind::Lost
+        .because("a claim with this Idempotency-Key has succeeded, and its lease has ended; use a new key")
+        .after_running(Some(true))
+}
+
+/// Converts the error of a request that may have an id.
+pub(super) fn failed(error: collections::Error<()>, id: Option<LeaseId>) -> Problem {
+    match error {
+        collections::Error::Invalid((), why) if why == LeaseId::ENDED => ended(),
+        other => Problem::of_write(other, id),
+    }
 }
 
 fn expiry(left: Duration) -> (&'static str, Value) {
@@ -73,27 +99,35 @@ impl Lease {
     }
 
     /// Returns how long a renewal lasts, if the lease still held.
-    async fn settle(self, context: &Context, action: Action) -> Result<Option<Duration>, Problem> {
+    async fn settle(
+        self,
+        context: &Context,
+        action: Action,
+        id: Option<LeaseId>,
+    ) -> Result<Option<Duration>, Problem> {
+        let failed = |error| failed(error, id);
         let (holds, length) = match self {
             Self::Topic(name, group, lease) => {
                 let worker = topics::settler(context, &name, &group).await?;
+                let lease = lease.with_id(id);
                 worker.settle(&lease, action).await?;
                 (true, lease.length())
             }
             Self::Queue(name, lease) => {
                 let (queue, _) = queues::open(context, &name, false).await?;
-                (queue.settle(&lease, action).await?, lease.length())
+                let holds = queue.with_lease_id(id).settle(&lease, action).await;
+                (holds.map_err(failed)?, lease.length())
             }
             Self::Lock(..) if matches!(action, Action::Retry(..) | Action::Reject(_)) => {
                 return Err(Kind::Conflict.because("a lock can only be renewed or released"));
             }
             Self::Lock(name, key, lease) => {
                 let lock = locks::open(context, &name, key.as_deref(), false).await?;
-                (
-                    lock.settle(&key.unwrap_or_default(), &lease, &action)
-                        .await?,
-                    lease.length(),
-                )
+                let holds = lock
+                    .with_id(id)
+                    .settle(&key.unwrap_or_default(), &lease, &action)
+                    .await;
+                (holds.map_err(failed)?, lease.length())
             }
         };
         Ok(holds.then_some(length))
@@ -147,19 +181,18 @@ pub(crate) async fn settle(request: &Request, action: Action) -> Result<Reply, P
         Action::Reject(_) => Action::Reject(error.unwrap_or_default()),
         other => other,
     };
-    let (lease, asked, is_renewal) = (
-        Lease::parse(&lease)?,
-        Instant::now(),
-        matches!(action, Action::Renew),
-    );
-    // The servers keep no record of a settled lease, so the request that has settled it may have been this one.
-    let may_have_run = request.params.idempotency_key()?.is_some() && !is_renewal;
+    let (asked, is_renewal) = (Instant::now(), matches!(action, Action::Renew));
+    // A renewal must take effect each time.
+    let id = id(request, &[lease.trim(), action.name()])?.filter(|_| !is_renewal);
     let lost = || {
         Kind::Lost.because(
             "the lease has expired or has been settled, or the object has been dropped or restored",
-        ).after_running((!may_have_run).then_some(false))
+        )
     };
-    match lease.settle(&request.context, action).await {
+    match Lease::parse(&lease)?
+        .settle(&request.context, action, id)
+        .await
+    {
         Ok(Some(length)) if is_renewal => {
             Ok(object([expiry(length.saturating_sub(asked.elapsed()))]).into())
         }

@@ -16,7 +16,7 @@ use {
             Error, Guard, Lock, Locks,
             client::{LockClient, LocksClient},
         },
-        gateway::{Action, LockLease},
+        gateway::{Action, LeaseId, LockLease},
     },
     std::sync::Arc,
     tokio::time::timeout,
@@ -47,6 +47,13 @@ pub(super) async fn open(
 }
 
 impl Client {
+    pub(super) fn with_id(&self, id: Option<LeaseId>) -> Self {
+        match self {
+            Self::Single(lock) => Self::Single(lock.clone().with_lease_id(id)),
+            Self::Set(locks) => Self::Set(locks.clone().with_lease_id(id)),
+        }
+    }
+
     async fn acquire(
         &self,
         key: &str,
@@ -80,8 +87,10 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
         &request.names[0],
         request.params.get(&LOCK_KEY),
     );
+    let id = leases::id(request, &[key.unwrap_or_default()])?;
+    let failed = |error| leases::failed(error, id);
     let (lock, length) = (
-        open(context, name, key, true).await?,
+        open(context, name, key, true).await?.with_id(id),
         leases::length(request),
     );
     let acquire = |waits| Box::pin(lock.acquire(key.unwrap_or_default(), length, waits));
@@ -91,11 +100,16 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
             .shared
             .stopping
             .run_until_cancelled(timeout(wait, acquire(true)));
-        guard = waiting.await.and_then(Result::ok).transpose()?.flatten();
+        guard = waiting
+            .await
+            .and_then(Result::ok)
+            .transpose()
+            .map_err(failed)?
+            .flatten();
     }
     // After a wait, this tells a lock that is held from servers that are down.
     if guard.is_none() {
-        guard = acquire(false).await?;
+        guard = acquire(false).await.map_err(failed)?;
     }
     let held = || Kind::Held.because(format_args!("lock {name:?} has another holder"));
     let (lease, left) = guard.ok_or_else(held)?.detach();

@@ -121,17 +121,19 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
         leases::length(request),
         Instant::now() + params.millis(&WAIT).unwrap_or_default(),
     );
+    let id = leases::id(request, &[])?;
+    let failed = |error| leases::failed(error, id);
     let (queue, claim) = loop {
         // Creating the queue here would leave an untyped one beside the producer's.
         let queue = match open(context, name, false).await {
             Err(problem) if problem.kind == Kind::NotFound => None,
-            opened => Some(opened?.0),
+            opened => Some(opened?.0.with_lease_id(id)),
         };
         // Unlike `claim_next`, this fails without servers, so that an outage does not look like an empty queue.
         if let Some(queue) = &queue
-            && let Some(claim) = queue.claim(length, policy).await?
+            && let Some(claim) = queue.claim(length, policy).await.map_err(failed)?
         {
-            break (Arc::clone(queue), claim);
+            break (queue.clone(), claim);
         }
         let left = end.saturating_duration_since(Instant::now());
         if left.is_zero() || context.shared.stopping.is_cancelled() {
@@ -144,7 +146,7 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
         if let Ok(claim) =
             timeout(left.min(RECHECK_INTERVAL), queue.claim_next(length, policy)).await
         {
-            break (queue, claim?);
+            break (queue, claim.map_err(failed)?);
         }
     };
     let shapes = Shapes::from(queue.shapes().await?);

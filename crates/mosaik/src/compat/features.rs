@@ -11,7 +11,7 @@ impl Features {
     pub(crate) const NONE: Self = Self(0);
     /// The server shows and changes the cluster's level and servers.
     pub(crate) const ORDERS: Self = Self(1);
-    /// The server reads the sessions and ids of collections' writes.
+    /// The server reads the sessions and ids of collections' writes, and the ids of claims and verdicts.
     pub(crate) const SESSIONS: Self = Self(2);
     pub(crate) const OWN: Self = Self(Self::ORDERS.0 | Self::SESSIONS.0);
     /// The class of the ticket that carries them.

@@ -24,16 +24,18 @@ tokio::task_local! {
 }
 
 /// The deadline and trace context that a handler passes on to the calls that it makes.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Inherited {
     pub(super) deadline: Option<Instant>,
     pub(super) trace: Option<TraceContext>,
+    /// The `tracestate`, with the id of its trace. A call in another trace does not carry it.
+    pub(super) trace_state: Option<([u8; 16], Arc<str>)>,
 }
 
 impl Inherited {
     /// Returns the context of the call being handled, if any.
     pub(super) fn here() -> Self {
-        CURRENT.try_with(|call| *call).unwrap_or_default()
+        CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 }
 
@@ -46,6 +48,7 @@ struct Inner {
     deadline: Option<Instant>,
     key: Option<UniqueId>,
     trace: Option<TraceContext>,
+    trace_state: Option<Arc<str>>,
     is_cancelled: AtomicBool,
     cancelled: Notify,
 }
@@ -56,12 +59,14 @@ impl CallContext {
         deadline: Option<Instant>,
         key: Option<UniqueId>,
         trace: Option<TraceContext>,
+        trace_state: Option<Arc<str>>,
     ) -> Self {
         Self(Arc::new(Inner {
             caller,
             deadline,
             key,
             trace,
+            trace_state,
             is_cancelled: AtomicBool::new(false),
             cancelled: Notify::new(),
         }))
@@ -137,6 +142,11 @@ impl CallContext {
         self.0.trace.as_ref()
     }
 
+    /// Returns the W3C `tracestate` that came with the trace context. Nested calls pass it on.
+    pub fn trace_state(&self) -> Option<&str> {
+        self.0.trace_state.as_deref()
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.0.deadline
     }
@@ -151,6 +161,11 @@ impl CallContext {
         let inherited = Inherited {
             deadline: self.0.deadline,
             trace: self.0.trace,
+            trace_state: self
+                .0
+                .trace
+                .map(|trace| trace.trace_id())
+                .zip(self.0.trace_state.clone()),
         };
         let span = match &self.0.trace {
             Some(trace) => tracing::info_span!("call", traceparent = %trace),

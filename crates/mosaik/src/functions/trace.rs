@@ -5,6 +5,7 @@ use {
     data_encoding::HEXLOWER,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
+    std::sync::Arc,
 };
 
 /// A call's position in a distributed trace: the W3C [Trace Context] `traceparent` header.
@@ -106,9 +107,41 @@ fn from_hex<const LEN: usize>(text: &str) -> Result<[u8; LEN], InvalidTrace> {
     decoded.map(|_| bytes).map_err(|_| InvalidTrace)
 }
 
+/// The size of a `tracestate` that W3C asks to pass on.
+pub(super) const MAX_STATE_BYTES: usize = 512;
+
+/// Returns as many members of a `tracestate` as fit, or `None` if there is none, or the text could
+/// not be a header.
+pub(super) fn fitted_state(state: &str) -> Option<Arc<str>> {
+    let fitted = match state.as_bytes().get(..=MAX_STATE_BYTES) {
+        Some(start) => &state[..start.iter().rposition(|byte| *byte == b',')?],
+        None => state,
+    };
+    let is_text = fitted
+        .bytes()
+        .all(|byte| matches!(byte, b'\t' | b' '..=b'~'));
+    (is_text && !fitted.trim().is_empty()).then(|| fitted.trim().into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_tracestate_loses_its_last_members() {
+        let full = format!("a={}", "x".repeat(MAX_STATE_BYTES - 2));
+        for (given, kept) in [
+            (" a=1,b=2 ".to_owned(), Some("a=1,b=2")),
+            (full.clone(), Some(&full)),
+            (format!("{full},b=é"), Some(&full)),
+            (format!("b=2,{full}"), Some("b=2")),
+            (format!("{full}é"), None),
+            ("a=1\r\nCookie: 2".to_owned(), None),
+            (String::new(), None),
+        ] {
+            assert_eq!(fitted_state(&given).as_deref(), kept, "{given}");
+        }
+    }
 
     #[test]
     fn traceparent_follows_the_w3c_format() {

@@ -13,7 +13,7 @@
 //! Lengths are bounded before anything is allocated.
 
 use {
-    super::trace::TraceContext,
+    super::trace::{TraceContext, fitted_state},
     crate::transport::links::Reader,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     iroh::endpoint::ReadExactError,
@@ -22,6 +22,7 @@ use {
         codec::{self, BoundedDecodeError, Versioned},
     },
     serde::{Deserialize, Serialize},
+    std::sync::Arc,
 };
 
 /// Requests up to this size are sent as part of the handshake. The limit is small because the
@@ -32,6 +33,8 @@ const ASK_BYTES: usize = 128;
 const HEAD_BYTES: usize = 5;
 /// The version of a header with a guest. Earlier releases refuse it, and so cannot mistake the gateway for the caller.
 const GUEST_VERSION: u16 = 2;
+/// The version of a header with a `tracestate`. Releases up to 0.7.0 refuse it.
+const STATE_VERSION: u16 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ask {
@@ -49,6 +52,9 @@ pub(super) struct Ask {
     /// The proof of the guest for which the caller acts. It follows the other fields, under [`GUEST_VERSION`].
     #[serde(skip)]
     pub(super) guest: Option<Bytes>,
+    /// Follows the optional guest, under [`STATE_VERSION`].
+    #[serde(skip)]
+    pub(super) trace_state: Option<Arc<str>>,
 }
 
 impl Versioned for Ask {
@@ -60,6 +66,13 @@ struct ForGuest(Ask, Bytes);
 
 impl Versioned for ForGuest {
     const VERSION: u16 = GUEST_VERSION;
+}
+
+#[derive(Serialize, Deserialize)]
+struct WithState(Ask, Option<Bytes>, String);
+
+impl Versioned for WithState {
+    const VERSION: u16 = STATE_VERSION;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,7 +96,10 @@ impl Ask {
         };
         let mut greeting = BytesMut::with_capacity(ASK_BYTES + front);
         greeting.put_u16_le(0);
-        if let Some(guest) = &self.guest {
+        if let Some(state) = self.trace_state.as_deref() {
+            greeting.put_u16_le(STATE_VERSION);
+            codec::serialize_into(&(self, &self.guest, state), &mut greeting)?;
+        } else if let Some(guest) = &self.guest {
             greeting.put_u16_le(GUEST_VERSION);
             codec::serialize_into(&(self, guest), &mut greeting)?;
         } else {
@@ -108,7 +124,14 @@ impl Ask {
             return Err(AskError::Short);
         }
         let header = rest.split_to(len);
-        let ask = if header.starts_with(&GUEST_VERSION.to_le_bytes()) {
+        let ask = if header.starts_with(&STATE_VERSION.to_le_bytes()) {
+            let WithState(ask, guest, state) = WithState::from_versioned(&header, len)?;
+            Self {
+                guest,
+                trace_state: fitted_state(&state),
+                ..ask
+            }
+        } else if header.starts_with(&GUEST_VERSION.to_le_bytes()) {
             let ForGuest(ask, guest) = ForGuest::from_versioned(&header, len)?;
             Self {
                 guest: Some(guest),
@@ -291,19 +314,24 @@ mod tests {
             trace: Some(TraceContext::begin()),
             many: true,
             guest: None,
+            trace_state: None,
         }
     }
 
     #[test]
-    fn a_header_with_a_guest_is_decoded_whole_or_refused() {
-        let sent = Ask {
-            guest: Some(Bytes::from_static(b"proof")),
-            ..ask(0)
-        };
-        let (greeting, _) = sent.encode(&Bytes::new()).unwrap();
-        assert_eq!(Ask::decode(&greeting).unwrap().0, sent);
-        // This is how 0.6.0 reads a header.
-        assert!(Ask::from_versioned(&greeting[2..], greeting.len()).is_err());
+    fn a_header_with_a_guest_or_a_tracestate_is_decoded_whole_or_refused() {
+        let (guest, state) = (Some(Bytes::from_static(b"proof")), Some(Arc::from("a=1")));
+        for (guest, trace_state) in [(guest.clone(), None), (guest, state.clone()), (None, state)] {
+            let sent = Ask {
+                guest,
+                trace_state,
+                ..ask(0)
+            };
+            let (greeting, _) = sent.encode(&Bytes::new()).unwrap();
+            assert_eq!(Ask::decode(&greeting).unwrap().0, sent);
+            // This is how 0.6.0 reads a header.
+            assert!(Ask::from_versioned(&greeting[2..], greeting.len()).is_err());
+        }
     }
 
     #[test]

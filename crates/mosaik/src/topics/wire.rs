@@ -127,6 +127,8 @@ pub(crate) enum Request {
     Repair(Turn, Repair),
     /// Asks how many items these settings would remove.
     Preview(Settings),
+    /// Like `Lease`, with an id.
+    LeaseOnce(Turn, Claim, Applicant, u128),
 }
 
 /// The worker behind a claim.
@@ -177,6 +179,7 @@ impl Request {
     /// Returns the feature without which a server must not get this request.
     pub(crate) const fn feature(&self) -> Features {
         match self {
+            Self::LeaseOnce(..) | Self::Execute(_, Operation::SettleOnce(..)) => Features::SESSIONS,
             Self::Hello { .. }
             | Self::List
             | Self::Status
@@ -202,7 +205,11 @@ impl Request {
             | Self::Pending(..)
             | Self::Preview(_) => Class::Read,
             // A claim whose answer is lost only delays its items until their leases end.
-            Self::Read(_) | Self::Select { .. } | Self::Claim(..) | Self::Lease(..) => Class::Poll,
+            Self::Read(_)
+            | Self::Select { .. }
+            | Self::Claim(..)
+            | Self::Lease(..)
+            | Self::LeaseOnce(..) => Class::Poll,
             Self::Execute(..) | Self::Repair(..) => Class::Write,
         }
     }
@@ -229,7 +236,11 @@ impl Request {
             Self::Lease(turn, claim, worker) => {
                 worker.filter.is_none().then_some(Self::Claim(turn, claim))
             }
-            Self::Select { .. } | Self::Pending(..) | Self::Repair(..) | Self::Preview(_) => None,
+            Self::Select { .. }
+            | Self::Pending(..)
+            | Self::Repair(..)
+            | Self::Preview(_)
+            | Self::LeaseOnce(..) => None,
             request => Some(request),
         }
     }

@@ -17,6 +17,36 @@ pub enum Action {
     Reject(String),
 }
 
+impl Action {
+    /// Returns a name that is the same in every release.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Renew => "renew",
+            Self::Done => "done",
+            Self::Retry(..) => "retry",
+            Self::Release => "release",
+            Self::Reject(_) => "reject",
+        }
+    }
+}
+
+/// Makes a claim or a verdict safe to repeat, also from another node. Needs feature level 2.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseId(pub Digest);
+
+impl LeaseId {
+    /// Why a collection refuses a claim that repeats an id.
+    pub const ENDED: &str = "the first claim with this id has succeeded, and its lease has ended";
+
+    pub(crate) fn bytes(self) -> [u8; 16] {
+        *self.0.as_bytes().first_chunk().expect("32 bytes")
+    }
+
+    pub(crate) fn number(self) -> u128 {
+        u128::from_le_bytes(self.bytes())
+    }
+}
+
 /// Returns a number that changes when an object is restored, recovered, or dropped and created again.
 pub(crate) fn history_mark(stamp: Option<Stamp>) -> u64 {
     let parts = stamp.map(|it| (it.cluster, it.epoch.id, it.generation));

@@ -178,6 +178,7 @@ async fn a_nested_call_inherits_the_deadline_and_trace() {
     let _inner = inner.serve(|(), context| async move {
         let left = context.remaining().expect("there is an end").as_millis();
         let trace = context.trace().map(ToString::to_string);
+        assert_eq!(context.trace_state(), Some("vendor=1"));
         Ok((left as u64, trace.unwrap_or_default()))
     });
     let outer = nodes[1].functions().handler::<bool, (u64, String), ()>();
@@ -200,7 +201,7 @@ async fn a_nested_call_inherits_the_deadline_and_trace() {
     for (independent, expected) in [(false, 0..=10_000), (true, 15_000..=30_000)] {
         let call = caller
             .request(independent)
-            .trace(trace)
+            .trace_with_state(trace, "vendor=1")
             .timeout(Duration::from_secs(10));
         let (left, seen) = succeeds("an answer", call.send()).await;
         assert!(expected.contains(&left), "{left} ms");

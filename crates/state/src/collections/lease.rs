@@ -45,6 +45,16 @@ pub enum LeaseOperation<'a> {
     },
 }
 
+impl LeaseOperation<'_> {
+    /// Removes the holder and the lease, in which a repeat through another gateway may differ.
+    pub(super) const fn without_terms(mut self) -> Self {
+        if let Self::Acquire { holder, lease, .. } = &mut self {
+            (*holder, *lease) = (Raw(&[]), 0);
+        }
+        self
+    }
+}
+
 /// The state of a lock. While the lock is held, `held` is an item whose key is the id of
 /// the acquisition attempt and whose value is the holder's node id.
 #[derive(Clone, Debug, Default)]
@@ -123,6 +133,10 @@ impl State for Lease {
         };
         self.waiters.note(&UNNAMED, &operation, has_effect, cx);
         has_effect
+    }
+
+    fn without_expectation(operation: Self::Operation<'_>) -> Self::Operation<'_> {
+        operation.without_terms()
     }
 
     fn len(&self) -> usize {

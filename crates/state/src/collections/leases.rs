@@ -104,6 +104,10 @@ impl State for Leases {
         }
     }
 
+    fn without_expectation((name, operation): Self::Operation<'_>) -> Self::Operation<'_> {
+        (name, operation.without_terms())
+    }
+
     fn len(&self) -> usize {
         self.held.len()
     }

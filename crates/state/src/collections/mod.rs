@@ -119,7 +119,7 @@ pub trait State: Clone + Send + Sync + 'static {
         Need::Write
     }
 
-    /// Removes the expected value of an exchange, which its repeat may have read anew.
+    /// Removes what a write's repeat may have read anew, such as the value that an exchange expects.
     fn without_expectation(operation: Self::Operation<'_>) -> Self::Operation<'_> {
         operation
     }

@@ -245,8 +245,13 @@ impl<S: State> Content<S> {
 
     /// Returns whether a write with this tag will be skipped because of its id.
     pub fn knows_id(&self, tag: &Tag) -> bool {
-        let known = tag.id.zip(self.sessions.as_ref());
-        known.is_some_and(|(id, sessions)| sessions.ids.writes.contains_key(&id))
+        self.version_of_id(tag).is_some()
+    }
+
+    /// Returns the version at which a write with this tag's id has had an effect.
+    pub fn version_of_id(&self, tag: &Tag) -> Option<u64> {
+        let (_, version, _) = self.sessions.as_ref()?.ids.writes.get(&tag.id?)?;
+        Some(*version)
     }
 
     pub fn recall(&self, tag: &Tag) -> Recall {

@@ -102,6 +102,11 @@ pub enum Operation {
     /// Sets [`State::counts_exactly`](super::State::counts_exactly). Needs the second feature
     /// level.
     CountExactly,
+    /// Like `Lease`, for one item. A repeat of the id renews and returns the first lease, or has the
+    /// outcome `Settled` if that has ended. Needs the second feature level.
+    LeaseOnce(u128, Claim, String, Scan),
+    /// Like `Settle`. A settlement that repeats its id is not stale. Needs the second feature level.
+    SettleOnce(String, Vec<(Settlement, Option<u128>)>),
 }
 
 /// Asks for all of a batch to be stored, or none of it.
@@ -126,7 +131,9 @@ impl Operation {
             | Self::Skip(..)
             | Self::Resolve(_)
             | Self::Shelve(..)
-            | Self::CountExactly => false,
+            | Self::CountExactly
+            | Self::LeaseOnce(..)
+            | Self::SettleOnce(..) => false,
             _ => true,
         }
     }

@@ -423,6 +423,23 @@ impl Consumers {
         grants
     }
 
+    /// Starts a lease anew, and returns its grant, unless the lease has ended.
+    pub(super) fn regrant(
+        &mut self,
+        offset: u64,
+        token: u64,
+        lease_ms: u64,
+        now: u64,
+    ) -> Option<Grant> {
+        let renewal = Settlement {
+            offset,
+            token,
+            verdict: Verdict::Extend { lease_ms },
+        };
+        let holds = self.settle(renewal, now);
+        Some(self.window.get(offset).filter(|_| holds)?.grant(offset))
+    }
+
     /// Returns `false` if the settlement is stale.
     pub(super) fn settle(
         &mut self,

@@ -10,6 +10,7 @@ mod delays;
 mod filter;
 mod import;
 mod kept;
+mod lease_ids;
 mod letters;
 mod losses;
 mod names;
@@ -144,6 +145,9 @@ pub struct State {
     /// letters do.
     #[serde(skip)]
     letters: BTreeMap<String, Closed>,
+    /// The offsets and tokens of the latest claims and settlements that had an id.
+    #[serde(skip)]
+    lease_ids: Ids<(u64, u64)>,
 }
 
 impl State {
@@ -173,6 +177,7 @@ impl State {
             + 32 * closed
             + self.line.cancelled.memory_bytes()
             + 80 * self.ids.latest.len()
+            + 96 * self.lease_ids.latest.len()
             + size_of::<Segment>() * self.segments.len()
             + types) as u64
             + 6 * self.sessions.weight
@@ -326,6 +331,12 @@ impl State {
                 self.report_gap(&claim.group)?;
                 self.advance(&claim.group, &scan)?;
                 return self.claim(&claim, Some(&clip(&worker, MAX_WORKER_BYTES).into()));
+            }
+            Operation::LeaseOnce(id, claim, worker, scan) => {
+                return self.lease_once(id, claim, &worker, &scan);
+            }
+            Operation::SettleOnce(name, settlements) => {
+                return self.settle_once(&name, settlements);
             }
             Operation::Advance(name, scan) => {
                 self.pass_hole(&name)?;

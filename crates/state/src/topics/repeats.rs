@@ -94,35 +94,35 @@ impl Sessions {
     }
 }
 
-/// The offsets of the latest items that had an id.
+/// What has become of the latest ids. For items, that is their offset.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Ids {
-    pub(super) latest: VecDeque<(u128, u64)>,
-    #[serde(skip)]
-    index: BTreeMap<u128, u64>,
+pub(super) struct Ids<V = u64> {
+    pub(super) latest: VecDeque<(u128, V)>,
+    #[serde(skip, default = "BTreeMap::new")]
+    index: BTreeMap<u128, V>,
 }
 
-impl Ids {
+impl<V: Copy> Ids<V> {
     pub(super) fn reindex(&mut self) {
         self.index = self.latest.iter().copied().collect();
     }
 
-    pub(super) fn forget(&mut self, is_lost: impl Fn(u64) -> bool) {
-        self.latest.retain(|(_, offset)| !is_lost(*offset));
+    pub(super) fn forget(&mut self, is_lost: impl Fn(V) -> bool) {
+        self.latest.retain(|(_, value)| !is_lost(*value));
         self.reindex();
     }
 
-    pub(super) fn get(&self, id: u128) -> Option<u64> {
+    pub(super) fn get(&self, id: u128) -> Option<V> {
         self.index.get(&id).copied()
     }
 
-    pub(super) fn insert(&mut self, id: u128, offset: u64) {
+    pub(super) fn insert(&mut self, id: u128, value: V) {
         if self.latest.len() == MAX_IDS
             && let Some((oldest, _)) = self.latest.pop_front()
         {
             self.index.remove(&oldest);
         }
-        self.latest.push_back((id, offset));
-        self.index.insert(id, offset);
+        self.latest.push_back((id, value));
+        self.index.insert(id, value);
     }
 }

@@ -1,6 +1,6 @@
 //! The saved form of a topic's state: the fields that 0.6.0 knows, and then, once a later command
 //! has been applied, the [`Extension`] and the chunks of kept items. An empty chunk stands for
-//! [`State::counts_exactly`].
+//! [`State::counts_exactly`], and a second one precedes the ids of leases.
 
 use {
     super::{
@@ -49,6 +49,9 @@ impl State {
         if self.counts_exactly {
             head.extend(encode(&Vec::<Kept>::new()));
         }
+        if !self.lease_ids.latest.is_empty() {
+            head.extend(encode(&(Vec::<Kept>::new(), &self.lease_ids)));
+        }
         Frozen(head, self.kept.chunks().cloned().collect())
     }
 
@@ -76,6 +79,9 @@ impl State {
         while !rest.is_empty() {
             let items: Vec<Kept>;
             (items, rest) = postcard::take_from_bytes(rest)?;
+            if items.is_empty() && state.counts_exactly {
+                (state.lease_ids, rest) = postcard::take_from_bytes(rest)?;
+            }
             state.counts_exactly |= items.is_empty();
             for item in items {
                 state.shelves.occupy(&item);
@@ -83,6 +89,7 @@ impl State {
             }
         }
         state.ids.reindex();
+        state.lease_ids.reindex();
         let mut supplements = supplements.into_iter();
         for group in state.groups.values_mut() {
             group.complete(supplements.next().unwrap_or_default());

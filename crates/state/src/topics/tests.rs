@@ -128,6 +128,66 @@ impl Topic {
     }
 }
 
+// Guarantees: W1
+#[test]
+fn claims_and_settlements_with_an_id_take_effect_once_even_across_snapshots() {
+    for seed in 0..20 {
+        let (mut random, mut topic) = (Prng::new(seed), Topic::new(Settings::default()));
+        topic.run(Operation::Join(GROUP.into(), 0));
+        for _ in 0..40 {
+            topic.run(publish(None, b""));
+        }
+        topic.claim(0);
+        // The first outcome of each id's claim, with the end of its lease. It is 0 once settled.
+        let (mut leases, mut settled) = (BTreeMap::new(), BTreeSet::new());
+        for _ in 0..400 {
+            topic.now += random.below(20) as u64;
+            topic.run(Operation::Tick);
+            topic.twin = State::decode(&topic.twin.encode()).unwrap();
+            let (id, now) = (random.below(30) as u128, topic.now);
+            let claim = Claim {
+                group: GROUP.into(),
+                count: 5,
+                lease_ms: 500,
+                max_deliveries: 100,
+                until_drained: false,
+            };
+            let claim = Operation::LeaseOnce(id, claim, String::new(), Scan::default());
+            let Some((first, end)) = leases.get_mut(&id) else {
+                leases.insert(id, (topic.run(claim), now + 500));
+                continue;
+            };
+            let Outcome::Claimed { token, grants } = &*first else {
+                panic!("{first:?}");
+            };
+            let ([grant], holds) = (&grants[..], *end > now) else {
+                panic!("{grants:?}");
+            };
+            if random.below(2) == 0 {
+                let expected = holds.then(|| first.clone());
+                assert_eq!(
+                    topic.run(claim),
+                    expected.unwrap_or(Outcome::Settled(vec![0]))
+                );
+                *end = if holds { now + 500 } else { 0 };
+                continue;
+            }
+            let settlement = Settlement {
+                offset: grant.at.offset,
+                token: *token,
+                verdict: [Verdict::Ack, Verdict::Release][id as usize % 2].clone(),
+            };
+            settled.extend(holds.then_some(id));
+            *end = 0;
+            let stale = Vec::from_iter((!settled.contains(&id)).then_some(0));
+            let settle = Operation::SettleOnce(GROUP.into(), vec![(settlement, Some(100 + id))]);
+            assert_eq!(topic.run(settle), Outcome::Settled(stale), "seed {seed}");
+        }
+        assert!((1..leases.len()).contains(&settled.len()));
+        assert_eq!(topic.state.encode(), topic.twin.encode());
+    }
+}
+
 // Guarantees: L2, L3
 #[test]
 fn every_item_is_finished_once_or_counted_as_missed_and_keys_keep_their_order() {

@@ -107,13 +107,8 @@ fn item_headers(request: &Request) -> Result<Vec<(&str, String)>, Problem> {
         headers.push((name, value.to_owned()));
     }
     // Tracing libraries add these without the program's knowledge, so they must not make a publish fail.
-    for name in [TRACESTATE.name, BAGGAGE.name] {
-        let lines = request
-            .headers
-            .get_all(name)
-            .iter()
-            .filter_map(|it| it.to_str().ok());
-        let value = lines.collect::<Vec<_>>().join(",");
+    for param in [&TRACESTATE, &BAGGAGE] {
+        let (name, value) = (param.name, request.joined_header(param));
         let size = |(name, value): &(&str, String)| name.len() + value.len() + HEADER_OVERHEAD;
         let (header, taken) = ((name, value), headers.iter().map(size).sum::<usize>());
         if !header.1.is_empty() && taken + size(&header) <= MAX_HEADER_BYTES {

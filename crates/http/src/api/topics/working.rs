@@ -14,6 +14,7 @@ use {
     core::{pin::pin, time::Duration},
     mosaik::{
         dynamic::Value,
+        gateway::LeaseId,
         topics::{Error, Job, Start, Worker},
     },
     parking_lot::Mutex,
@@ -31,6 +32,7 @@ async fn next_job(
     context: &Context,
     worker: &mut Worker<Value>,
     end: Instant,
+    id: Option<LeaseId>,
     has_existed: &mut bool,
 ) -> Result<Option<Job<Value>>, Error> {
     let (has_group, is_known) = (worker.has_group(), *has_existed);
@@ -39,7 +41,7 @@ async fn next_job(
         has_group.await
     };
     let mut job = {
-        let mut claiming = pin!(worker.try_next());
+        let mut claiming = pin!(worker.try_next_with_id(id));
         tokio::select! {
             job = &mut claiming => job?,
             // The claim itself reports any failure.
@@ -51,7 +53,7 @@ async fn next_job(
     };
     *has_existed = true;
     while job.is_none() && Instant::now() < end && !context.shared.stopping.is_cancelled() {
-        job = worker.try_next().await?;
+        job = worker.try_next_with_id(id).await?;
     }
     Ok(job)
 }
@@ -60,6 +62,7 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
     let (context, params) = (&request.context, &request.params);
     let (name, group) = (&request.names[0], &request.names[1]);
     check_name("consumer group", group)?;
+    let id = leases::id(request, &[group])?;
     let (wait, length) = (
         params.millis(&WAIT).unwrap_or_default(),
         leases::length(request),
@@ -96,8 +99,12 @@ pub(crate) async fn claim(request: &Request) -> Result<Reply, Problem> {
         worker.with_lease(length).with_max_attempts(attempts as u32),
         Instant::now() + wait,
     );
-    let job = next_job(context, &mut worker, end, &mut has_existed).await;
-    let job = job.map_err(Problem::from).inspect_err(|problem| {
+    let job = next_job(context, &mut worker, end, id, &mut has_existed).await;
+    let failed = |error| match error {
+        Error::Stale if id.is_some() => leases::ended(),
+        other => Problem::from(other),
+    };
+    let job = job.map_err(failed).inspect_err(|problem| {
         if has_existed && problem.kind == Kind::NotFound {
             // Otherwise the request would be repeated with a new worker, which would undo the removal.
             context.forget_if_outdated(problem);

@@ -10,8 +10,9 @@ use {
         Error, Key, OrderedKey, Value,
         client::Remote,
         service::wire::{MAX_SKIPPED, Request, Take},
-        state::timers::millis,
+        state::{QueueOperation, timers::millis},
     },
+    crate::util::leases::LeaseId,
     bytes::Bytes,
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_primitives::Digest,
@@ -20,6 +21,10 @@ use {
 
 /// Receives the version at which no job was free, unless jobs can become free without a new one.
 type Idle = Option<oneshot::Sender<u64>>;
+
+fn ended() -> Error<()> {
+    Error::Invalid((), LeaseId::ENDED.to_owned())
+}
 
 impl Remote {
     pub(in crate::collections) async fn claim<P: OrderedKey, K: Key, V: Value>(
@@ -33,6 +38,13 @@ impl Remote {
             policy,
             token: self.token,
         };
+        // A search would release the job of a cancelled call, although a repeat may have it.
+        if self.lease_id.is_some() {
+            self.connected().await?;
+            return Ok(Box::pin(self.take(terms, idle))
+                .await?
+                .map(|(claim, _)| claim));
+        }
         Search::run(
             (&self.reader.cancelled, self.tasks()),
             terms,
@@ -60,10 +72,15 @@ impl Remote {
                 policy: terms.policy.0,
                 skipped: self.skipped().lock().clone(),
                 worker: self.worker(),
+                id: self.lease_id.map(LeaseId::bytes),
+                tag: None,
             };
-            let asked = Instant::now();
-            let answer = self.call(Request::Take(take)).await?;
+            let mut asked = Instant::now();
+            let answer = self.call(Request::Take(Box::new(take))).await?;
             let Some((item, token)) = answer.item()?.zip(answer.token) else {
+                if answer.applied {
+                    return Err(ended());
+                }
                 let notice = &self.reader.recovery;
                 notice.note(answer.is_waiting_out, self.id(), terms.lease);
                 if let Some(idle) = idle.filter(|_| !answer.is_waiting_out) {
@@ -73,15 +90,30 @@ impl Remote {
                 return Ok(None);
             };
             let grant = Grant {
-                queue: Source::Remote(self.clone(), self.history()),
+                queue: Source::Remote(self.with_lease_id(None), self.history()),
                 command: answer.version,
                 key: Bytes::copy_from_slice(item.key()),
                 token,
                 attempt: answer.attempts,
                 error: None,
             };
+            // A repeat has a lease of unknown age.
+            if answer.applied || self.lease_id.is_some() && asked.elapsed() > terms.lease / 2 {
+                asked = Instant::now();
+                let renewal = QueueOperation::Renew {
+                    claim: grant.command,
+                    lease: millis(terms.lease),
+                };
+                if !grant.submit(renewal, None).await?.applied() {
+                    return Err(ended());
+                }
+            }
             let why = match self.job(&item) {
-                Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
+                Ok(entry) => {
+                    let mut claim = Claim::new(grant, entry, asked);
+                    claim.on_drop.take_if(|_| self.lease_id.is_some());
+                    return Ok(Some((claim, item)));
+                }
                 Err(why) => why,
             };
             grant.end_in_background(Ending::Released);

@@ -8,7 +8,10 @@ use {
             locks::target::LockTarget,
             types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
         },
-        util::{PeerId, leases::Action},
+        util::{
+            PeerId,
+            leases::{Action, LeaseId},
+        },
     },
     bytes::Bytes,
     core::time::Duration,
@@ -26,7 +29,8 @@ fn attempt(remote: &Remote, name: Option<&[u8]>, lease: Duration) -> Result<Atte
         LockTarget::Remote(remote.clone(), name.map(Bytes::copy_from_slice)),
         remote.local(),
         lease,
-    ))
+    )
+    .with_id(remote.lease_id))
 }
 
 /// A [`Lock`] without a replica. The client renews its own leases, so they end when it dies.
@@ -54,6 +58,15 @@ impl LockClient {
         self
     }
 
+    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not release
+    /// the lock, because a repeat may hold it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {
+        self.remote.lease_id = id;
+        self
+    }
+
     /// Waits for its turn, and then acquires the lock. See [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Guard, Error<()>> {
         attempt(&self.remote, None, self.lease)?.wait().await
@@ -68,8 +81,9 @@ impl LockClient {
     /// still held.
     #[doc(hidden)]
     pub async fn settle(&self, lease: &LockLease, action: &Action) -> Result<bool, Error<()>> {
+        let target = LockTarget::Remote(self.remote.clone(), None);
         lease
-            .settle(action, LockTarget::Remote(self.remote.clone(), None))
+            .settle(action, target.with_id(self.remote.lease_id))
             .await
     }
 
@@ -108,6 +122,15 @@ impl LocksClient {
         self
     }
 
+    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not release
+    /// the lock, because a repeat may hold it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {
+        self.remote.lease_id = id;
+        self
+    }
+
     /// Waits for its turn, and then acquires the lock. See [`Lock::acquire`].
     pub async fn acquire(&self, name: impl AsRef<[u8]>) -> Result<Guard, Error<()>> {
         attempt(&self.remote, Some(name.as_ref()), self.lease)?
@@ -131,6 +154,8 @@ impl LocksClient {
         action: &Action,
     ) -> Result<bool, Error<()>> {
         let target = LockTarget::Remote(self.remote.clone(), Some(Bytes::copy_from_slice(name)));
-        lease.settle(action, target).await
+        lease
+            .settle(action, target.with_id(self.remote.lease_id))
+            .await
     }
 }

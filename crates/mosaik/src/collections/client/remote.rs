@@ -24,7 +24,7 @@ use {
         network::Network,
         tickets::Policy,
         transport::tasks::Tasks,
-        util::{GroupId, PeerId},
+        util::{GroupId, PeerId, leases::LeaseId},
     },
     bytes::Bytes,
     core::{ops::Deref, time::Duration},
@@ -45,6 +45,8 @@ pub(in crate::collections) struct Remote {
     pub(in crate::collections) access: ContentAccess<Excerpt>,
     pub(super) batcher: Arc<Batcher>,
     pub(in crate::collections) write_id: Option<WriteId>,
+    /// The id of a claim or a verdict, to which `write_id` does not apply.
+    pub(in crate::collections) lease_id: Option<LeaseId>,
 }
 
 impl Deref for Remote {
@@ -140,6 +142,7 @@ impl Remote {
             access,
             batcher: Arc::new(Batcher::new(connection, Arc::new(handshakes))),
             write_id: None,
+            lease_id: None,
         }
     }
 
@@ -148,6 +151,7 @@ impl Remote {
             access,
             batcher: Arc::clone(&self.batcher),
             write_id: self.write_id,
+            lease_id: self.lease_id,
         }
     }
 
@@ -165,6 +169,13 @@ impl Remote {
         }
     }
 
+    pub(in crate::collections) fn with_lease_id(&self, lease_id: Option<LeaseId>) -> Self {
+        Self {
+            lease_id,
+            ..self.clone()
+        }
+    }
+
     pub(super) const fn has_write_id(&self) -> bool {
         self.write_id.is_some()
     }
@@ -174,6 +185,7 @@ impl Remote {
             access: self.access.clone(),
             batcher: Arc::new(self.batcher.with_timeout(timeout)),
             write_id: self.write_id,
+            lease_id: self.lease_id,
         }
     }
 
@@ -305,8 +317,11 @@ impl Remote {
             Ok(encoded) => Ok(self.batcher.send(Write {
                 author: self.author(),
                 operation: encoded.into(),
-                // The write id does not apply to a job's verdicts and renewals.
-                id: self.write_id.filter(|_| claim.is_none()),
+                id: if claim.is_some() {
+                    self.lease_id.map(LeaseId::bytes)
+                } else {
+                    self.write_id
+                },
                 tag: None,
                 claimed_in: claim.as_ref().and_then(|(.., history)| *history),
                 claim: claim.map(|(number, key, _)| (number, key)),

@@ -91,7 +91,7 @@ impl Route for CollectionRoute<'_> {
     async fn connect(&mut self, _: Duration) -> Result<(PeerId, Repeat), Refusal> {
         let connection = self.connection;
         let server = connection.chosen(self.deadline).await?;
-        let Request::Write(writes) = self.request else {
+        if !matches!(self.request, Request::Write(_)) && !self.request.has_id() {
             return Ok((
                 server,
                 if self.request.is_write() {
@@ -100,7 +100,7 @@ impl Route for CollectionRoute<'_> {
                     Repeat::Freely
                 },
             ));
-        };
+        }
         let version = *connection.session_version.lock();
         self.version = version.filter(|_| {
             connection
@@ -111,9 +111,7 @@ impl Route for CollectionRoute<'_> {
         });
         match self.version {
             Some(_) => Ok((server, Repeat::Idempotently)),
-            None if writes.iter().any(|write| write.id.is_some()) => {
-                Err(Fault::Invalid(NO_SESSIONS.to_owned()).into())
-            }
+            None if self.request.has_id() => Err(Fault::Invalid(NO_SESSIONS.to_owned()).into()),
             None => Ok((server, Repeat::Never)),
         }
     }

@@ -27,7 +27,7 @@ use {
         },
         dynamic::{Shape, Value},
         network::Network,
-        util::leases::Action,
+        util::leases::{Action, LeaseId},
     },
     bytes::Bytes,
     core::time::Duration,
@@ -527,6 +527,17 @@ impl DynamicQueueClient {
         self.remote
             .write(QueueOperation::Requeue(Raw(&self.stored_key(key).await?)))
             .await
+    }
+
+    /// Returns a handle for one claim or one call of [`settle`](Self::settle). Dropping such a claim
+    /// does not end it, because a repeat may have it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lease_id(&self, id: Option<LeaseId>) -> Self {
+        Self {
+            remote: self.remote.with_lease_id(id),
+            ..self.clone()
+        }
     }
 
     /// Renews or ends a claim that any client has [detached](DynamicClaim::detach). Returns whether it still held.

@@ -15,7 +15,7 @@ use {
             when::Pending,
         },
         transport::tasks::Tasks,
-        util::GroupId,
+        util::{GroupId, leases::LeaseId},
     },
     bytes::Bytes,
     core::time::Duration,
@@ -63,6 +63,16 @@ impl LockTarget {
             Self::Single(shared, _) => shared.id(),
             Self::Named(shared, _) => shared.id(),
             Self::Remote(remote, _) => remote.id(),
+        }
+    }
+
+    /// Returns a target for one command, which takes effect at most once if there is an id.
+    pub(in crate::collections) fn with_id(self, id: Option<LeaseId>) -> Self {
+        match (self, id) {
+            (Self::Remote(remote, name), Some(id)) => {
+                Self::Remote(remote.with_write_id(&id.bytes()), name)
+            }
+            (target, _) => target,
         }
     }
 

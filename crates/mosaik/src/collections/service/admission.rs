@@ -176,11 +176,16 @@ impl request::Request for Incoming<'_> {
             .keeper
             .as_ref()
             .is_some_and(|keeper| replica.offers_sessions(keeper.level()));
+        let is_tagged = match &request {
+            Request::Write(writes) => writes.iter().any(|write| write.tag.is_some()),
+            Request::Take(take) => take.tag.is_some(),
+            Request::Hello | Request::Read(_) | Request::Wait(_) => false,
+        };
+        if is_tagged && !has_sessions {
+            return Err(Refusal::offline("the collection has no sessions now"));
+        }
         if let Request::Write(writes) = &mut request {
             for write in writes {
-                if write.tag.is_some() && !has_sessions {
-                    return Err(Refusal::offline("the collection has no sessions now"));
-                }
                 // Invalidate a claim from before a restore or drop, because its number may now be
                 // another worker's. No claim has the number 0.
                 if stamp

@@ -19,7 +19,7 @@ use {
                 Remark, Schema,
                 merge::Rules,
                 planted::planted,
-                sessions::MAX_SUM_BYTES,
+                sessions::{MAX_SUM_BYTES, Tag},
                 snapshot::{EXTENDED_REVISION, UPGRADED_REVISION},
             },
         },
@@ -254,8 +254,7 @@ impl<S: Served> Replicated<S> {
                 let writer = remarked.as_ref().unwrap_or(writer);
                 match &outdated {
                     Some((needed, fault)) if revision(write) >= *needed => Err(fault.clone()),
-                    _ => Ok(self
-                        .has_claim_of(write)
+                    _ => Ok((self.has_claim_of(write) || self.is_repeat(write))
                         .then(|| writer.submit_tagged((), Ok(operation), write.tag.as_ref()))),
                 }
             }));
@@ -339,15 +338,53 @@ impl<S: Served> Replicated<S> {
         })
     }
 
+    fn is_repeat(&self, write: &Write) -> bool {
+        write
+            .tag
+            .is_some_and(|tag| self.store.read().knows_id(&tag))
+    }
+
+    /// Returns the job of the claim with this number, if the claim holds.
+    fn granted(&self, claim: u64) -> Option<Answer> {
+        let content = self.store.read();
+        let (item, timers) = content
+            .state
+            .claimed_job(claim)
+            .zip(content.state.timers())?;
+        Some(Answer {
+            version: claim,
+            item: Some(pack(item)),
+            attempts: content.state.attempts_at(item.key()),
+            token: Some(Token {
+                lock: content.succession.token_id(self.id()).derive(item.key()),
+                number: timers.token(claim),
+            }),
+            ..Answer::default()
+        })
+    }
+
+    /// Answers a claim whose id has had an effect. `own` is the version of this request's command.
+    fn granted_to_id(&self, take: &Take, own: Option<u64>) -> Option<Answer> {
+        let claim = self.store.read().version_of_id(take.tag.as_ref()?)?;
+        let granted = self.granted(claim);
+        Some(Answer {
+            applied: granted.is_none() || own != Some(claim),
+            ..granted.unwrap_or_default()
+        })
+    }
+
     async fn take_for(&self, take: &Take) -> Result<Answer, Fault> {
         let skipped: BTreeSet<_> = take.skipped.iter().collect();
         let mut answer = Answer {
             is_waiting_out: self.is_waiting_out(Duration::from_millis(take.lease)),
             ..Answer::default()
         };
-        for count in CANDIDATES {
+        for (count, position) in CANDIDATES.into_iter().zip(0..) {
             if self.is_fenced_out() {
                 return Err(Fault::Fenced);
+            }
+            if let Some(repeat) = self.granted_to_id(take, None) {
+                return Ok(repeat);
             }
             let candidates = {
                 let content = self.store.read();
@@ -372,26 +409,18 @@ impl<S: Served> Replicated<S> {
             }
             self.check_revision(UPGRADED_REVISION).await?;
             let worker = Remark::Worker(clip(&take.worker, MAX_WORKER_BYTES));
+            let operation = S::claim(&candidates, take).ok_or_else(malformed)?;
+            let tag = take.tag.map(|tag| Tag { position, ..tag });
             let claimed = self
                 .remarking(worker)
-                .submit((), Ok(S::claim(&candidates, take).ok_or_else(malformed)?));
-            let (claim, content) = (claimed.await?.as_u64(), self.store.read());
-            if let Some((item, timers)) =
-                content.state.claimed_job(claim).zip(content.state.timers())
-            {
-                let lock = content.succession.token_id(self.id()).derive(item.key());
-                return Ok(Answer {
-                    version: claim,
-                    item: Some(pack(item)),
-                    attempts: content.state.attempts_at(item.key()),
-                    token: Some(Token {
-                        lock,
-                        number: timers.token(claim),
-                    }),
-                    ..answer
-                });
+                .submit_tagged((), Ok(operation), tag.as_ref());
+            let claim = claimed.await?.as_u64();
+            let granted = self.granted_to_id(take, Some(claim));
+            if let Some(granted) = granted.or_else(|| self.granted(claim)) {
+                return Ok(granted);
             }
         }
-        Ok(answer)
+        // Another request with the id may have taken the last job meanwhile.
+        Ok(self.granted_to_id(take, None).unwrap_or(answer))
     }
 }

@@ -27,24 +27,43 @@ use {
 /// older replica would begin them again.
 const PAUSE: Duration = Duration::from_mins(1);
 
-/// Tags the writes of a call that has a sequence number.
+/// Tags the writes, or the claim, of a call that has a sequence number.
 pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Sequence>) -> Request {
-    if let (Request::Write(writes), Some(Sequence { turn, is_repeat })) = (&mut request, sequence) {
-        // Mix the client's id into the session's. Replicas can read the tags, and could otherwise
-        // write in another client's session.
-        let key = Digest::from_bytes(*client.as_bytes()).derive(turn.session.to_le_bytes());
-        let session = *key.as_bytes().first_chunk().expect("a digest has 32 bytes");
-        for (write, position) in writes.iter_mut().zip(0..) {
-            write.tag = Some(Tag {
-                session,
-                number: turn.number,
-                after: turn.after,
-                is_repeat,
-                position,
-                id: write.id,
-                wants_sum: write.wants_item,
+    let Some(Sequence { turn, is_repeat }) = sequence else {
+        return request;
+    };
+    // Mix the client's id into the session's. Replicas can read the tags, and could otherwise
+    // write in another client's session.
+    let key = Digest::from_bytes(*client.as_bytes()).derive(turn.session.to_le_bytes());
+    let first = Tag {
+        session: *key.as_bytes().first_chunk().expect("a digest has 32 bytes"),
+        number: turn.number,
+        after: turn.after,
+        is_repeat,
+        position: 0,
+        id: None,
+        wants_sum: false,
+    };
+    match &mut request {
+        Request::Write(writes) => {
+            for (write, position) in writes.iter_mut().zip(0..) {
+                write.tag = Some(Tag {
+                    position,
+                    id: write.id,
+                    wants_sum: write.wants_item,
+                    ..first
+                });
+            }
+        }
+        // The id recognises a repeat, so an evicted session need not hold the claim back.
+        Request::Take(take) => {
+            take.tag = take.id.map(|id| Tag {
+                id: Some(id),
+                after: u64::MAX,
+                ..first
             });
         }
+        Request::Hello | Request::Read(_) | Request::Wait(_) => {}
     }
     request
 }

@@ -118,7 +118,7 @@ pub(crate) enum Request {
     Hello,
     Read(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Read>),
     Write(#[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")] Vec<Write>),
-    Take(Take),
+    Take(Box<Take>),
     /// Long poll: returns when the version differs from this one, or after 2 s.
     Wait(u64),
 }
@@ -140,6 +140,15 @@ impl Request {
             Self::Read(_) => Class::Read,
             Self::Wait(_) => Class::Poll,
             Self::Write(_) | Self::Take(_) => Class::Write,
+        }
+    }
+
+    /// Returns whether the request makes no sense without a session.
+    pub(crate) fn has_id(&self) -> bool {
+        match self {
+            Self::Write(writes) => writes.iter().any(|write| write.id.is_some()),
+            Self::Take(take) => take.id.is_some(),
+            Self::Hello | Self::Read(_) | Self::Wait(_) => false,
         }
     }
 
@@ -202,6 +211,11 @@ pub(crate) struct Take {
     pub(crate) skipped: Vec<Digest>,
     #[serde(default)]
     pub(crate) worker: String,
+    /// Like a [`Write`]'s. For a repeat, the answer is `applied`, and has the job if the first claim still holds.
+    #[serde(default)]
+    pub(crate) id: Option<WriteId>,
+    #[serde(skip)]
+    pub(crate) tag: Option<Tag>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -22,7 +22,10 @@ use {
         },
         groups::GroupStatus,
         network::Network,
-        util::{GroupId, PeerId, impl_debug, leases::Action},
+        util::{
+            GroupId, PeerId, impl_debug,
+            leases::{Action, LeaseId},
+        },
     },
     core::{future::Future, time::Duration},
     mosaik_primitives::Digest,
@@ -198,6 +201,9 @@ impl Lock {
 pub(in crate::collections) struct Attempt {
     target: LockTarget,
     name: Digest,
+    /// If set, the attempt waits under its name, but holds the lock under this id, as do its
+    /// repeats. Dropping the attempt then only ends the wait.
+    id: Option<LeaseId>,
     holder: PeerId,
     lease: Duration,
     /// Whether this attempt may hold the lock or a place among its waiters, now or later.
@@ -215,11 +221,22 @@ impl Attempt {
         Self {
             target,
             name: Digest::random(),
+            id: None,
             holder,
             lease,
             is_pending: false,
             recovery: RecoveryNotice::default(),
         }
+    }
+
+    pub(in crate::collections) const fn with_id(mut self, id: Option<LeaseId>) -> Self {
+        self.id = id;
+        self
+    }
+
+    /// Returns the name under which the attempt holds the lock.
+    fn holding_name(&self) -> Digest {
+        self.id.map_or(self.name, |id| id.0)
     }
 
     /// Waits until the lock is acquired.
@@ -238,7 +255,11 @@ impl Attempt {
     async fn step(&mut self, waiter: &mut Waiter) -> Result<Option<Held>, Error<()>> {
         let sight = self.look().await?;
         // An earlier request whose outcome was unknown may have won the lock.
-        let step = match sight.token {
+        let token = match self.id {
+            Some(id) => self.target.look(&id.bytes(), self.lease).await?.token,
+            None => sight.token,
+        };
+        let step = match token {
             Some(_) => Step::Acquire,
             None => waiter.next(sight.view, Instant::now()),
         };
@@ -280,7 +301,7 @@ impl Attempt {
 
     pub(in crate::collections) async fn once(mut self) -> Result<Option<Guard>, Error<()>> {
         let held = self.acquire().await?;
-        self.is_pending = held.is_some();
+        self.is_pending &= held.is_some();
         Ok(held.map(|held| Guard::new(self, held)))
     }
 
@@ -319,7 +340,34 @@ impl Attempt {
         Ok(held)
     }
 
+    async fn request_with_id(&self, id: LeaseId) -> Result<Option<Held>, Error<()>> {
+        let (attempt, lease) = (Raw(&id.bytes()), timers::millis(self.lease));
+        let acquired = self
+            .target
+            .clone()
+            .with_id(self.id)
+            .submit(LeaseOperation::Acquire {
+                attempt,
+                holder: Raw(self.holder.as_bytes()),
+                lease,
+            });
+        if !acquired.await?.applied() {
+            return Ok(None);
+        }
+        // That may have been a repeat, whose lease is of unknown age.
+        let asked = Instant::now();
+        self.target
+            .submit(LeaseOperation::Renew(attempt, lease))
+            .await?;
+        let token = self.target.look(attempt.0, self.lease).await?.token;
+        let token = token.ok_or_else(|| Error::Invalid((), LeaseId::ENDED.to_owned()))?;
+        Ok(Some((token, self.until(asked))))
+    }
+
     async fn request(&mut self) -> Result<Option<Held>, Error<()>> {
+        if let Some(id) = self.id {
+            return Box::pin(self.request_with_id(id)).await;
+        }
         let asked = Instant::now();
         self.is_pending = true;
         let acquired = self.target.submit(LeaseOperation::Acquire {
@@ -432,8 +480,12 @@ pub struct Guard {
 impl Guard {
     fn new(attempt: Attempt, (token, until): Held) -> Self {
         let (keeps, held) = watch::channel(until);
-        let keeping =
-            Attempt::keep_renewing(attempt.target.clone(), attempt.name, attempt.lease, keeps);
+        let keeping = Attempt::keep_renewing(
+            attempt.target.clone(),
+            attempt.holding_name(),
+            attempt.lease,
+            keeps,
+        );
         let keeping = attempt.target.tasks().spawn_owned(keeping);
         Self {
             attempt,
@@ -464,9 +516,9 @@ impl Guard {
     /// Stops renewing, and turns the lease into data. Also returns for how long the lease is sure to be valid.
     #[doc(hidden)]
     pub fn detach(mut self) -> (LockLease, Duration) {
-        self.attempt.is_pending = false;
+        self.attempt.is_pending &= self.attempt.id.is_some();
         let lease = LockLease {
-            attempt: self.attempt.name,
+            attempt: self.attempt.holding_name(),
             token: self.token,
             lease_ms: timers::millis(self.attempt.lease),
         };

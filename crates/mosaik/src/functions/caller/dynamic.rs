@@ -79,6 +79,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             deadline: Instant::now() + timeout.min(MAX_TIMEOUT),
             key: None,
             trace: None,
+            trace_state: None,
             preference: config.preference.clone(),
             many: false,
             asks_shapes: true,

@@ -57,6 +57,7 @@ pub(super) struct EncodedCall {
     pub(super) deadline: Instant,
     pub(super) key: Option<Digest>,
     pub(super) trace: Option<TraceContext>,
+    pub(super) trace_state: Option<Arc<str>>,
     pub(super) preference: Preference,
     /// Whether the call is streaming.
     pub(super) many: bool,

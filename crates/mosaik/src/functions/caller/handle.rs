@@ -12,7 +12,7 @@ use {
         functions::{
             context::Inherited,
             status::{CandidatesMap, When},
-            trace::TraceContext,
+            trace::{TraceContext, fitted_state},
             types,
         },
         primitives::{Datum, UniqueId},
@@ -225,6 +225,13 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         self
     }
 
+    /// Like [`trace`](Self::trace), with the W3C `tracestate`. The members beyond 512 bytes are left
+    /// out. A handler of mosaik 0.7.0 gets only the trace context.
+    pub fn trace_with_state(mut self, trace: TraceContext, state: &str) -> Self {
+        self.inherited.trace_state = fitted_state(state).map(|state| (trace.trace_id(), state));
+        self.trace(trace)
+    }
+
     /// Stops this call from inheriting the deadline of the call being handled.
     pub const fn independent(mut self) -> Self {
         self.inherited.deadline = None;
@@ -256,11 +263,16 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         let config = &self.caller.pool.settings.config;
         let latest = Instant::now() + self.timeout.min(MAX_TIMEOUT);
         let inherited = self.inherited;
+        let trace_id = inherited.trace.map(|trace| trace.trace_id());
+        let trace_state = inherited
+            .trace_state
+            .filter(|(id, _)| Some(*id) == trace_id);
         Ok(EncodedCall {
             request,
             deadline: inherited.deadline.map_or(latest, |end| end.min(latest)),
             key: self.key,
             trace: inherited.trace.map(TraceContext::next),
+            trace_state: trace_state.map(|(_, state)| state),
             preference: self.preference.unwrap_or_else(|| config.preference.clone()),
             many,
             asks_shapes: false,

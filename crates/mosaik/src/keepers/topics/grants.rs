@@ -19,7 +19,9 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
         // Readers may list every group's items, and workers those of their own.
         Request::Pending(group, _) => (Need::Seek, Some(group)),
         Request::Repair(..) => (Need::Manage, None),
-        Request::Claim(_, claim) | Request::Lease(_, claim, _) => (Need::Work, Some(&claim.group)),
+        Request::Claim(_, claim)
+        | Request::Lease(_, claim, _)
+        | Request::LeaseOnce(_, claim, ..) => (Need::Work, Some(&claim.group)),
         Request::Execute(_, operation) => match operation {
             Operation::Publish(_)
             | Operation::Append(..)
@@ -27,7 +29,8 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
             | Operation::Declare(..) => (Need::Write, None),
             Operation::Join(group, _)
             | Operation::Select(group, ..)
-            | Operation::Settle(group, _) => (Need::Work, Some(group)),
+            | Operation::Settle(group, _)
+            | Operation::SettleOnce(group, _) => (Need::Work, Some(group)),
             Operation::Configure(_)
             | Operation::Delete
             | Operation::Reset(..)
@@ -36,6 +39,7 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
             Operation::Create { .. }
             | Operation::Claim(..)
             | Operation::Lease(..)
+            | Operation::LeaseOnce(..)
             | Operation::Advance(..)
             | Operation::Hasten(..)
             | Operation::Skip(..)

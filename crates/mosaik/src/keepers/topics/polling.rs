@@ -35,15 +35,13 @@ impl Replica {
         Ok(Answer::Records { at, records })
     }
 
-    fn step(&self, turn: &Turn, claim: &Claim) -> Step {
+    fn step(&self, turn: &Turn, claim: &Claim, id: Option<u128>) -> Step {
         let state = self.store.state.read();
+        let is_repeat =
+            state.sessions.recall(turn).is_some() || id.is_some_and(|id| state.knows_lease_id(id));
         // The state machine answers a repeated claim, and one for a group that this keeper does not
         // know.
-        match state
-            .groups
-            .get(&claim.group)
-            .filter(|_| state.sessions.recall(turn).is_none())
-        {
+        match state.groups.get(&claim.group).filter(|_| !is_repeat) {
             Some(group)
                 if group.wants_scan(claim.count, state.reach()) && self.may_look_ahead(group) =>
             {
@@ -95,12 +93,13 @@ impl Replica {
         turn: Turn,
         claim: Claim,
         worker: String,
+        id: Option<u128>,
         may_wait: bool,
     ) -> Result<Answer, Refusal> {
         let (mut changed, deadline) = (self.store.subscribe(), Instant::now() + POLL);
         let (mut waking, mut is_confirmed) = (None, false);
         let with_scan = loop {
-            let step = self.step(&turn, &claim);
+            let step = self.step(&turn, &claim, id);
             if let Step::Claim { with_scan } = step {
                 break with_scan;
             }
@@ -127,7 +126,9 @@ impl Replica {
         } else {
             Scan::default()
         };
-        let operation = if self.is_upgraded() {
+        let operation = if let Some(id) = id {
+            Operation::LeaseOnce(id, claim, worker, scan)
+        } else if self.is_upgraded() {
             Operation::Lease(claim, worker, scan)
         } else {
             Operation::Claim(claim, scan.listing())

@@ -16,7 +16,7 @@ use {
     },
     bytes::Bytes,
     futures::future::try_join_all,
-    mosaik_state::cluster::grants::Need,
+    mosaik_state::cluster::{Level, grants::Need},
     std::collections::BTreeMap,
 };
 
@@ -29,6 +29,7 @@ fn is_well_formed(operation: &Operation) -> bool {
         }
         Operation::Cancel(ids) => ids.len() <= MAX_BATCH,
         Operation::Settle(_, settlements) => settlements.len() <= MAX_BATCH,
+        Operation::SettleOnce(_, settlements) => settlements.len() <= MAX_BATCH,
         Operation::Declare(..)
         | Operation::Join(..)
         | Operation::Select(..)
@@ -41,9 +42,18 @@ fn is_well_formed(operation: &Operation) -> bool {
 }
 
 impl TopicServer {
+    fn check_lease_ids(&self) -> Result<(), Error> {
+        if self.node.keeper.level() >= Level::SECOND {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            "a claim or verdict with an id needs servers at feature level 2 (`mosaik cluster upgrade`)",
+        ))
+    }
+
     async fn lease(
         replica: &Replica,
-        (turn, claim, worker): (Turn, Claim, Applicant),
+        (turn, claim, worker, id): (Turn, Claim, Applicant, Option<u128>),
         client: &PeerInfo,
         is_alone: bool,
     ) -> Result<Answer, Refusal> {
@@ -54,7 +64,7 @@ impl TopicServer {
             return Ok(Answer::Done(refusal, Bytes::new()));
         }
         let label = worker_label(&worker.name, client.id());
-        replica.claim(turn, claim, label, is_alone).await
+        replica.claim(turn, claim, label, id, is_alone).await
     }
 
     /// Executes an admitted request. A claim waits for items only if the call `is_alone`, so that
@@ -88,11 +98,16 @@ impl TopicServer {
                 Box::pin(replica.select(at, end, &filter)).await?
             }
             Request::Claim(turn, claim) => {
-                let request = (turn, claim, Applicant::default());
+                let request = (turn, claim, Applicant::default(), None);
                 Box::pin(Self::lease(replica, request, client, is_alone)).await?
             }
             Request::Lease(turn, claim, worker) => {
-                Self::lease(replica, (turn, claim, worker), client, is_alone).await?
+                Self::lease(replica, (turn, claim, worker, None), client, is_alone).await?
+            }
+            Request::LeaseOnce(turn, claim, worker, id) => {
+                self.check_lease_ids()?;
+                let request = (turn, claim, worker, Some(id));
+                Box::pin(Self::lease(replica, request, client, is_alone)).await?
             }
             Request::Pending(group, cursor) => {
                 check_name(&group)?;
@@ -154,6 +169,9 @@ impl TopicServer {
         }
         replica.check_session(&turn, client.id())?;
         replica.check_memory(&operation)?;
+        if matches!(operation, Operation::SettleOnce(..)) {
+            self.check_lease_ids()?;
+        }
         if let Operation::Configure(settings) = &operation {
             self.check_settings(settings)?;
             if settings.rules.is_some() && root(&replica.store.name) != replica.store.name {

@@ -12,7 +12,10 @@ use {
             state::{MAX_REASON_BYTES, Verdict},
             wire::Request,
         },
-        util::{inspection::millis, leases::Action},
+        util::{
+            inspection::millis,
+            leases::{Action, LeaseId},
+        },
     },
     core::time::Duration,
     mosaik_state::work::clip,
@@ -28,12 +31,21 @@ pub struct TopicLease {
     token: u64,
     lease_ms: u64,
     backoff_ms: u64,
+    #[serde(skip)]
+    id: Option<LeaseId>,
 }
 
 impl TopicLease {
     /// Returns how long a renewal lasts.
     pub const fn length(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
+    }
+
+    /// Gives the next verdict an id.
+    #[must_use]
+    pub const fn with_id(mut self, id: Option<LeaseId>) -> Self {
+        self.id = id;
+        self
     }
 
     pub(super) fn of<T>(job: Job<T>, connection: &Connection) -> Result<(Item<T>, Self), Error> {
@@ -52,6 +64,7 @@ impl TopicLease {
             token: lease.token,
             lease_ms: millis(lease.length),
             backoff_ms,
+            id: None,
         };
         Ok((item, detached))
     }
@@ -98,7 +111,9 @@ impl TopicLease {
             fallback: None,
             error,
         };
-        lease.send(Some(verdict)).await
+        lease
+            .send_with_id(Some(verdict), self.id.map(LeaseId::number))
+            .await
     }
 }
 

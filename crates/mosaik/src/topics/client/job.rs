@@ -18,32 +18,50 @@ use {
     tokio::{sync::mpsc, time::Instant},
 };
 
-/// The queue of settlements, each with its lease's `resets`. `None` only waits for the earlier
-/// entries.
-pub(super) type Verdicts = mpsc::Sender<Queued<Option<(u64, Settlement)>, ()>>;
+/// The queue of settlements. `None` only waits for the earlier entries.
+pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settling>, ()>>;
+
+pub(super) struct Settling {
+    settlement: Settlement,
+    /// See [`Lease::resets`].
+    resets: u64,
+    id: Option<u128>,
+}
+
+/// Uses the released operation unless a settlement has an id.
+fn operation<'a>(group: &str, batch: impl Iterator<Item = &'a Settling> + Clone) -> Operation {
+    let group = group.to_owned();
+    if batch.clone().any(|settling| settling.id.is_some()) {
+        let pairs = batch.map(|settling| (settling.settlement.clone(), settling.id));
+        Operation::SettleOnce(group, pairs.collect())
+    } else {
+        let settlements = batch.map(|settling| settling.settlement.clone());
+        Operation::Settle(group, settlements.collect())
+    }
+}
 
 #[mosaik_macros::precompiled]
 pub(super) async fn report(
     mut session: Session,
     group: String,
-    mut queue: mpsc::Receiver<Queued<Option<(u64, Settlement)>, ()>>,
+    mut queue: mpsc::Receiver<Queued<Option<Settling>, ()>>,
 ) {
     while let Some(batch) = batches::gather(&mut queue, |_| MAX_REASON_BYTES).await {
         let (batch, waits): (Vec<_>, Vec<_>) =
             batch.into_iter().partition(|request| request.0.is_some());
         let resets = *session.resets.insert(session.connection.resets());
-        let (batch, lost): (Vec<_>, Vec<_>) = batch
-            .into_iter()
-            .partition(|request| request.0.as_ref().is_some_and(|(then, _)| *then == resets));
+        let (batch, lost): (Vec<_>, Vec<_>) = batch.into_iter().partition(|request| {
+            request
+                .0
+                .as_ref()
+                .is_some_and(|settling| settling.resets == resets)
+        });
         for request in lost {
             request.answer(Err(Error::Stale));
         }
-        let settle = Operation::Settle(
-            group.clone(),
-            batch
-                .iter()
-                .filter_map(|request| Some(request.0.clone()?.1))
-                .collect(),
+        let settle = operation(
+            &group,
+            batch.iter().filter_map(|request| request.0.as_ref()),
         );
         let outcome = if batch.is_empty() {
             Ok(Outcome::Settled(Vec::new()))
@@ -84,6 +102,14 @@ impl Lease {
         &self,
         verdict: Option<Verdict>,
     ) -> impl Future<Output = Result<(), Error>> + use<> {
+        self.send_with_id(verdict, None)
+    }
+
+    pub(super) fn send_with_id(
+        &self,
+        verdict: Option<Verdict>,
+        id: Option<u128>,
+    ) -> impl Future<Output = Result<(), Error>> + use<> {
         let verdict = match (verdict, self.error.clone()) {
             (Some(Verdict::Retry { delay_ms }), Some(error)) => {
                 Some(Verdict::Fail { delay_ms, error })
@@ -92,15 +118,14 @@ impl Lease {
         };
         batches::submit(
             &self.verdicts,
-            Ok(verdict.map(|verdict| {
-                (
-                    self.resets,
-                    Settlement {
-                        offset: self.offset,
-                        token: self.token,
-                        verdict,
-                    },
-                )
+            Ok(verdict.map(|verdict| Settling {
+                settlement: Settlement {
+                    offset: self.offset,
+                    token: self.token,
+                    verdict,
+                },
+                resets: self.resets,
+                id,
             })),
         )
     }

@@ -17,7 +17,11 @@ use {
             state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
             wire::{Answer, Applicant, Request},
         },
-        util::{Backoff, impl_debug, inspection::millis, leases::Action},
+        util::{
+            Backoff, impl_debug,
+            inspection::millis,
+            leases::{Action, LeaseId},
+        },
     },
     core::time::Duration,
     mosaik_primitives::Datum,
@@ -238,6 +242,43 @@ impl<T: Datum> Worker<T> {
         self.claim_job(false).await
     }
 
+    /// Like `try_next`. A repeat of the `id` returns the same job, or [`Error::Stale`] once its lease has ended.
+    /// Cancelling such a call hands no job back, because a repeat may have it.
+    #[doc(hidden)]
+    pub async fn try_next_with_id(&mut self, id: Option<LeaseId>) -> Result<Option<Job<T>>, Error> {
+        let Some(id) = id else {
+            return self.try_next().await;
+        };
+        Box::pin(self.online()).await?;
+        let (session, decoder) = &mut *self.claimer.lock().await;
+        let (applicant, id) = (self.applicant(), Some(id.number()));
+        let jobs = claim(
+            session,
+            decoder,
+            &self.claim,
+            &applicant,
+            id,
+            &self.verdicts,
+        )
+        .await?;
+        let job = jobs.and_then(|mut jobs| jobs.pop_front());
+        Ok(job.map(|job| self.with_backoff(job)))
+    }
+
+    fn with_backoff(&self, mut job: Job<T>) -> Job<T> {
+        let delay_ms = millis(self.backoff.after(job.attempt().saturating_sub(1)));
+        job.lease.fallback = Some(Verdict::Retry { delay_ms });
+        job
+    }
+
+    fn applicant(&self) -> Applicant {
+        let probes = self.connection.target.discovery.links().probes();
+        Applicant {
+            name: probes.name().to_owned(),
+            filter: self.filter.clone(),
+        }
+    }
+
     /// Asks whether the worker's group exists, and creates nothing once the worker has been online.
     #[doc(hidden)]
     pub fn has_group(&self) -> impl Future<Output = Result<bool, Error>> + Send + use<T> {
@@ -254,10 +295,8 @@ impl<T: Datum> Worker<T> {
     async fn claim_job(&mut self, repeats: bool) -> Result<Option<Job<T>>, Error> {
         let mut has_claimed = false;
         loop {
-            if let Some(mut job) = self.jobs.as_ref().and_then(Held::pop) {
-                let delay_ms = millis(self.backoff.after(job.attempt().saturating_sub(1)));
-                job.lease.fallback = Some(Verdict::Retry { delay_ms });
-                return Ok(Some(job));
+            if let Some(job) = self.jobs.as_ref().and_then(Held::pop) {
+                return Ok(Some(self.with_backoff(job)));
             }
             if has_claimed && !repeats {
                 return Ok(None);
@@ -316,17 +355,7 @@ impl<T: Datum> Worker<T> {
         if request.max_deliveries == 1 {
             request.count = 1;
         }
-        let applicant = Applicant {
-            name: self
-                .connection
-                .target
-                .discovery
-                .links()
-                .probes()
-                .name()
-                .to_owned(),
-            filter: self.filter.clone(),
-        };
+        let applicant = self.applicant();
         let has_unsent_verdict = verdicts.capacity() < verdicts.max_capacity();
         if has_unsent_verdict {
             self.connection.expect_pair();
@@ -334,7 +363,7 @@ impl<T: Datum> Worker<T> {
         let (sender, claimed) = oneshot::channel();
         self.connection.target.discovery.tasks().spawn(async move {
             let (session, decoder) = &mut *claimer.lock().await;
-            let claimed = claim(session, decoder, &request, &applicant, &verdicts).await;
+            let claimed = claim(session, decoder, &request, &applicant, None, &verdicts).await;
             let tasks = session.connection.target.discovery.tasks();
             // If the worker is gone, dropping the jobs hands them back.
             drop(sender.send(claimed.map(|jobs| Some(Held::new(jobs?, verdicts, tasks)))));
@@ -348,14 +377,19 @@ async fn claim<T: Datum>(
     decoder: &mut Decoder,
     claim: &Claim,
     applicant: &Applicant,
+    id: Option<u128>,
     verdicts: &Verdicts,
 ) -> Result<Option<VecDeque<Job<T>>>, Error> {
     let asked = Instant::now();
     let (token, grants, records) = match session
-        .request(|turn| Request::Lease(turn, claim.clone(), applicant.clone()))
+        .request(|turn| match id {
+            Some(id) => Request::LeaseOnce(turn, claim.clone(), applicant.clone(), id),
+            None => Request::Lease(turn, claim.clone(), applicant.clone()),
+        })
         .await?
     {
         Answer::Done(Outcome::Claimed { token, grants }, records) => (token, grants, records),
+        Answer::Done(Outcome::Settled(_), _) => return Err(Error::Stale),
         Answer::Nothing => return Ok(Some(VecDeque::new())),
         Answer::Drained => return Ok(None),
         _ => return Err(unexpected()),
@@ -369,7 +403,7 @@ async fn claim<T: Datum>(
         deliveries: grant.deliveries,
         length,
         asked,
-        fallback: Some(Verdict::Release),
+        fallback: id.is_none().then_some(Verdict::Release),
         error: None,
     });
     let leases: Vec<_> = leases.collect();

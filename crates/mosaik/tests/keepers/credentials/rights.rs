@@ -360,7 +360,7 @@ impl Table<'_> {
             rows!(self, "topics/client/publish", publisher.publish(1); WRITE => send(), send_with_receipt(););
             rows!(self, "topics/client/publish", publisher.batch([publisher.publish(1).after(LEASE)]); WRITE => send(), send_with_receipts(););
             rows!(self, "topics/client/reader", topic.reader(Start::First); "read work manage" => online(), locate(Start::Now); "read manage" => next(););
-            rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(), try_next(););
+            rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(), try_next(), try_next_with_id(Some(mosaik::gateway::LeaseId(mosaik::Digest::random()))););
             rows!(self, "topics/client/worker", topic.worker("of-another-service"); "manage" => online(););
             rows!(self, "topics/client/job", some(worker.lock().await.next().await)?;
                 WORK => done(), ack(), retry(), retry_after(LEASE), release(), renew(), extend(), reject("bad");

@@ -5,6 +5,7 @@ mod clients;
 mod clusters;
 mod events;
 mod health;
+mod leases;
 mod limits;
 mod machines;
 mod objects;

@@ -549,9 +549,7 @@ fn an_idempotency_key_holds_across_gateways_and_is_refused_where_it_would_not() 
                 .ok()["offset"],
             0
         );
-        api.ask("POST /queues/q/claims")
-            .refused(400, "does not honour Idempotency-Key");
-        api.ask("POST /locks/l/claims")
+        api.ask("POST /machines/m/queries")
             .refused(400, "does not honour Idempotency-Key");
     }
     first

@@ -100,6 +100,31 @@ pub(super) fn an_item_gets_its_headers_from_the_query_and_its_whole_trace_contex
     );
 }
 
+pub(super) fn a_call_passes_its_trace_context_on(Shared { api, server, .. }: &Shared) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let network = super::program(&runtime, server);
+    let _handler = super::succeeds(&runtime, async {
+        let handler = network.functions().handler::<u8, String, ()>();
+        handler
+            .with_function_id("traced")
+            .serve(|_, context| async move {
+                let trace = context.trace().map(ToString::to_string).unwrap_or_default();
+                let state = context.trace_state().unwrap_or_default();
+                Ok(format!("{trace:.7} {state}"))
+            })
+    });
+    api.wait_for_function("traced");
+    let stateful = api.with("tracestate: a=1").with("tracestate: b=2");
+    let parent = "traceparent: 00-11111111111111111111111111111111-2222222222222222-01";
+    for (api, seen) in [
+        (stateful.with(parent), "00-1111 a=1,b=2"),
+        (api.with(parent), "00-1111 "),
+        (stateful, " "),
+    ] {
+        assert_eq!(api.send("POST /functions/traced/calls", 1).ok(), seen);
+    }
+}
+
 pub(super) fn names_in_the_query_are_all_required(Shared { api, .. }: &Shared) {
     for (line, text) in [
         ("DELETE /map/entry?name=m", "needs the parameter key"),
@@ -164,20 +189,15 @@ pub(super) fn the_limit_on_a_head_is_exact(Shared { api, .. }: &Shared) {
     }
 }
 
-pub(super) fn a_lost_lease_may_have_been_settled_by_a_request_with_a_key(
-    Shared { api, .. }: &Shared,
-) {
+pub(super) fn one_key_settles_several_leases(Shared { api, .. }: &Shared) {
     api.send("PUT /queues/settled/jobs/k", 1).ok();
     api.send("POST /topics/settled/items", 1).ok();
     let keyed = api.with("Idempotency-Key: 1");
     for claim in ["queues/settled", "topics/settled/groups/g", "locks/settled"] {
         let job = api.ask(&format!("POST /{claim}/claims")).ok();
-        keyed.settle("done", &job).ok();
-        let repeat = keyed.settle("done", &job);
-        assert_eq!(
-            (repeat.status, repeat.json.get("has_run")),
-            (409, Some(&json!(null)))
-        );
+        for _ in 0..2 {
+            keyed.settle("done", &job).ok();
+        }
         keyed.settle("renew", &job).refused(409, "settled");
         api.settle("done", &job).refused(409, "settled");
     }

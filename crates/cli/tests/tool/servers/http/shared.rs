@@ -28,10 +28,11 @@ fn values_and_conditions_mean_the_same_on_every_route() {
         objects::a_publish_with_a_key_says_whether_it_is_a_repeat,
         protocol::reads_take_conditions_and_head_and_tags_survive_compression,
         protocol::an_item_gets_its_headers_from_the_query_and_its_whole_trace_context,
+        protocol::a_call_passes_its_trace_context_on,
         protocol::names_in_the_query_are_all_required,
         protocol::a_refusal_keeps_its_connection_or_says_that_it_closes,
         protocol::the_limit_on_a_head_is_exact,
-        protocol::a_lost_lease_may_have_been_settled_by_a_request_with_a_key,
+        protocol::one_key_settles_several_leases,
         values::similar_variants_keep_their_numbers,
         values::the_api_refuses_the_numbers_that_the_tool_refuses_and_knows_a_seeded_type,
     ];
