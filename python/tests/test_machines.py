@@ -33,6 +33,11 @@ async def test_a_machine_takes_hinted_and_plain_values(world: World) -> None:
         await net.machine("weather", Reading, float).execute(Reading("lima", 1))
     assert await plain.query("lima") is None
 
+    assert await hinted.execute(Reading("lima", 1), key="lima") == 3
+    assert await hinted.query("lima", key="lima") == Reading("lima", 1)
+    with pytest.raises(mosaik.InvalidValueError, match="text"):
+        await plain.query("lima", key=7)  # type: ignore[arg-type]
+
     assert await plain.version() == 1
     await plain.activate(1)
     with pytest.raises(mosaik.InvalidValueError):

@@ -106,6 +106,11 @@ pub(crate) const ITEM_HEADER: Param = query(
 );
 pub(crate) const LOCK_KEY: Param =
     query("key", Form::Text, "Chooses one lock of a set of `Locks`.");
+pub(crate) const SHARD_KEY: Param = query(
+    "key",
+    Form::Text,
+    "Chooses the shard that owns this key. Commands and queries need one if the machine has shards.",
+);
 pub(crate) const DELAY: Param = query(
     "delay_ms",
     Form::Integer(0, MAX_DELAY_MS),
@@ -374,11 +379,11 @@ pub(crate) static ROUTES: &[Route] = routes! {
         [TIMEOUT, REQUIRE_SERVICE, IDEMPOTENCY_KEY, TRACEPARENT, TRACESTATE] Some(Body::Value) => json(Body::Answer), functions::call;
 
     GET "/machines/{name}" or "/machine": "getMachine" "Returns a machine's active version, with its types as text."
-        [] None => json(Body::Version), machines::describe;
+        [SHARD_KEY] None => json(Body::Version), machines::describe;
     POST "/machines/{name}/commands" or "/machine/commands": "execute" "Executes a command, and returns its outcome."
-        [IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Outcome), machines::execute;
+        [SHARD_KEY, IDEMPOTENCY_KEY] Some(Body::Value) => json(Body::Outcome), machines::execute;
     POST "/machines/{name}/queries" or "/machine/queries": "query" "Answers a query."
-        [] Some(Body::Query) => json(Body::Answer), machines::query;
+        [SHARD_KEY] Some(Body::Query) => json(Body::Answer), machines::query;
 
     GET "/openapi.json": "describe" "Describes the routes, and the caller's objects with their types."
         [NAMES] None => json(Body::Document), openapi::document;

@@ -21,6 +21,7 @@ pub struct Build {
     pub types: Types,
     create: fn(&Types) -> Box<dyn Program>,
     check: fn(&Types, &mut [Result<Bytes, Error>]),
+    convert: fn(&Types, &Types, &[u8]) -> Result<Bytes, String>,
 }
 
 impl Build {
@@ -38,6 +39,10 @@ impl Build {
             types: Types::of::<M>()?,
             create: |types| Box::new(Typed::new(M::default(), types)),
             check: check_commands::<M::Command>,
+            convert: |from, to, bytes| {
+                let command = Codec::<M::Command>::new(from.command()).decode(bytes)?;
+                Codec::new(to.command()).encode(&command)
+            },
         };
         build.initial_state().map(|_| build)
     }
@@ -74,6 +79,22 @@ impl Build {
         })
     }
 
+    /// Converts a command that another shard has encoded in the version `from`.
+    pub(crate) fn convert_command(
+        &self,
+        from: &Types,
+        to: &Types,
+        bytes: Bytes,
+    ) -> Result<Bytes, Error> {
+        if from == to || crate::planted("keeps-old-encoding") {
+            return Ok(bytes);
+        }
+        (self.convert)(from, to, &bytes).map_err(|reason| Error::NotInVersion {
+            active: to.version(),
+            reason,
+        })
+    }
+
     /// Replaces each of a client's commands by bytes that every build reads alike, or by an error.
     pub fn check_commands(&self, types: &Types, commands: &mut [Result<Bytes, Error>]) {
         if !crate::planted("trusts-clients-bytes") {
@@ -104,6 +125,7 @@ pub(crate) struct Effects {
     pub(crate) outcome: Bytes,
     pub(crate) fingerprint: u64,
     pub(crate) outputs: Vec<(Bytes, u64)>,
+    pub(crate) messages: Vec<(u32, Bytes, u64)>,
 }
 
 /// A machine at one version. All values are in that version's shapes.
@@ -214,10 +236,11 @@ impl<M: Machine> Program for Typed<M> {
         let mut cx = Context {
             call,
             outputs: &codecs.output,
+            commands: &codecs.command,
         };
         let outcome = self.machine.apply(command, &mut cx);
-        if let Some(reason) = cx.call.misfit {
-            return Err(codecs.misfit("an output")(reason));
+        if let Some((what, reason)) = cx.call.misfit {
+            return Err(codecs.misfit(what)(reason));
         }
         let encoded = codecs.outcome.encode_with_fingerprint(&outcome);
         let (outcome, fingerprint) = encoded.map_err(codecs.misfit("an outcome"))?;
@@ -225,6 +248,7 @@ impl<M: Machine> Program for Typed<M> {
             outcome,
             fingerprint,
             outputs: cx.call.outputs,
+            messages: cx.call.messages,
         })
     }
 

@@ -4,7 +4,7 @@
 #![allow(missing_docs, reason = "these items are hidden")]
 
 use {
-    crate::{Error, Types},
+    crate::{Delivery, Error, Link, Shard, Types},
     bytes::Bytes,
     mosaik_primitives::Digest,
     mosaik_state::topics::Turn,
@@ -61,6 +61,20 @@ pub enum Entry {
         era: u64,
         count: u64,
     },
+    /// Like `Found`, for one of several shards.
+    FoundShard {
+        types: Types,
+        state: Bytes,
+        shard: Shard,
+    },
+    /// Applies other shards' messages, which are encoded in the [`Types`] with this id, and forgets
+    /// this shard's own up to those that their receivers have applied.
+    Exchange {
+        era: u64,
+        types: u64,
+        deliveries: Vec<Delivery>,
+        confirmations: Vec<(u32, Link)>,
+    },
 }
 
 impl Entry {
@@ -109,8 +123,15 @@ pub struct Batch {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Origin {
-    Client { turn: Turn, sender: Option<String> },
-    Leader { era: u64 },
+    Client {
+        turn: Turn,
+        sender: Option<String>,
+    },
+    Leader {
+        era: u64,
+    },
+    /// Only for the commands of an [`Entry::Exchange`].
+    Shard(u32),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -48,8 +48,12 @@ pub enum Error {
     /// Too many commands are waiting in this handle.
     #[error("too many commands are waiting; await earlier ones first")]
     Overloaded,
-    /// The machine takes no commands until the servers have stored its outputs.
-    #[error("the machine's outputs are not being stored; `mosaik inspect` has the cause")]
+    /// The machine takes no commands until the servers have stored its outputs, or other shards have
+    /// applied what it has sent them.
+    #[error(
+        "the machine's outputs are not being stored, or its commands to other shards are not being \
+         applied; `mosaik inspect` has the cause"
+    )]
     OutboxFull,
     /// The machine remembers the id from a command with other content.
     #[error("the id has been used for another command")]
@@ -189,6 +193,18 @@ pub enum Stopped {
     /// The machine was dropped while this server was away, so the server erases its copy.
     #[error("the machine has been dropped; a program that opens it again creates an empty one")]
     Dropped,
+    /// The machine was created with another number of shards.
+    #[error(
+        "the machine has `shards: {stored}`, but this build has `shards: {configured}`. The number \
+         cannot change, so start the previous build again"
+    )]
+    #[non_exhaustive]
+    Shards {
+        /// The number in the machine's data.
+        stored: u32,
+        /// The build's number.
+        configured: u32,
+    },
 }
 
 pub(crate) fn describe_versions(oldest: u32, newest: u32) -> String {

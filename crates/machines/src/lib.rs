@@ -1,4 +1,4 @@
-//! The rules of mosaik's state machines: versions, digests, sessions and outputs (ADR 63).
+//! The rules of mosaik's state machines: versions, digests, sessions, outputs and shards (ADRs 63 and 69).
 //!
 //! A [`Replica`] wraps a program's [`Machine`], and applies the entries of a group's log to it. The
 //! replica also says which entries its member should propose. Nothing here does I/O or reads a
@@ -13,6 +13,7 @@ mod error;
 mod extension;
 mod fingerprint;
 mod machine;
+mod messages;
 mod outputs;
 mod replica;
 #[cfg(feature = "simulation")]
@@ -32,6 +33,8 @@ pub use {
 pub use {
     build::Build,
     entry::{Batch, Encoded, Entry, MAX_COMMAND_BYTES, Order, Origin, Outcomes, Refused, Reply},
+    messages::{Delivery, Pair, Pairs, Pending},
+    mosaik_state::cluster::{MAX_SHARDS, Shard},
     outputs::{Link, Output, Page, Succession},
     replica::{Job, Place, Replica, Status, Timers, View},
     term::{Boxed, Leader},

@@ -1,7 +1,7 @@
 //! [`Machine`]: the state and the rules that a program writes, and the [`Context`] of a command.
 
 use {
-    crate::types::Codec,
+    crate::{Shard, types::Codec},
     bytes::Bytes,
     core::{fmt, time::Duration},
     serde::{Serialize, de::DeserializeOwned},
@@ -65,7 +65,7 @@ pub trait Machine: Default + Serialize + DeserializeOwned + Send + Sync + 'stati
     }
 }
 
-/// An output exceeds [`MAX_OUTPUT_BYTES`], and was not emitted.
+/// An output, or a command for another shard, exceeds [`MAX_OUTPUT_BYTES`], and was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the output has {bytes} bytes, and the limit is {MAX_OUTPUT_BYTES}")]
 #[non_exhaustive]
@@ -81,10 +81,14 @@ pub(crate) struct Call<'a> {
     pub(crate) time_ms: u64,
     pub(crate) sender: Option<&'a str>,
     pub(crate) is_from_leader: bool,
+    pub(crate) is_from_shard: bool,
+    pub(crate) shard: Shard,
     /// The encoded outputs, with their fingerprints.
     pub(crate) outputs: Vec<(Bytes, u64)>,
-    /// Why the active version cannot express an output.
-    pub(crate) misfit: Option<String>,
+    /// Likewise the commands for shards, after each receiver's index.
+    pub(crate) messages: Vec<(u32, Bytes, u64)>,
+    /// The kind of value that the active version cannot express, and why.
+    pub(crate) misfit: Option<(&'static str, String)>,
 }
 
 /// What a machine knows while it applies a command. All of this is the same on every member, and in
@@ -92,6 +96,7 @@ pub(crate) struct Call<'a> {
 pub struct Context<'a, M: Machine> {
     pub(crate) call: Call<'a>,
     pub(crate) outputs: &'a Codec<M::Output>,
+    pub(crate) commands: &'a Codec<M::Command>,
 }
 
 impl<M: Machine> fmt::Debug for Context<'_, M> {
@@ -129,19 +134,58 @@ impl<M: Machine> Context<'_, M> {
         self.call.is_from_leader
     }
 
+    /// Returns whether a shard sent the command, with [`send`](Self::send). Clients can send every
+    /// variant, so check this for the commands that are not theirs to send.
+    pub const fn is_from_shard(&self) -> bool {
+        self.call.is_from_shard
+    }
+
+    /// Returns whether `key` belongs to this shard. A client can send any command to any shard, so
+    /// check this before you store something under a key.
+    pub fn owns(&self, key: &str) -> bool {
+        Shard::of(key, self.call.shard.count) == self.call.shard
+    }
+
+    /// Sends a command to the shard that owns `key`, which may be this one. That shard applies it later,
+    /// once, and after the commands that this shard has sent it before. Its outcome is discarded.
+    ///
+    /// # Errors
+    /// Fails if the command is too large. The machine's changes so far remain, so send first.
+    pub fn send(&mut self, key: &str, command: &M::Command) -> Result<(), OutputTooLarge> {
+        let encoded = self.commands.encode_with_fingerprint(command);
+        if let Some((bytes, fingerprint)) = self.checked("a command for a shard", encoded)? {
+            let to = Shard::of(key, self.call.shard.count).index;
+            self.call.messages.push((to, bytes, fingerprint));
+        }
+        Ok(())
+    }
+
     /// Hands an output to the machine's readers, which get it once and in order.
     ///
     /// # Errors
     /// Fails if the output is too large. The machine's changes so far remain, so emit first.
     pub fn emit(&mut self, output: &M::Output) -> Result<(), OutputTooLarge> {
-        match self.outputs.encode_with_fingerprint(output) {
-            Ok((bytes, _)) if bytes.len() > MAX_OUTPUT_BYTES => {
-                return Err(OutputTooLarge { bytes: bytes.len() });
-            }
-            Ok(encoded) => self.call.outputs.push(encoded),
-            // Another build could accept this output, so the machine must not see a refusal.
-            Err(why) => self.call.misfit = Some(why),
-        }
+        let encoded = self.outputs.encode_with_fingerprint(output);
+        let encoded = self.checked("an output", encoded)?;
+        self.call.outputs.extend(encoded);
         Ok(())
+    }
+
+    fn checked(
+        &mut self,
+        what: &'static str,
+        encoded: Result<(Bytes, u64), String>,
+    ) -> Result<Option<(Bytes, u64)>, OutputTooLarge> {
+        match encoded {
+            Ok((bytes, _)) if bytes.len() > MAX_OUTPUT_BYTES => {
+                Err(OutputTooLarge { bytes: bytes.len() })
+            }
+            Ok(encoded) => Ok(Some(encoded)),
+            // Another build could accept this value, so the machine must not see a refusal.
+            Err(why) => {
+                self.call.misfit = Some((what, why));
+                Ok(None)
+            }
+        }
     }
 }

@@ -247,6 +247,30 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
+    /// Returns an empty outbox that continues a chain, and drops nothing by itself.
+    pub(crate) fn lossless_after(last: Link) -> Self {
+        Self {
+            is_for_topic: true,
+            last,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn links(&self) -> impl Iterator<Item = Link> {
+        self.outputs.iter().map(|output| output.link)
+    }
+
+    pub(crate) fn has(&self, link: &Link) -> bool {
+        let found = self
+            .outputs
+            .binary_search_by_key(&link.count, |output| output.link.count);
+        found.is_ok_and(|nth| self.outputs[nth].link == *link)
+    }
+
     pub(crate) const fn count(&self) -> u64 {
         self.last.count
     }
@@ -260,7 +284,13 @@ impl Outbox {
         self.is_for_topic && (self.outputs.len() >= MAX_OUTPUTS || self.bytes >= MAX_BYTES)
     }
 
-    pub(crate) fn push(&mut self, value: Encoded, fingerprint: u64, era: u64, time_ms: u64) {
+    pub(crate) fn push(
+        &mut self,
+        value: Encoded,
+        fingerprint: u64,
+        era: u64,
+        time_ms: u64,
+    ) -> Link {
         self.last = Link {
             count: self.last.count + 1,
             previous: self.last.hash,
@@ -275,6 +305,7 @@ impl Outbox {
         while !self.is_for_topic && (self.outputs.len() > MAX_OUTPUTS || self.bytes > MAX_BYTES) {
             self.remove_upto(self.outputs[0].link.count);
         }
+        self.last
     }
 
     pub(crate) fn remove_upto(&mut self, count: u64) {

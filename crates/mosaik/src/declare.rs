@@ -171,17 +171,18 @@ macro_rules! topic {
 /// ```
 ///
 /// Grammar: `[#[attr]]* vis Name = Machine, name_expr [, key: expr]*`. The keys are `election_timeout`,
-/// `require_ticket` and `overruled_record`; see [`Config`](crate::machines::Config).
+/// `require_ticket`, `shards` and `overruled_record`; see [`Config`](crate::machines::Config).
 #[macro_export]
 macro_rules! machine {
     (@set $config:ident, election_timeout, $value:expr) => { $config.with_election_timeout($value) };
     (@set $config:ident, require_ticket, $value:expr) => { $config.require_ticket($value) };
     (@set $config:ident, overruled_record, $value:expr) => { $config.with_overruled_record($value) };
+    (@set $config:ident, shards, $value:expr) => { $config.with_shards($value) };
     (@set $config:ident, $key:ident, $value:expr) => {
         ::core::compile_error!(::core::concat!(
             "unknown key `",
             ::core::stringify!($key),
-            "`; a machine has `election_timeout`, `require_ticket` and `overruled_record`"
+            "`; a machine has `election_timeout`, `require_ticket`, `shards` and `overruled_record`"
         ))
     };
     ($(#[$attribute:meta])* $visibility:vis $name:ident = $machine:ty, $id:expr $(, $key:ident: $value:expr)* $(,)?) => {
@@ -218,6 +219,20 @@ macro_rules! machine {
                 network: &$crate::Network,
             ) -> $crate::machines::Outputs<<$machine as $crate::machines::Machine>::Output> {
                 $crate::machines::Outputs::with_config(network, &$id, &Self::config())
+            }
+
+            /// Opens a reader of one shard's outputs, from the first one on.
+            ///
+            /// # Errors
+            /// Fails if the machine has no shard with this index.
+            $visibility fn outputs_of_shard(
+                network: &$crate::Network,
+                index: u32,
+            ) -> ::core::result::Result<
+                $crate::machines::Outputs<<$machine as $crate::machines::Machine>::Output>,
+                $crate::machines::Error,
+            > {
+                $crate::machines::Outputs::of_shard(network, &$id, &Self::config(), index)
             }
         }
     };

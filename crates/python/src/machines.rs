@@ -69,20 +69,31 @@ struct Shared {
 }
 
 impl Shared {
-    async fn current(&self) -> Result<Types> {
-        let types = self.client.types().await.map_err(Failure::from);
+    /// Returns the client of the shard that owns `key`, once that takes `request`.
+    async fn checked(
+        &self,
+        key: Option<String>,
+        exchange: &Exchange,
+        request: &Value,
+    ) -> Result<Client> {
+        let client = match key {
+            Some(key) => self.client.shard(&key).await,
+            None => Ok(self.client.clone()),
+        };
+        let client = client.map_err(|why| Failure::from(why).having_run(Some(false)))?;
+        let known = self.types.lock().clone();
+        // After a misfit too, because a later version may have been activated.
+        if known.is_none_or(|types| exchange.check(&types, request).is_err()) {
+            exchange.check(&self.current(&client).await?, request)?;
+        }
+        Ok(client)
+    }
+
+    async fn current(&self, client: &Client) -> Result<Types> {
+        let types = client.types().await.map_err(Failure::from);
         let types = types.map_err(|why| why.having_run(Some(false)))?;
         *self.types.lock() = Some(types.clone());
         Ok(types)
-    }
-
-    async fn check(&self, exchange: &Exchange, request: &Value) -> Result<()> {
-        let known = self.types.lock().clone();
-        if known.is_some_and(|types| exchange.check(&types, request).is_ok()) {
-            return Ok(());
-        }
-        // After a misfit too, because a later version may have been activated.
-        exchange.check(&self.current().await?, request)
     }
 }
 
@@ -136,22 +147,22 @@ impl Machine {
         })
     }
 
-    fn execute(&self, command: Data, id: Option<Vec<u8>>) -> Operation {
+    fn execute(&self, command: Data, id: Option<Vec<u8>>, key: Option<String>) -> Operation {
         let shared = Arc::clone(&self.shared);
         self.node.write(async move {
-            shared.check(&shared.commands, &command.0).await?;
-            let command = shared.client.execute(command.0);
+            let client = shared.checked(key, &shared.commands, &command.0).await?;
+            let command = client.execute(command.0);
             let outcome = id.into_iter().fold(command, Execute::id).await?;
             let outcome = shared.commands.read(outcome);
             outcome.map_err(|why| why.having_run(Some(true)))
         })
     }
 
-    fn query(&self, query: Data) -> Operation {
+    fn query(&self, query: Data, key: Option<String>) -> Operation {
         let shared = Arc::clone(&self.shared);
         self.node.read("an answer", async move {
-            shared.check(&shared.queries, &query.0).await?;
-            let answer = shared.client.query(query.0).await;
+            let client = shared.checked(key, &shared.queries, &query.0).await?;
+            let answer = client.query(query.0).await;
             let answer = answer.map_err(|why| Failure::from(why).having_run(Some(false)))?;
             shared.queries.read(answer)
         })
@@ -159,10 +170,9 @@ impl Machine {
 
     fn version(&self) -> Operation {
         let shared = Arc::clone(&self.shared);
-        self.node.read(
-            "a member",
-            async move { Ok(shared.current().await?.version()) },
-        )
+        self.node.read("a member", async move {
+            Ok(shared.current(&shared.client).await?.version())
+        })
     }
 
     fn activate(&self, version: u32) -> Operation {

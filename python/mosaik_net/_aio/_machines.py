@@ -12,6 +12,12 @@ _NOTHING: Any = None
 _MAX_VERSION = 2**32 - 1
 
 
+def _key(key: object) -> str | None:
+    if key is None or isinstance(key, str):
+        return key
+    raise InvalidValueError(f"the key of a shard is text, not {key!r}")
+
+
 class Machine(Generic[T, R, Q, A]):
     """Executes commands and queries on a machine whose members a Rust program runs."""
 
@@ -19,14 +25,18 @@ class Machine(Generic[T, R, Q, A]):
         self._handle = handle
         self._commands, self._outcomes, self._queries, self._answers = codecs
 
-    async def execute(self, command: T, *, id: str | bytes | None = None) -> R:
+    async def execute(
+        self, command: T, *, id: str | bytes | None = None, key: str | None = None
+    ) -> R:
         """Returns the command's outcome, once a majority of the voters has stored it.
 
         A repeat with an `id` that is among the machine's last 100,000 is not applied, and gets the
         first outcome. Another command with that id raises `InvalidValueError`.
+
+        A machine with shards needs a `key`, which chooses the shard.
         """
         given = None if id is None else write_id(id)
-        data = await run(self._handle.execute(self._commands.encode(command), given))
+        data = await run(self._handle.execute(self._commands.encode(command), given, _key(key)))
         try:
             outcome: R = self._outcomes.decode(data)
         except UnreadableError as error:
@@ -34,9 +44,12 @@ class Machine(Generic[T, R, Q, A]):
             raise
         return outcome
 
-    async def query(self, query: Q = _NOTHING) -> A:
-        """Answers from a state that reflects every command that has returned before."""
-        data = await run(self._handle.query(self._queries.encode(query)))
+    async def query(self, query: Q = _NOTHING, *, key: str | None = None) -> A:
+        """Answers from a state that reflects every command that has returned before.
+
+        A machine with shards needs a `key`, which chooses the shard.
+        """
+        data = await run(self._handle.query(self._queries.encode(query), _key(key)))
         answer: A = self._answers.decode(data)
         return answer
 

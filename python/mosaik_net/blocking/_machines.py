@@ -14,6 +14,12 @@ _NOTHING: Any = None
 _MAX_VERSION = 2**32 - 1
 
 
+def _key(key: object) -> str | None:
+    if key is None or isinstance(key, str):
+        return key
+    raise InvalidValueError(f"the key of a shard is text, not {key!r}")
+
+
 class Machine(Generic[T, R, Q, A]):
     """Executes commands and queries on a machine whose members a Rust program runs."""
 
@@ -21,14 +27,18 @@ class Machine(Generic[T, R, Q, A]):
         self._handle = handle
         self._commands, self._outcomes, self._queries, self._answers = codecs
 
-    def execute(self, command: T, *, id: str | bytes | None = None) -> R:
+    def execute(
+        self, command: T, *, id: str | bytes | None = None, key: str | None = None
+    ) -> R:
         """Returns the command's outcome, once a majority of the voters has stored it.
 
         A repeat with an `id` that is among the machine's last 100,000 is not applied, and gets the
         first outcome. Another command with that id raises `InvalidValueError`.
+
+        A machine with shards needs a `key`, which chooses the shard.
         """
         given = None if id is None else write_id(id)
-        data = run(self._handle.execute(self._commands.encode(command), given))
+        data = run(self._handle.execute(self._commands.encode(command), given, _key(key)))
         try:
             outcome: R = self._outcomes.decode(data)
         except UnreadableError as error:
@@ -36,9 +46,12 @@ class Machine(Generic[T, R, Q, A]):
             raise
         return outcome
 
-    def query(self, query: Q = _NOTHING) -> A:
-        """Answers from a state that reflects every command that has returned before."""
-        data = run(self._handle.query(self._queries.encode(query)))
+    def query(self, query: Q = _NOTHING, *, key: str | None = None) -> A:
+        """Answers from a state that reflects every command that has returned before.
+
+        A machine with shards needs a `key`, which chooses the shard.
+        """
+        data = run(self._handle.query(self._queries.encode(query), _key(key)))
         answer: A = self._answers.decode(data)
         return answer
 

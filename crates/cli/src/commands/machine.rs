@@ -26,6 +26,7 @@ and a string or the name of a variant needs no quotes:
   mosaik machine show -n shop ledger
   mosaik machine execute -n shop ledger '{\"Deposit\": {\"to\": \"ada\", \"cents\": 250}}' --id order-17
   mosaik machine query -n shop ledger ada
+  mosaik machine query -n shop sharded-ledger --key ada ada
 
 Outcomes and answers are printed as JSON. The exit code is 0 for every outcome, including one with which the machine
 refuses a command, such as {\"Err\": ...}.";
@@ -47,6 +48,9 @@ pub(crate) enum MachineCommand {
         /// The command's id. A repeat with an id that is among the machine's last 100,000 is not applied, and prints the first outcome.
         #[arg(long, value_parser = names::parse_id)]
         id: Option<String>,
+        /// Choose the shard that owns this key. A machine with shards needs one.
+        #[arg(long, allow_hyphen_values = true)]
+        key: Option<String>,
         /// Accept only JSON, and no string without its quotes.
         #[arg(long)]
         json: bool,
@@ -59,6 +63,9 @@ pub(crate) enum MachineCommand {
         /// The query, or `-` for all of standard input [default: null]
         #[arg(allow_negative_numbers = true)]
         query: Option<String>,
+        /// Choose the shard that owns this key. A machine with shards needs one.
+        #[arg(long, allow_hyphen_values = true)]
+        key: Option<String>,
         /// Accept only JSON, and no string without its quotes.
         #[arg(long)]
         json: bool,
@@ -71,6 +78,15 @@ pub(crate) enum MachineCommand {
         /// The version. Builds that lack it stop from then on.
         #[arg(value_name = "VERSION", value_parser = parse_version)]
         number: u32,
+        /// Do not ask for confirmation on a terminal.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Let shards apply each other's commands again, after one has gone back to an earlier state.
+    #[command(mut_arg("timeout", |timeout| timeout.default_value("10s").help("How long to wait for each shard")))]
+    AcceptLoss {
+        #[command(flatten)]
+        target: Target,
         /// Do not ask for confirmation on a terminal.
         #[arg(short, long)]
         yes: bool,
@@ -149,22 +165,25 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), Failure> {
             target,
             command,
             id,
+            key,
             json,
         } => {
             let command = read("a command", command).await?;
             target
-                .open(async |machine| execute(&machine, &command, id, json).await)
+                .open(async |machine| execute(&machine, key, &command, id, json).await)
                 .await
         }
         MachineCommand::Query {
             target,
             query,
+            key,
             json,
         } => {
             let query = read("a query", query.unwrap_or_default()).await?;
             target
                 .run(async |machine| {
-                    let query = parse("query", &query, types(&machine).await?.query(), json)?;
+                    let (machine, active) = shard(&machine, key).await?;
+                    let query = parse("query", &query, active.query(), json)?;
                     print(&meanwhile(machine.query(query), "waiting for the answer").await?)
                 })
                 .await
@@ -176,6 +195,11 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), Failure> {
         } => {
             target
                 .run(async |machine| activate(&machine, number, yes).await)
+                .await
+        }
+        MachineCommand::AcceptLoss { target, yes } => {
+            target
+                .run(async |machine| accept_loss(&machine, yes).await)
                 .await
         }
         MachineCommand::Show { target, json } => {
@@ -228,6 +252,17 @@ async fn types(machine: &Machine) -> Result<Types, Error> {
     }
 }
 
+/// Returns the shard that owns `key`, with its active version.
+async fn shard(machine: &Machine, key: Option<String>) -> Result<(Machine, Types), Error> {
+    let active = types(machine).await?;
+    let Some(key) = key else {
+        return Ok((machine.clone(), active));
+    };
+    let shard = machine.shard(&key).await?;
+    let active = types(&shard).await?;
+    Ok((shard, active))
+}
+
 fn print(value: &Value) -> Result<(), Failure> {
     let json = escape_controls(&value.to_json());
     Ok(writeln!(io::stdout(), "{json}")?)
@@ -235,13 +270,18 @@ fn print(value: &Value) -> Result<(), Failure> {
 
 async fn execute(
     machine: &Machine,
+    key: Option<String>,
     command: &str,
     id: Option<String>,
     is_strict: bool,
 ) -> Result<(), Failure> {
     const NOT_RUN: &str = "; the command has not run";
-    let asking = async { types(machine).await.map_err(|why| failure(&why, NOT_RUN)) };
-    let active = unless_interrupted(asking).await?;
+    let asking = async {
+        shard(machine, key)
+            .await
+            .map_err(|why| failure(&why, NOT_RUN))
+    };
+    let (machine, active) = unless_interrupted(asking).await?;
     let command = parse("command", command, active.command(), is_strict)?;
     let advice = if id.is_some() {
         "it is safe to repeat with the same --id"
@@ -273,6 +313,22 @@ async fn activate(machine: &Machine, version: u32, is_confirmed: bool) -> Result
     }
     meanwhile(machine.activate(version), "waiting for the voters").await?;
     say!("version {version} is active");
+    Ok(())
+}
+
+async fn accept_loss(machine: &Machine, is_confirmed: bool) -> Result<(), Failure> {
+    types(machine).await?;
+    if !is_confirmed && io::stdin().is_terminal() {
+        confirm(
+            "continue, although some commands between shards have taken effect on only one side",
+        )
+        .await?;
+    }
+    match meanwhile(machine.accept_loss(), "waiting for the shards").await? {
+        0 => say!("no pair of shards has stopped"),
+        1 => say!("1 pair of shards continues"),
+        count => say!("{count} pairs of shards continue"),
+    }
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use {
         problem::{Kind, Problem},
         request::Request,
         response::Reply,
+        routes::SHARD_KEY,
     },
     core::slice,
     mosaik::{
@@ -26,7 +27,7 @@ type Role = fn(&Types) -> &Arc<Shape>;
 pub(crate) struct Machine {
     client: Client,
     /// The active version as last seen. A value that does not fit it may belong to a later one.
-    types: Mutex<Types>,
+    types: Arc<Mutex<Types>>,
 }
 
 impl Machine {
@@ -38,14 +39,21 @@ impl Machine {
             )));
         }
         let client = Client::new(&context.caller.network, name).with_timeout(SERVER_TIMEOUT);
-        let types = Mutex::new(client.types().await.map_err(Problem::of_read)?);
+        let types = Arc::new(Mutex::new(client.types().await.map_err(Problem::of_read)?));
         Ok(Self { client, types })
     }
 
-    async fn of(request: &Request) -> Result<Arc<Self>, Problem> {
+    /// Returns the request's machine, or the shard that owns its key.
+    async fn of(request: &Request) -> Result<Self, Problem> {
         let (context, name) = (&request.context, &request.names[0]);
         let opening = async { Ok((Self::open(context, name).await?, false)) };
-        context.handle("machine", &[name], opening).await
+        let Self { client, types } = &*context.handle("machine", &[name], opening).await?;
+        let client = match request.params.get(&SHARD_KEY) {
+            Some(key) => client.shard(key).await.map_err(Problem::of_read)?,
+            None => client.clone(),
+        };
+        let types = Arc::clone(types);
+        Ok(Self { client, types })
     }
 
     pub(crate) fn known(&self) -> Types {

@@ -5,7 +5,7 @@
 use {
     super::Replica,
     crate::{
-        Error, Types,
+        Error, Pair, Pairs, Shard, Types,
         entry::{Entry, Statement, Subject},
         planted,
     },
@@ -38,6 +38,7 @@ pub struct Status {
     pub outputs: u64,
     pub held_outputs: u64,
     pub is_outbox_full: bool,
+    pub pairs: Pairs,
     /// Grows whenever the member must replace its log by a snapshot.
     pub compactions: u64,
     /// Whether [`Replica::duties`] may return entries as time passes.
@@ -58,6 +59,10 @@ impl Status {
             .ok_or_else(|| Error::Unavailable("the member is starting".to_owned()))
     }
 
+    pub fn pair(&self, shard: u32) -> Pair {
+        self.pairs.get(&shard).copied().unwrap_or_default()
+    }
+
     /// Returns the era in which the leader's tasks run, if this member leads in `term`.
     pub fn era_of(&self, term: u64) -> Option<u64> {
         (self.term == term && self.serving().is_ok()).then_some(self.era)
@@ -74,6 +79,8 @@ pub struct View {
     pub voters: Vec<Digest>,
     /// Whether this member would store outputs in a topic.
     pub has_topic: bool,
+    /// Whether the first shard has confirmed this build's number of shards, or this is the first.
+    pub may_found: bool,
 }
 
 /// When this member last did what it does at intervals.
@@ -98,6 +105,7 @@ impl Replica {
             outputs: ledger.outbox.count(),
             held_outputs: ledger.outbox.waiting() as u64,
             is_outbox_full: ledger.outbox.is_full(),
+            pairs: Pairs::clone(&ledger.exchange.pairs),
             compactions: own.compactions,
             is_busy: self.program.is_none()
                 || self.owes_statement()
@@ -166,7 +174,7 @@ impl Replica {
     /// The voter with the oldest build founds the machine, because only that one has the types of
     /// the highest version that all voters share.
     fn founding(&self, view: &View, timers: &mut Timers) -> Option<Entry> {
-        if self.program.is_some() || !view.voters.contains(&self.own.member) {
+        if self.program.is_some() || !view.may_found || !view.voters.contains(&self.own.member) {
             timers.unfounded_since = None;
             return None;
         }
@@ -180,10 +188,15 @@ impl Replica {
         if !is_oldest && !planted("founds-at-own-version") {
             return None;
         }
-        Some(Entry::Found {
-            types: build.types.clone(),
-            // `Build::of` has reported any error.
-            state: build.initial_state().ok()?,
+        // `Build::of` has reported any error.
+        let (types, state) = (build.types.clone(), build.initial_state().ok()?);
+        Some(match self.own.shard {
+            Shard { count: 1, .. } => Entry::Found { types, state },
+            shard => Entry::FoundShard {
+                types,
+                state,
+                shard,
+            },
         })
     }
 

@@ -9,6 +9,7 @@ use {
         Stopped, Types,
         build::{Effects, Program},
         entry::{Batch, Encoded, Order, Origin, Refused, Reply},
+        fingerprint::mix,
         machine::Call,
         planted,
     },
@@ -27,6 +28,7 @@ impl Replica {
                 return Ok(Reply::Stale);
             }
             Origin::Leader { .. } => {}
+            Origin::Shard(_) => return Ok(Reply::Stale),
             // A repeat gets its outcomes even if a version has been activated since.
             Origin::Client { turn, .. } => match ledger.repeats.recall(turn) {
                 Recall::Repeat(outcomes) => {
@@ -95,7 +97,7 @@ impl Ledger {
         }
     }
 
-    fn run(
+    pub(super) fn run(
         &mut self,
         program: &mut dyn Program,
         active: &Types,
@@ -113,7 +115,11 @@ impl Ledger {
                 Err(Refused::IdInUse)
             });
         }
-        if self.outbox.is_full() {
+        // Two full shards could wait for each other if they refused each other's commands.
+        let is_from_shard = matches!(origin, Origin::Shard(_));
+        if self.outbox.is_full()
+            || (!is_from_shard || planted("refuses-when-full")) && self.exchange.is_full()
+        {
             return Ok(Err(Refused::OutboxFull));
         }
         let call = Call {
@@ -121,9 +127,11 @@ impl Ledger {
             time_ms: place.time_ms,
             sender: match origin {
                 Origin::Client { sender, .. } => sender.as_deref(),
-                Origin::Leader { .. } => None,
+                Origin::Leader { .. } | Origin::Shard(_) => None,
             },
             is_from_leader: matches!(origin, Origin::Leader { .. }),
+            is_from_shard,
+            shard: self.shard,
             ..Call::default()
         };
         let effects = program.apply(command, call)?;
@@ -137,6 +145,11 @@ impl Ledger {
             self.audit.note_change(fingerprint);
             self.outbox
                 .push(encoded(output), fingerprint, self.era, place.time_ms);
+        }
+        for (to, command, fingerprint) in effects.messages {
+            self.audit.note_change(mix(fingerprint, to.into()));
+            self.exchange
+                .send(to, encoded(command), fingerprint, self.era, place.time_ms);
         }
         let outcome = encoded(effects.outcome);
         if let Some(id) = *id {

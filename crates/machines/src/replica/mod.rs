@@ -2,9 +2,10 @@
 //!
 //! `versions` records what the members can run, `audit` compares their digests, and `repeats`
 //! recognises commands that are sent again. All of that is replicated, and saved by `snapshot`.
-//! `duties` decides which entries this member proposes by itself.
+//! `deliver` exchanges commands with other shards. `duties` decides which entries this member proposes by itself.
 
 mod audit;
+mod deliver;
 mod duties;
 mod execute;
 mod repeats;
@@ -18,10 +19,11 @@ pub use {
 
 use {
     crate::{
-        Build, Error, Stopped, Types,
+        Build, Error, Shard, Stopped, Types,
         build::{Effects, Program},
         entry::{Batch, Encoded, Entry, Reply},
         fingerprint::mix,
+        messages::Exchange,
         outputs::{Outbox, Page},
         planted,
     },
@@ -60,12 +62,18 @@ struct Ledger {
     audit: Audit,
     repeats: Repeats,
     outbox: Outbox,
+    /// A snapshot has these two only if the machine has shards, or has sent a command.
+    #[serde(skip)]
+    shard: Shard,
+    #[serde(skip)]
+    exchange: Exchange,
 }
 
 /// What a member's process knows about itself.
 #[derive(Clone, Debug)]
 struct Own {
     build: Build,
+    shard: Shard,
     member: Digest,
     process: u64,
     name: String,
@@ -105,6 +113,7 @@ impl Replica {
             program: None,
             own: Own {
                 build,
+                shard: Shard::default(),
                 member,
                 process,
                 name: name.chars().take(versions::MAX_NAME_CHARS).collect(),
@@ -116,6 +125,13 @@ impl Replica {
                 stopped: Arc::default(),
             },
         }
+    }
+
+    /// Makes this the replica of one of several shards.
+    #[must_use]
+    pub const fn of_shard(mut self, shard: Shard) -> Self {
+        self.own.shard = shard;
+        self
     }
 
     /// If this member first differs from the record at `index`, ignores that record and all others
@@ -173,11 +189,17 @@ impl Replica {
             | Entry::Mark { era, .. }
             | Entry::Destination { era, .. }
             | Entry::Stored { era, .. }
+            | Entry::Exchange { era, .. }
                 if era != ledger.era && !planted("ignores-eras") =>
             {
                 return Ok(Reply::Stale);
             }
-            Entry::Found { types, state } => self.found(types, &state)?,
+            Entry::Found { types, state } => self.found(types, &state, Shard::default())?,
+            Entry::FoundShard {
+                types,
+                state,
+                shard,
+            } => self.found(types, &state, shard)?,
             Entry::Statement(statement) => {
                 ledger.versions.note(statement, ledger.index);
                 self.note_own_statement();
@@ -208,12 +230,35 @@ impl Replica {
                 let count = count + u64::from(planted("drops-unstored-outputs"));
                 ledger.outbox.remove_upto(count);
             }
+            Entry::Exchange {
+                types,
+                deliveries,
+                confirmations,
+                ..
+            } => {
+                for (to, link) in confirmations {
+                    ledger.exchange.confirm(to, link);
+                }
+                return self.deliver(types, deliveries, place, witness);
+            }
         }
         Ok(Reply::Done)
     }
 
-    fn found(&mut self, types: Types, state: &[u8]) -> Result<(), Stopped> {
+    fn check_shard(&self, stored: Shard) -> Result<(), Stopped> {
+        if stored == self.own.shard || planted("runs-any-shard") {
+            return Ok(());
+        }
+        Err(Stopped::Shards {
+            stored: stored.count,
+            configured: self.own.shard.count,
+        })
+    }
+
+    fn found(&mut self, types: Types, state: &[u8], shard: Shard) -> Result<(), Stopped> {
         if self.program.is_none() {
+            self.check_shard(shard)?;
+            self.ledger.shard = shard;
             self.program = Some(self.own.build.open(&types, state)?);
             self.ledger.versions.activate(types);
         }

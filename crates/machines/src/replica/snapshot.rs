@@ -3,12 +3,29 @@
 
 use {
     super::{Ledger, Replica, audit::OwnDigests},
-    crate::{Stopped, planted},
+    crate::{Shard, Stopped, planted},
     std::io::{self, Write},
 };
 
 /// Precedes the ledger, the state's fingerprint, and the state. Another format needs another prefix.
 const PREFIX: &[u8] = b"mosaik machine 2\0";
+/// Like [`PREFIX`], but the shard and its messages come first.
+const SHARD_PREFIX: &[u8] = b"mosaik machine 3\0";
+
+/// Returns the ledger, the state's fingerprint, and the state.
+fn decode(snapshot: &[u8]) -> Option<(Ledger, u64, &[u8])> {
+    let ((shard, exchange), head) = match snapshot.strip_prefix(SHARD_PREFIX) {
+        Some(rest) => postcard::take_from_bytes(rest).ok()?,
+        None => (Default::default(), snapshot.strip_prefix(PREFIX)?),
+    };
+    let ((ledger, fingerprint), state) = postcard::take_from_bytes(head).ok()?;
+    let ledger = Ledger {
+        shard,
+        exchange,
+        ..ledger
+    };
+    Some((ledger, fingerprint, state))
+}
 
 impl Replica {
     /// Returns a copy to save on another thread, if the machine offers one.
@@ -30,7 +47,15 @@ impl Replica {
             return Err(io::Error::other("the members' digests differ"));
         }
         // A group that only asks whether the machine can be saved fails this first write.
-        out.write_all(PREFIX)?;
+        let Ledger {
+            shard, exchange, ..
+        } = &self.ledger;
+        if *shard == Shard::default() && exchange.pairs.is_empty() {
+            out.write_all(PREFIX)?;
+        } else {
+            out.write_all(SHARD_PREFIX)?;
+            out.write_all(&postcard::to_stdvec(&(shard, exchange)).map_err(io::Error::other)?)?;
+        }
         let saved = self.program.as_ref().map(|program| program.save());
         let saved = saved.transpose().map_err(|why| {
             self.stop(why.clone());
@@ -52,14 +77,12 @@ impl Replica {
     }
 
     fn try_restore(&mut self, snapshot: &[u8]) -> Result<(), Stopped> {
-        let head = snapshot.strip_prefix(PREFIX);
-        let ((ledger, saved), state): ((Ledger, u64), _) = head
-            .and_then(|head| postcard::take_from_bytes(head).ok())
-            .ok_or(Stopped::Format {
-                what: "the snapshot",
-            })?;
+        let (ledger, saved, state) = decode(snapshot).ok_or(Stopped::Format {
+            what: "the snapshot",
+        })?;
         (self.program, self.own.digests) = (None, OwnDigests::default());
         if let Some(active) = ledger.versions.active() {
+            self.check_shard(ledger.shard)?;
             let program = self.own.build.open(active, state)?;
             let restored = program.fingerprint()?;
             if restored.hash != saved && !planted("trusts-snapshots") {

@@ -9,7 +9,7 @@ use {
         service::{Answer, Pending, Request, Response},
         world::{Event, World},
     },
-    crate::{Encoded, Error, Order, Types},
+    crate::{Encoded, Error, Order, Shard, Types},
     core::time::Duration,
     mosaik_primitives::backoff::Backoff,
     mosaik_state::request::{self, Input, Refusal, Repeat, Session, Step, Timeouts},
@@ -102,10 +102,14 @@ impl World<'_> {
         let sources = &self.random.pick(&releases).sources;
         for _ in 0..count {
             let has_id = self.random.chance(0.2);
+            let (key, command) = self.random.pick(sources)(&mut self.random);
+            if key.is_some_and(|key| Shard::of(&key, self.shard.count) != self.shard) {
+                continue;
+            }
             let call = Call {
                 tag: self.oracle.new_command(),
                 has_id,
-                command: self.random.pick(sources)(&mut self.random),
+                command,
             };
             self.clients[client].waiting.push(call);
         }

@@ -31,6 +31,7 @@ pub(super) enum Waiter {
     /// The exporter's run with this number.
     Note(u64),
     Activation,
+    Nobody,
 }
 
 /// Who waits for a strong read.
@@ -237,6 +238,7 @@ impl World<'_> {
             _ => Err(unknown()),
         };
         match process.proposals.remove(&id) {
+            Some(Waiter::Nobody) => {}
             Some(Waiter::Duty) => process.duties.pending -= 1,
             Some(Waiter::Client(pending)) => self.executed(process, pending, reply),
             Some(Waiter::Task(answer)) => answer.give(reply),

@@ -92,6 +92,7 @@ impl World<'_> {
                 leads: process.leads,
                 voters: process.voters.clone(),
                 has_topic: self.habits.has_topic,
+                may_found: true,
             };
             for entry in process.replica.duties(&view, &mut process.duties.timers) {
                 process.duties.pending += 1;

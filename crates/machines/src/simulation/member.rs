@@ -105,6 +105,8 @@ pub(super) enum Happening {
     TakeSnapshot,
     Job(Job),
     Duties,
+    /// An entry with other shards' messages.
+    Propose(Bytes),
     Request(Request),
     ReadOutputs,
     Activation(Activation),
@@ -243,7 +245,8 @@ impl World<'_> {
             requests: 0,
             proposals: BTreeMap::new(),
             reads: BTreeMap::new(),
-            replica: Replica::new(build, id, life, &format!("member {}", node + 1)),
+            replica: Replica::new(build, id, life, &format!("member {}", node + 1))
+                .of_shard(self.shard),
             applied: LogIndex::ZERO,
             replies: VecDeque::new(),
             status: Status::default(),
@@ -309,6 +312,7 @@ impl World<'_> {
                 process.has_changed = true;
             }
             Happening::Duties => process.duties.ring(),
+            Happening::Propose(entry) => process.propose(entry, Waiter::Nobody),
             Happening::Request(request) => self.serve(process, request),
             Happening::ReadOutputs => process.read(Reading::Reader),
             Happening::Activation(activation) => self.activate(process, activation)?,

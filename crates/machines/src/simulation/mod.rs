@@ -43,6 +43,7 @@ mod reader;
 mod release;
 mod report;
 mod service;
+mod shards;
 mod snapshots;
 mod tasks;
 mod upgrade;
@@ -93,6 +94,7 @@ impl<M: Machine> Simulation<M> {
                 duration: Duration::from_secs(20),
                 rate: 20,
                 has_faults: true,
+                shards: 1,
             },
             machine: PhantomData,
         }
@@ -116,7 +118,20 @@ impl<M: Machine> Simulation<M> {
     ///
     /// Clients send commands in batches, give some of them ids, and send some of those again.
     pub fn commands(mut self, command: impl Fn(&mut Random) -> M::Command + 'static) -> Self {
-        self.releases[0].add_commands(command);
+        self.releases[0].add_commands(move |random| (None, command(random)));
+        self
+    }
+
+    /// Like [`commands`](Self::commands), for a source that also returns the key of each command's
+    /// shard. The commands of other sources go to every shard, each at the full rate.
+    pub fn commands_with_keys(
+        mut self,
+        source: impl Fn(&mut Random) -> (String, M::Command) + 'static,
+    ) -> Self {
+        self.releases[0].add_commands(move |random| {
+            let (key, command) = source(random);
+            (Some(key), command)
+        });
         self
     }
 
@@ -129,12 +144,28 @@ impl<M: Machine> Simulation<M> {
         self
     }
 
+    /// Adds a condition on the states of all shards, in order. It is checked at the end of a run, when
+    /// no command is on its way between shards. With upgrades, only the last build's is checked.
+    pub fn final_invariant(
+        mut self,
+        check: impl Fn(&[&M]) -> Result<(), String> + 'static,
+    ) -> Self {
+        self.releases[0].add_final_invariant(check);
+        self
+    }
+
+    /// Runs this many shards, each with its own members, faults and upgrades. Default: 1.
+    pub const fn with_shards(mut self, count: u32) -> Self {
+        self.settings.shards = count;
+        self
+    }
+
     /// Upgrades the members to the build `next` during each run, after any upgrade added earlier.
     ///
     /// Members restart as `next` one at a time, and some go back with a snapshot that it has written.
     /// Once all run `next`, its version is activated. Clients of both builds send commands meanwhile.
     ///
-    /// `next` brings its own tasks, commands and invariants. Its duration, rate and faults are ignored.
+    /// `next` brings its own tasks, commands and invariants. Its duration, rate, shards and faults are ignored.
     pub fn upgrade_to<N: Machine>(mut self, next: Simulation<N>) -> Self {
         self.releases.extend(next.releases);
         self
@@ -164,7 +195,7 @@ impl<M: Machine> Simulation<M> {
     /// # Errors
     /// Fails at the first broken [`Promise`].
     pub fn run(&self, seed: u64) -> Result<Report, Failure> {
-        world::run(&self.releases, self.settings, seed)
+        shards::run(&self.releases, self.settings, seed)
     }
 
     /// Runs the simulation with each seed, and returns the sum of the reports.

@@ -44,6 +44,9 @@ pub(super) struct Oracle<'a> {
     /// The term in which each era's tasks were started.
     terms: BTreeMap<u64, u64>,
     outputs: Vec<Value>,
+    /// The commands for other shards, and from them, by those shards' indices.
+    pub(super) sent: BTreeMap<u32, Vec<Encoded>>,
+    pub(super) received: BTreeMap<u32, Vec<Encoded>>,
     pub(super) client_commands: u64,
     pub(super) leader_commands: u64,
 }
@@ -76,6 +79,8 @@ impl<'a> Oracle<'a> {
             batches: BTreeMap::new(),
             terms: BTreeMap::new(),
             outputs: Vec::new(),
+            sent: BTreeMap::new(),
+            received: BTreeMap::new(),
             client_commands: 0,
             leader_commands: 0,
         }
@@ -120,6 +125,10 @@ impl<'a> Oracle<'a> {
                 .outputs
                 .iter()
                 .fold(hash, |hash, it| mix(hash, it.1));
+            let messages = effects.messages.iter();
+            hash = messages.fold(hash, |hash, (to, _, fingerprint)| {
+                mix(mix(hash, (*to).into()), *fingerprint)
+            });
             if first.is_none() && recorded.is_ok() {
                 recorded = self.record(batch, nth, effects, place);
             }
@@ -159,7 +168,19 @@ impl<'a> Oracle<'a> {
         };
         let outputs = effects.outputs.iter();
         (self.outputs).extend(outputs.map(|(bytes, fingerprint)| value(bytes, *fingerprint)));
+        for (to, command, _) in &effects.messages {
+            self.sent
+                .entry(*to)
+                .or_default()
+                .push(value(command, 0).encoded);
+        }
         match &batch.origin {
+            Origin::Shard(from) => {
+                let commands = batch.orders.iter().flatten();
+                let commands = commands.map(|order| value(&order.command, 0).encoded);
+                self.received.entry(*from).or_default().extend(commands);
+                Ok(())
+            }
             Origin::Leader { era } => {
                 self.leader_commands += 1;
                 let (own, term) = (self.terms[era], place.term);

@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// How long a phase without faults may take.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Each has the time at which it began.
+/// Those that must end by themselves have the time at which they began.
 #[derive(Clone, Copy, Default)]
 pub(super) enum Phase {
     /// The members form their group, and start the machine.
@@ -24,18 +24,15 @@ pub(super) enum Phase {
     Faults(Duration),
     /// Commands, tasks and upgrades continue without faults.
     Recovering(Duration),
+    /// Like `Recovering`, while other shards recover.
+    Recovered,
     /// No new commands arrive, and the members and the reader catch up.
     Draining(Duration),
-    Ended,
 }
 
 impl Phase {
     pub(super) const fn has_faults(self) -> bool {
         matches!(self, Self::Faults(_))
-    }
-
-    pub(super) const fn has_ended(self) -> bool {
-        matches!(self, Self::Ended)
     }
 }
 
@@ -66,18 +63,25 @@ impl World<'_> {
                 self.advance_upgrade()?;
                 let since = since.max(self.upgrade.advanced_at);
                 if self.has_reached(self.unrecovered(since), since)? {
-                    self.phase = Phase::Draining(now);
+                    self.phase = Phase::Recovered;
                 }
             }
-            Phase::Draining(since) => {
-                if self.has_reached(self.undrained(), since)? {
-                    self.compare_states()?;
-                    self.phase = Phase::Ended;
-                }
-            }
-            Phase::Ended => {}
+            Phase::Recovered => {}
+            Phase::Draining(since) => drop(self.has_reached(self.undrained(), since)?),
         }
         Ok(())
+    }
+
+    pub(super) const fn has_recovered(&self) -> bool {
+        matches!(self.phase, Phase::Recovered)
+    }
+
+    pub(super) const fn drain(&mut self) {
+        self.phase = Phase::Draining(self.now());
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        matches!(self.phase, Phase::Draining(_)) && self.undrained().is_none()
     }
 
     fn processes(&self) -> impl Iterator<Item = &Process> {
@@ -90,13 +94,17 @@ impl World<'_> {
     }
 
     fn unrecovered(&self, since: Duration) -> Option<&'static str> {
-        let has_sources = self.releases.iter().any(|it| !it.sources.is_empty());
+        // A shard that owns none of the keys gets no commands.
+        let has_commands = match self.shard.count {
+            1 => self.settings.rate > 0 && self.releases.iter().any(|it| !it.sources.is_empty()),
+            _ => !self.clients.iter().all(Client::is_idle),
+        };
         let is_served = self.clients.iter().any(|it| it.served_from >= since);
         self.offline().or(if !self.has_upgraded() {
             Some("the upgrade is incomplete")
         } else if self.processes().all(|process| process.era.is_none()) {
             Some("no leader runs its tasks")
-        } else if has_sources && self.settings.rate > 0 && !is_served {
+        } else if has_commands && !is_served {
             Some("no client gets an answer")
         } else {
             None
@@ -112,6 +120,8 @@ impl World<'_> {
                 Some("a member does not catch up")
             } else if any(&|it| it.status.is_busy) {
                 Some("the members do not record their digests")
+            } else if any(&|it| it.status.pairs.values().any(|pair| pair.unconfirmed() > 0)) {
+                Some("commands for other shards are not applied, or keep causing further ones")
             } else if !self.has_read_all() {
                 Some("the reader lacks outputs")
             } else if self.habits.has_topic && any(&|it| it.status.held_outputs > 0) {
@@ -143,7 +153,7 @@ impl World<'_> {
         Err(Broken(Promise::Progress, facts))
     }
 
-    fn compare_states(&self) -> Checked {
+    pub(super) fn compare_states(&self) -> Checked {
         let mut first = None;
         for process in self.processes() {
             self.oracle.check_invariants(process)?;

@@ -41,8 +41,13 @@ impl<E> Queue<E> {
         self.due.push(Reverse((at, self.count, slot)));
     }
 
-    /// Advances the time to the next event.
-    pub(super) fn pop(&mut self) -> Option<E> {
+    /// Advances the time to the next event, or to `end` if that is earlier.
+    pub(super) fn pop_until(&mut self, end: Duration) -> Option<E> {
+        let next = self.due.peek();
+        if next.is_none_or(|Reverse((at, ..))| Duration::from_nanos(*at) > end) {
+            self.now = end;
+            return None;
+        }
         let Reverse((at, _, slot)) = self.due.pop()?;
         self.now = Duration::from_nanos(at);
         self.free.push(slot);

@@ -14,8 +14,10 @@ pub(super) type Command = Rc<dyn Fn(&Types) -> Result<Bytes, Error>>;
 pub(super) type Task = Pin<Box<dyn Future<Output = Result<(), String>>>>;
 /// Starts a task in an era.
 pub(super) type Starter = Box<dyn FnMut(Arc<dyn Leader>, u64) -> Task>;
-type Source = Box<dyn Fn(&mut Random) -> Command>;
+/// Returns a command, with its key if it is not for any shard.
+type Source = Box<dyn Fn(&mut Random) -> (Option<String>, Command)>;
 type Invariant = Box<dyn Fn(&dyn Any) -> Result<(), String>>;
+type FinalInvariant = Box<dyn Fn(&[&dyn Any]) -> Result<(), String>>;
 /// Returns the fingerprint of an encoded value.
 type Hasher = fn(&Types, &[u8]) -> Option<u64>;
 
@@ -24,6 +26,7 @@ pub(super) struct Release {
     pub(super) tasks: Vec<Box<dyn Fn() -> Starter>>,
     pub(super) sources: Vec<Source>,
     pub(super) invariants: Vec<Invariant>,
+    pub(super) final_invariants: Vec<FinalInvariant>,
     pub(super) hash_outcome: Hasher,
     pub(super) hash_output: Hasher,
 }
@@ -40,6 +43,7 @@ impl Release {
             tasks: Vec::new(),
             sources: Vec::new(),
             invariants: Vec::new(),
+            final_invariants: Vec::new(),
             hash_outcome: |types, bytes| hash::<M::Outcome>(types.outcome(), bytes),
             hash_output: |types, bytes| hash::<M::Output>(types.output(), bytes),
         }
@@ -59,12 +63,30 @@ impl Release {
         }));
     }
 
-    pub(super) fn add_commands<C: Datum>(&mut self, source: impl Fn(&mut Random) -> C + 'static) {
+    pub(super) fn add_commands<C: Datum>(
+        &mut self,
+        source: impl Fn(&mut Random) -> (Option<String>, C) + 'static,
+    ) {
         self.sources.push(Box::new(move |random| {
-            let command = source(random);
-            Rc::new(move |types: &Types| {
+            let (key, command) = source(random);
+            let encode = move |types: &Types| {
                 Codec::new(types.command()).encode_request(&command, types.version())
-            })
+            };
+            (key, Rc::new(encode))
+        }));
+    }
+
+    pub(super) fn add_final_invariant<M: Any>(
+        &mut self,
+        check: impl Fn(&[&M]) -> Result<(), String> + 'static,
+    ) {
+        self.final_invariants.push(Box::new(move |machines| {
+            let machines = machines.iter().map(|machine| machine.downcast_ref());
+            check(
+                &machines
+                    .collect::<Option<Vec<_>>>()
+                    .expect("all members run the last build"),
+            )
         }));
     }
 

@@ -19,6 +19,8 @@ pub struct Report {
     pub unconfirmed_commands: u64,
     /// The commands of leaders' tasks that were applied.
     pub leader_commands: u64,
+    /// The commands from shards that were applied.
+    pub shard_commands: u64,
     /// How often a leader's task has returned an error.
     pub task_errors: u64,
     /// The outputs that the reader got.
@@ -40,6 +42,7 @@ impl Report {
         self.refused_commands += other.refused_commands;
         self.unconfirmed_commands += other.unconfirmed_commands;
         self.leader_commands += other.leader_commands;
+        self.shard_commands += other.shard_commands;
         self.task_errors += other.task_errors;
         self.outputs += other.outputs;
         self.terms += other.terms;
@@ -49,7 +52,7 @@ impl Report {
     }
 }
 
-/// What a simulation checks. If `AtMostOnce`, `Outputs`, `Terms` or `Consensus` fails, the defect is
+/// What a simulation checks. If `AtMostOnce`, `Outputs`, `Terms`, `Consensus` or `Messages` fails, the defect is
 /// most likely mosaik's; please report it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -72,6 +75,8 @@ pub enum Promise {
     NoPanic,
     /// The members keep one log.
     Consensus,
+    /// A shard applies the commands that another sends it once and in order.
+    Messages,
 }
 
 impl fmt::Display for Promise {
@@ -86,6 +91,7 @@ impl fmt::Display for Promise {
             Self::Progress => "the machine makes progress without faults",
             Self::NoPanic => "nothing panics",
             Self::Consensus => "the members keep one log",
+            Self::Messages => "a command for a shard is applied once and in order",
         })
     }
 }

@@ -1,8 +1,8 @@
-//! [`World`]: everything in one run, and the loop over its events.
+//! [`World`]: everything of one shard in a run, and the loop over its events.
 
 use {
     super::{
-        Failure, Promise, Random, Report,
+        Random, Report,
         clients::{Client, Notice},
         export::{Publication, Topic},
         faults::Remedy,
@@ -12,13 +12,12 @@ use {
         phases::Phase,
         queue::Queue,
         release::Release,
-        report::{Broken, Checked},
+        report::Checked,
         upgrade::Upgrade,
     },
-    crate::{Build, Position},
-    core::{any::Any, panic::AssertUnwindSafe, time::Duration},
+    crate::{Build, Position, Shard},
+    core::time::Duration,
     mosaik_protocol::consensus::{Lineage, Outputs},
-    std::panic::catch_unwind,
 };
 
 const CLIENTS: usize = 3;
@@ -28,6 +27,7 @@ pub(super) struct Settings {
     pub(super) duration: Duration,
     pub(super) rate: u32,
     pub(super) has_faults: bool,
+    pub(super) shards: u32,
 }
 
 /// The configuration of the members, which the seed chooses.
@@ -60,6 +60,7 @@ pub(super) struct World<'a> {
     /// One for each release.
     pub(super) builds: Vec<&'a Build>,
     pub(super) settings: Settings,
+    pub(super) shard: Shard,
     pub(super) habits: Habits,
     pub(super) random: Random,
     pub(super) queue: Queue<Event>,
@@ -79,40 +80,15 @@ pub(super) struct World<'a> {
     pub(super) outputs: Outputs,
 }
 
-pub(super) fn run(releases: &[Release], settings: Settings, seed: u64) -> Result<Report, Failure> {
-    let failure = |Broken(promise, facts), elapsed| Failure {
-        seed,
-        promise,
-        elapsed,
-        facts,
-    };
-    let builds = releases.iter().map(|release| release.build.as_ref());
-    let builds = builds
-        .collect::<Result<_, _>>()
-        .map_err(|why| failure(Broken(Promise::Versions, why.to_string()), Duration::ZERO))?;
-    let mut world = World::new(releases, builds, settings, seed);
-    // After a panic, only the world's time is read.
-    let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
-    let ended = ended.unwrap_or_else(|panic| Err(Broken(Promise::NoPanic, message(&*panic))));
-    let elapsed = world.now();
-    ended.map_err(|broken| failure(broken, elapsed))?;
-    Ok(Report {
-        elapsed,
-        commands: world.oracle.client_commands,
-        leader_commands: world.oracle.leader_commands,
-        ..world.report
-    })
-}
-
-fn message(panic: &dyn Any) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("the panic has no message").to_owned()
-}
-
 impl<'a> World<'a> {
-    fn new(releases: &'a [Release], builds: Vec<&'a Build>, settings: Settings, seed: u64) -> Self {
-        let mut random = Random::new(seed);
+    pub(super) fn new(
+        releases: &'a [Release],
+        builds: Vec<&'a Build>,
+        settings: Settings,
+        shard: Shard,
+        seed: u64,
+    ) -> Self {
+        let mut random = Random::new(seed ^ (u64::from(shard.index) << 48));
         let mut habits = Habits {
             has_topic: random.chance(0.5),
             missed_heartbeats: *random.pick(&[15, 50]),
@@ -128,6 +104,7 @@ impl<'a> World<'a> {
             releases,
             builds,
             settings,
+            shard,
             habits,
             random,
             queue: Queue::new(),
@@ -150,13 +127,27 @@ impl<'a> World<'a> {
         self.queue.now()
     }
 
-    fn run(&mut self) -> Checked {
+    pub(super) fn report(&self) -> Report {
+        let received = self.oracle.received.values();
+        Report {
+            commands: self.oracle.client_commands,
+            leader_commands: self.oracle.leader_commands,
+            shard_commands: received.map(|commands| commands.len() as u64).sum(),
+            ..self.report.clone()
+        }
+    }
+
+    pub(super) fn begin(&mut self) -> Checked {
         for node in 0..self.members.len() {
             self.start(node)?;
         }
         self.queue.after(Duration::ZERO, Event::Supervise);
-        while !self.phase.has_ended() {
-            match self.queue.pop().expect("supervision repeats") {
+        Ok(())
+    }
+
+    pub(super) fn run_until(&mut self, end: Duration) -> Checked {
+        while let Some(event) = self.queue.pop_until(end) {
+            match event {
                 Event::Process(node, life, happening) => self.deliver(node, life, happening)?,
                 Event::Client(client, step, notice) => self.notify(client, step, notice)?,
                 Event::Commands => self.send_commands()?,

@@ -25,6 +25,12 @@ const PINNED: [(&str, u64); 11] = [
     ("vote", 0x3621_3b12_1ee5_0484),
 ];
 
+const OF_SHARDS: [(&str, u64); 3] = [
+    ("exchange", 0x069a_3bb7_adc7_6c4b),
+    ("found shard", 0x684e_0a8e_f0a3_0c58),
+    ("snapshot", 0x99ab_e116_3bd0_94e7),
+];
+
 const fn kind(entry: &Entry) -> &'static str {
     match entry {
         Entry::Found { .. } => "found",
@@ -37,6 +43,8 @@ const fn kind(entry: &Entry) -> &'static str {
         Entry::Vote { .. } => "vote",
         Entry::Destination { .. } => "destination",
         Entry::Stored { .. } => "stored",
+        Entry::FoundShard { .. } => "found shard",
+        Entry::Exchange { .. } => "exchange",
     }
 }
 
@@ -54,13 +62,26 @@ fn entries_digests_and_snapshots_keep_their_formats() {
     group.execute_as(Some(7), &deposit(300)).unwrap();
     group.now *= 2;
     assert!(group.do_duties(0) && group.do_duties(1), "marks are open");
-    let mut found = BTreeMap::from([("snapshot", group.save(0))]);
+    let found = BTreeMap::from([("snapshot", group.save(0))]);
     group.upgrade();
+    assert_pinned(found, &group, &PINNED);
+}
+
+#[test]
+fn the_entries_and_snapshots_of_shards_keep_their_formats() {
+    let group = crate::shards::with_every_step();
+    let found = BTreeMap::from([("snapshot", group.save(0))]);
+    assert_pinned(found, &group, &OF_SHARDS);
+}
+
+/// Adds the group's entries to `found`, and compares the kinds that are `pinned`.
+fn assert_pinned(mut found: BTreeMap<&str, Vec<u8>>, group: &Group, pinned: &[(&str, u64)]) {
     for (entry, _) in &group.log {
         found.entry(kind(entry)).or_default().extend(entry.encode());
     }
+    found.retain(|kind, _| pinned.iter().any(|(name, _)| name == kind));
     let hash =
         |bytes: &[u8]| u64::from_le_bytes(*Digest::hash(bytes).as_bytes().first_chunk().unwrap());
     let found: Vec<_> = found.iter().map(|(kind, it)| (*kind, hash(it))).collect();
-    assert_eq!(found, PINNED, "{found:#x?}");
+    assert_eq!(found, pinned, "{found:#x?}");
 }

@@ -6,7 +6,7 @@ use {
     core::time::Duration,
     mosaik_machines::{
         Batch, Build, Codec, Encoded, Entry, Error, Machine, Order, Origin, Place, Refused,
-        Replica, Reply, Status, Stopped, Timers, Types, View,
+        Replica, Reply, Shard, Status, Stopped, Timers, Types, View,
     },
     mosaik_primitives::{Datum, Digest},
     mosaik_state::topics::Turn,
@@ -55,6 +55,7 @@ pub(crate) struct Group {
     pub(crate) term: u64,
     pub(crate) now: Duration,
     pub(crate) has_topic: bool,
+    pub(crate) shard: Shard,
     processes: u64,
     sessions: u128,
 }
@@ -69,6 +70,7 @@ impl Group {
             term: 1,
             now: Duration::ZERO,
             has_topic: false,
+            shard: Shard::default(),
             processes: 0,
             sessions: 1 << 64,
         };
@@ -110,8 +112,9 @@ impl Group {
     ) {
         self.processes += 1;
         let name = format!("member {member}");
-        let mut replica =
-            Replica::new(build, id(member), self.processes, &name).overruling(overruled);
+        let mut replica = Replica::new(build, id(member), self.processes, &name)
+            .of_shard(self.shard)
+            .overruling(overruled);
         if let Some(snapshot) = snapshot {
             replica.restore(snapshot);
         }
@@ -209,6 +212,7 @@ impl Group {
             leads: (member == 0).then_some(self.term),
             voters: self.voters(),
             has_topic: self.has_topic,
+            may_found: true,
         };
         let Member {
             replica, timers, ..

@@ -10,4 +10,5 @@ mod outputs;
 mod planted;
 mod seeded;
 mod shapes;
+mod shards;
 mod versions;

@@ -3,7 +3,7 @@
 use {
     crate::{
         chain::MISTAKE, clients as c, digests as d, outputs as o, seeded::whole_life, shapes as s,
-        versions as v,
+        shards as h, versions as v,
     },
     mosaik_machines::simulation::Promise,
     mosaik_state::collections::planted::PLANTED,
@@ -14,8 +14,11 @@ use {
 #[rustfmt::skip]
 const SCENARIOS: &[(&str, fn())] = &[
     ("activates-alone", v::an_activation_names_the_voter_that_lacks_the_version),
+    ("confirms-any-history", h::a_confirmation_from_another_history_removes_no_message),
     ("counts-outputs", o::a_reader_gets_a_gap_when_the_group_is_restored_and_the_topic_is_not),
     ("decodes-by-position", v::a_new_variant_at_the_top_does_not_change_stored_commands),
+    ("delivers-again", h::a_shard_that_goes_back_stops_its_pairs_and_no_message_is_applied_twice),
+    ("delivers-early", h::a_message_waits_for_its_version_and_is_converted_to_a_later_one),
     ("drops-new-fields", v::a_member_stops_instead_of_dropping_a_new_field),
     ("drops-unstored-outputs", o::the_next_leader_gives_unnoted_outputs_the_same_ids),
     ("forgets-compactions", v::a_crash_between_the_activations_snapshot_and_its_compaction_is_made_up_for),
@@ -23,13 +26,18 @@ const SCENARIOS: &[(&str, fn())] = &[
     ("forgets-sessions", c::a_repeated_batch_gets_its_outcome_across_a_snapshot_and_an_activation),
     ("founds-at-own-version", v::a_group_starts_at_the_highest_version_that_its_founders_share),
     ("hides-gaps", o::a_reader_behind_the_members_tail_gets_a_gap),
+    ("hides-lost-messages", h::a_shard_that_goes_back_stops_its_pairs_and_no_message_is_applied_twice),
     ("ignores-content", c::an_id_repeats_its_outcome_for_the_same_content_in_any_version),
     ("ignores-eras", v::the_entries_of_a_side_that_loses_a_merge_at_version_2_change_nothing),
     ("ignores-records", d::a_majority_with_a_changed_rule_stops_and_the_last_correct_member_does_not),
     ("ignores-terms", c::a_reelected_leaders_pending_command_is_ignored),
     ("ignores-versions", v::the_entries_of_a_side_that_loses_a_merge_at_version_2_change_nothing),
+    ("keeps-old-encoding", h::a_message_waits_for_its_version_and_is_converted_to_a_later_one),
     ("keeps-old-log", v::a_build_without_version_1_joins_through_the_activations_snapshot),
     ("records-any-vote", d::a_faulty_leader_that_votes_first_stops_only_itself),
+    ("refuses-when-full", h::two_full_shards_refuse_clients_but_not_each_other),
+    ("repeats-seen-messages", h::a_shard_that_goes_back_stops_its_pairs_and_no_message_is_applied_twice),
+    ("runs-any-shard", h::a_build_with_another_number_of_shards_stops),
     ("runs-any-version", v::a_spare_with_the_old_build_blocks_no_activation_and_never_serves),
     ("runs-late-batches", c::a_batch_that_arrives_after_the_next_one_is_skipped),
     ("saves-disputed", d::members_neither_serve_nor_save_while_no_majority_agrees),
@@ -89,5 +97,14 @@ fn the_simulations_oracle_notices_planted_faults() {
         let failure = whole_life().run_seeds(0..30).expect_err(fault);
         println!("{fault}: {failure}");
         assert_eq!(failure.promise, promise);
+    }
+}
+
+#[test]
+fn the_simulation_of_shards_notices_planted_faults() {
+    for fault in ["delivers-again", "delivers-early", "keeps-old-encoding"] {
+        PLANTED.set(fault);
+        let failure = h::whole_life().run_seeds(0..10).expect_err(fault);
+        println!("{fault}: {failure}");
     }
 }

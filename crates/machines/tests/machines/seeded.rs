@@ -7,7 +7,7 @@ use {
     std::time::Instant,
 };
 
-fn seeds() -> Range<u64> {
+pub(crate) fn seeds() -> Range<u64> {
     std::env::var("MOSAIK_MACHINE_SEEDS").map_or(0..8, |text| {
         let (from, to) = text.split_once("..").expect("seeds look like 0..100");
         from.parse().unwrap()..to.parse().unwrap()

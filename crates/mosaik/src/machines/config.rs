@@ -4,22 +4,24 @@ use {
     super::Error,
     crate::{groups::ConsensusConfig, tickets::TicketValidator, topics, util::impl_debug},
     core::{ops::RangeInclusive, time::Duration},
+    mosaik_machines::MAX_SHARDS,
     std::sync::Arc,
 };
 
 const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_millis(50)..=Duration::from_mins(1);
 
-/// The settings of a machine. None of them is part of its id, so each can change at a restart.
+/// The settings of a machine. Each can change at a restart, except the number of shards.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct Config {
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
     election_timeout: Option<Duration>,
     pub(super) overruled: Option<u64>,
+    shards: Option<u32>,
 }
 
-impl_debug! { Config { validators: .validators.len(), election_timeout, overruled } }
+impl_debug! { Config { validators: .validators.len(), election_timeout, overruled, shards } }
 
 impl Config {
     /// Requires a ticket of the machine's clients and members. A client with this rule also checks
@@ -50,6 +52,25 @@ impl Config {
     pub fn with_overruled_record(mut self, index: impl Into<Option<u64>>) -> Self {
         self.overruled = index.into();
         self
+    }
+
+    /// Runs the machine as `count` shards, from 1 to 256. Each is a group with a state of its own, and
+    /// [owns](super::Context::owns) a share of the keys. Default: 1.
+    ///
+    /// **The number cannot change**, so choose it generously. A member with another number
+    /// [stops](super::Stopped::Shards). A [`Client`](super::Client) learns it from the members.
+    pub const fn with_shards(mut self, count: u32) -> Self {
+        self.shards = Some(count);
+        self
+    }
+
+    pub(super) fn shards(&self) -> Result<u32, Error> {
+        match self.shards.unwrap_or(1) {
+            count @ 1..=MAX_SHARDS => Ok(count),
+            count => Err(Error::Invalid(format!(
+                "a machine has 1 to {MAX_SHARDS} shards, not {count}"
+            ))),
+        }
     }
 
     /// Returns the settings `default` with this machine's timings.

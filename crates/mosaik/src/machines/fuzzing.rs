@@ -52,6 +52,7 @@ fn settle(replica: &mut Replica) -> Vec<Bytes> {
         leads: Some(PLACE.term),
         voters: vec![Digest::zero()],
         has_topic: true,
+        may_found: true,
     };
     let mut log = Vec::new();
     for _ in 0..4 {
@@ -144,6 +145,7 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
         lineage: None,
         types: Some(1),
         request: wire::Request::Query(command),
+        shard: None,
     };
     let response = Ok::<_, ()>(wire::Response {
         history: None,
@@ -152,6 +154,7 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
         index: 1,
         versions: Vec::new(),
         answer: wire::Answer::Page(page),
+        shards: 1,
     });
     samples.extend([wire::encode(&call).0, wire::encode(&response).0]);
 

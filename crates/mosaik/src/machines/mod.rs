@@ -4,6 +4,7 @@
 //! [`machine!`](crate::machine). Each [`Member`] holds a replica. A [`Client`] executes commands and
 //! queries without one, and [`Outputs`] follows what the commands emit. A later build raises
 //! [`Machine::VERSION`], replaces the members one by one, and [activates](Client::activate) its rules.
+//! A machine can run as several [shards](Config::with_shards), which [send](Context::send) each other commands.
 //!
 //! ```
 //! use mosaik::machines::{Context, Machine};

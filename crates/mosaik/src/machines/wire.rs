@@ -6,7 +6,7 @@ use {
     super::{Error, Types, raw::Raw},
     crate::{groups::naming::MACHINE_PREFIX, topics::state::check_name, util::FunctionId},
     bytes::Bytes,
-    mosaik_machines::{Encoded, MAX_COMMAND_BYTES, Order, Page},
+    mosaik_machines::{Encoded, MAX_COMMAND_BYTES, Order, Page, Shard},
     mosaik_primitives::{Digest, codec},
     mosaik_state::{
         cluster::{MachineDescription, Stamp, grants::Need},
@@ -29,11 +29,16 @@ pub(super) fn function(name: &str) -> FunctionId {
     FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str())
 }
 
-pub(super) fn check(name: &str) -> Result<(), Error> {
+/// Checks the name of a machine with this many shards, whose topics' names are longer.
+pub(super) fn check(name: &str, count: u32) -> Result<(), Error> {
+    let last = Shard {
+        index: count.saturating_sub(1),
+        count,
+    };
     check_name(name)
-        .and(check_name(&MachineDescription::topic_of(name)))
+        .and(check_name(&MachineDescription::topic_of(name, last)))
         .map_err(|_| {
-            let rule = "1 to 120 bytes, without control characters or spaces at its ends";
+            let rule = "1 to 120 bytes, or 116 with shards, without control characters or spaces at its ends";
             Error::Invalid(format!("the name of a machine must have {rule}"))
         })
 }
@@ -46,6 +51,8 @@ pub(super) struct Call {
     /// The id of the version that the client takes to be active, and has encoded its values in.
     pub(super) types: Option<u64>,
     pub(super) request: Request,
+    /// `None` is for the only shard. A handshake, or a request for the version, then goes to any.
+    pub(super) shard: Option<Shard>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,6 +66,8 @@ pub(super) enum Request {
     Outputs(u64),
     /// Waits a moment for the voters, and activates this version.
     Activate(u32),
+    /// Continues the shard's stopped pairs.
+    AcceptLoss,
 }
 
 impl Request {
@@ -67,7 +76,7 @@ impl Request {
             Self::Hello => Class::Handshake,
             Self::Version | Self::Query(_) => Class::Read,
             Self::Outputs(_) => Class::Poll,
-            Self::Execute(..) | Self::Activate(_) => Class::Write,
+            Self::Execute(..) | Self::Activate(_) | Self::AcceptLoss => Class::Write,
         }
     }
 
@@ -75,7 +84,7 @@ impl Request {
         match self {
             Self::Hello | Self::Version | Self::Query(_) | Self::Outputs(_) => Need::Read,
             Self::Execute(..) => Need::Write,
-            Self::Activate(_) => Need::Manage,
+            Self::Activate(_) | Self::AcceptLoss => Need::Manage,
         }
     }
 }
@@ -90,6 +99,8 @@ pub(super) struct Response {
     /// All versions, the active one last. Empty if the call's version is the only one that matters.
     pub(super) versions: Vec<Types>,
     pub(super) answer: Answer,
+    /// The machine's number of shards.
+    pub(super) shards: u32,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -104,6 +115,10 @@ pub(super) enum Answer {
     Page(Page),
     /// The outputs are in the topic.
     InTopic,
+    /// The request names no shard, or one of another number of shards, and has not run.
+    OtherShards,
+    /// The number of pairs that continue.
+    Resumed(u32),
 }
 
 pub(super) fn encode(message: &impl Serialize) -> Raw {

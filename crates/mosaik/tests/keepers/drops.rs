@@ -4,6 +4,7 @@
 use {
     super::{
         Running, Site,
+        clusters::launch,
         kinds::{Action, Jobs, Kinds, Texts, fails},
         ready, three,
         topics::one_server,
@@ -138,7 +139,7 @@ async fn no_kind_serves_apart_from_the_registry_and_a_drop_outlasts_such_servers
 
     join_all(servers.into_iter().map(Running::stop)).await;
     client.close().await;
-    let others = ["c", "d", "e"].map(|name| Running::spawn(site.keeper(name, 5), Server::new()));
+    let others = ["c", "d", "e"].map(|name| launch(site.keeper(name, 5)));
     let _others = join_all(others).await;
     let client = site.client().await;
     // The shared log cannot erase a topic without its majority, so do not wait for that.

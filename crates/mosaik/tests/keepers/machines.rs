@@ -43,12 +43,12 @@ async fn deposit(bank: &ClientOf<NewBank>, amount: u64) -> Option<u64> {
         .unwrap()
 }
 
-fn names(objects: &[Object]) -> Vec<&str> {
+pub(super) fn names(objects: &[Object]) -> Vec<&str> {
     objects.iter().map(|object| &*object.name).collect()
 }
 
 /// Waits until `node` sees these machines.
-async fn lists(node: &Network, expected: &[&str]) {
+pub(super) async fn lists(node: &Network, expected: &[&str]) {
     let cluster = Cluster::new(node);
     let row =
         |machine: &Object| format!("{} {} {}", machine.name, machine.state, machine.type_name);
@@ -58,7 +58,9 @@ async fn lists(node: &Network, expected: &[&str]) {
                 .list(Selection::all().with_kind("machine"))
                 .await
                 .unwrap();
-            if listing.objects.iter().map(row).collect::<Vec<_>>() == expected {
+            let mut rows: Vec<_> = listing.objects.iter().map(row).collect();
+            rows.sort();
+            if rows == expected {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -68,7 +70,7 @@ async fn lists(node: &Network, expected: &[&str]) {
 }
 
 /// Closes a member, and waits until its server has left the group.
-async fn close<M: mosaik::machines::Machine>(member: Member<M>, server: &Running) {
+pub(super) async fn close<M: mosaik::machines::Machine>(member: Member<M>, server: &Running) {
     drop(member);
     let is_open = || {
         server

@@ -21,6 +21,7 @@ mod refusals;
 mod repairing;
 mod repairs;
 mod servers;
+mod shards;
 mod shares;
 mod signatures;
 mod spreading;
@@ -86,16 +87,10 @@ struct Running {
 
 impl Running {
     async fn start(builder: NetworkBuilder, server: Server) -> Self {
-        let running = Self::spawn(builder, server).await;
-        ready(&running.node).await;
-        running
-    }
-
-    /// Starts a server that need not become ready.
-    async fn spawn(builder: NetworkBuilder, server: Server) -> Self {
         let node = Arc::new(start_node(builder).await);
         let shared = Arc::clone(&node);
         let task = tokio::spawn(async move { panic!("{:?}", server.run(&shared).await) });
+        ready(&node).await;
         Self { node, task }
     }
 

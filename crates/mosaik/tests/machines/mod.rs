@@ -5,6 +5,7 @@ mod clients;
 pub mod converting;
 mod leaders;
 mod outputs;
+pub mod shards;
 pub mod tally;
 #[cfg(target_os = "linux")]
 mod upgrades;

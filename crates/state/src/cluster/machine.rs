@@ -1,6 +1,7 @@
 //! [`MachineDescription`]: how the registry lists a program's machine.
 
 use {
+    super::Shard,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };
@@ -15,24 +16,39 @@ pub struct MachineDescription {
     pub name: String,
     /// The signatures of the validators that clients must satisfy.
     pub tickets: Vec<Digest>,
+    /// Follows the other fields, unless the machine has no shards.
+    #[serde(skip)]
+    pub shard: Shard,
 }
 
 impl MachineDescription {
     pub const KIND: &str = "machine";
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, PREFIX.to_vec()).expect("text and bytes can be encoded")
+        let mut bytes = postcard::to_extend(self, PREFIX.to_vec());
+        if self.shard != Shard::default() {
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&self.shard, bytes));
+        }
+        bytes.expect("text and bytes can be encoded")
     }
 
     /// Returns `None` for the description of a topic or a collection.
     pub fn decode(description: &[u8]) -> Option<Self> {
-        postcard::from_bytes(description.strip_prefix(PREFIX)?).ok()
+        let (mut machine, rest): (Self, _) =
+            postcard::take_from_bytes(description.strip_prefix(PREFIX)?).ok()?;
+        if !rest.is_empty() {
+            machine.shard = postcard::from_bytes(rest).ok()?;
+        }
+        Some(machine)
     }
 
     /// Returns the topic of a machine's outputs. Its name differs from the machine's, so that the
     /// right to execute commands is not the right to publish outputs.
-    pub fn topic_of(machine: &str) -> String {
-        format!("{machine}.outputs")
+    pub fn topic_of(machine: &str, shard: Shard) -> String {
+        match shard {
+            Shard { count: 1, .. } => format!("{machine}.outputs"),
+            Shard { index, .. } => format!("{machine}.outputs.{index}"),
+        }
     }
 }
 
@@ -43,6 +59,7 @@ fn the_format_is_pinned_and_the_name_is_independent_of_the_rules() {
         let machine = MachineDescription {
             name: "l2".to_owned(),
             tickets: vec![Digest::from_bytes([7; 32]); rules],
+            shard: Shard::default(),
         };
         machine.encode()
     });
@@ -56,6 +73,19 @@ fn the_format_is_pinned_and_the_name_is_independent_of_the_rules() {
     assert_eq!(guarded, pinned.concat());
     assert!(postcard::from_bytes::<(Digest, &str)>(&guarded).is_err());
     assert_eq!(name_of(&open), name_of(&guarded));
+    let sharded = [&guarded[..], &[3, 16]].concat();
+    let decoded = MachineDescription::decode(&sharded).unwrap();
+    assert_eq!(
+        decoded.shard,
+        Shard {
+            index: 3,
+            count: 16
+        }
+    );
+    assert_eq!(
+        (decoded.encode(), name_of(&sharded)),
+        (sharded, name_of(&open))
+    );
     assert_eq!(
         Target::described(&Digest::zero(), &guarded),
         Target::machine("l2")

@@ -16,6 +16,7 @@ pub mod namesakes;
 pub mod planner;
 pub mod registry;
 pub mod roster;
+mod shard;
 mod shares;
 #[cfg(all(test, feature = "planted"))]
 mod simulation;
@@ -27,5 +28,6 @@ pub use {
     locator::{Input, Output, Rank, Search, Timing},
     machine::MachineDescription,
     registry::Fate,
+    shard::{MAX_SHARDS, Shard},
     shares::Shares,
 };

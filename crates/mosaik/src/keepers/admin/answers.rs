@@ -25,7 +25,7 @@ use {
     futures::future::join_all,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
-        Generation,
+        Generation, MachineDescription,
         grants::Need,
         registry::{Command, Standing, name_of},
     },
@@ -341,10 +341,13 @@ impl Admin {
             Details::Collection(description) => {
                 self.collections.describe(object, description, asker).await
             }
-            Details::Machine(tickets) => {
+            Details::Machine(MachineDescription { tickets, shard, .. }) => {
                 object.rules = rule_names("ticket", tickets);
                 self.collections.check_asker(tickets, asker).await?;
                 match self.keeper.machine_version(&object.id).await {
+                    Some(version) if shard.count > 1 => {
+                        object.type_name = format!("version {version}, {shard}");
+                    }
                     Some(version) => object.type_name = format!("version {version}"),
                     None if self.keeper.exists(&object.id) => {
                         object.state = ObjectState::Unavailable;

@@ -11,10 +11,11 @@ use {
     crate::collections::service::wire::MAX_BATCH,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
-        MachineDescription,
+        MachineDescription, Shard,
         grants::Need,
         registry::{Command, State},
     },
+    std::collections::BTreeSet,
     tokio::time::timeout,
 };
 
@@ -32,7 +33,7 @@ impl Admin {
             .collect();
         let Some((first, details)) = objects.first().cloned() else {
             // The first attempt may have ended before its wait.
-            self.keeper.outlast_absent_keepers().await;
+            self.keeper.outlast_absent_servers(&BTreeSet::new()).await;
             return Ok(());
         };
         let topics = self.topics_of(&first, &details);
@@ -78,7 +79,8 @@ impl Admin {
                 .clamp(token, MAX_TOKEN_FLOOR);
         }
         let groups: Vec<_> = objects.iter().map(|(object, _)| object.id).collect();
-        let shares_quorums = groups.iter().all(|id| self.keeper.shares_quorums(id));
+        let other_voters = groups.iter().filter_map(|id| self.keeper.other_voters(id));
+        let other_voters = other_voters.reduce(|all, more| &all | &more);
         self.keeper
             .execute(Command::Drop {
                 groups,
@@ -92,8 +94,8 @@ impl Admin {
         }
         self.keeper
             .audit(&asker.peer, format_args!("dropped the {first}"));
-        if !shares_quorums {
-            self.keeper.outlast_absent_keepers().await;
+        if let Some(voters) = other_voters {
+            self.keeper.outlast_absent_servers(&voters).await;
         }
         Ok(())
     }
@@ -101,9 +103,11 @@ impl Admin {
     /// Returns a topic's dead letters or a machine's outputs, which the next object of that name must
     /// not inherit.
     fn topics_of(&self, owner: &Object, details: &Details) -> Vec<(Object, Details)> {
-        let name = match details {
-            Details::Topic => owner.name.clone(),
-            Details::Machine(_) => MachineDescription::topic_of(&owner.name),
+        let names = match details {
+            Details::Topic => vec![owner.name.clone()],
+            Details::Machine(machine) => Shard::all(machine.shard.count)
+                .map(|shard| MachineDescription::topic_of(&owner.name, shard))
+                .collect(),
             Details::Collection(_) => return Vec::new(),
         };
         let ids: Vec<_> = self
@@ -117,7 +121,9 @@ impl Admin {
         ids.into_iter()
             .filter(|id| *id != owner.id)
             .filter_map(|id| self.object(id))
-            .filter(|(object, details)| matches!(details, Details::Topic) && object.has_name(&name))
+            .filter(|(object, details)| {
+                matches!(details, Details::Topic) && names.iter().any(|name| object.has_name(name))
+            })
             .collect()
     }
 
@@ -136,7 +142,7 @@ impl Admin {
                     .await;
             }
             Details::Topic => self.topics.check_manager(&object.name, &asker.peer).await?,
-            Details::Machine(tickets) => {
+            Details::Machine(MachineDescription { tickets, .. }) => {
                 self.collections.check_asker(tickets, asker).await?;
                 if let Some(servers) = self.keeper.servers_with(&object.id).await {
                     return Err(Error::InUse(format!(

@@ -32,7 +32,7 @@ use {
     },
     core::time::Duration,
     mosaik_primitives::{Datum, Digest},
-    mosaik_state::cluster::{MachineDescription, registry::MAX_GROUPS},
+    mosaik_state::cluster::{MachineDescription, Shard, registry::MAX_GROUPS},
     parking_lot::Mutex,
     route::failed,
     std::{
@@ -218,7 +218,7 @@ impl Cluster {
         }
     }
 
-    /// Adds the topic of the outputs, unless a machine that is not among `machines` keeps the name.
+    /// Adds the topics of the outputs, unless a machine that is not among `machines` keeps the name.
     async fn with_outputs(
         &self,
         name: &str,
@@ -226,10 +226,12 @@ impl Cluster {
     ) -> Result<Vec<Object>, Error> {
         let all = Selection::from(name).with_kind(MachineDescription::KIND);
         if self.listed(&all).await?.objects.len() == machines.len() {
-            let topic = Selection::named([MachineDescription::topic_of(name)]).with_kind("topic");
-            match self.listed(&topic).await {
-                Err(Error::NotFound(_)) => {}
-                listing => machines.extend(listing?.objects),
+            for shard in Shard::all(machines.len() as u32) {
+                let topic = Selection::named([MachineDescription::topic_of(name, shard)]);
+                match self.listed(&topic.with_kind("topic")).await {
+                    Err(Error::NotFound(_)) => {}
+                    listing => machines.extend(listing?.objects),
+                }
             }
         }
         Ok(machines)

@@ -57,8 +57,7 @@ pub struct Object {
 pub(super) enum Details {
     Topic,
     Collection(Box<Description>),
-    /// Has the signatures of the machine's validators.
-    Machine(Vec<Digest>),
+    Machine(MachineDescription),
 }
 
 /// An access rule of a collection.
@@ -128,13 +127,11 @@ impl Object {
                 "topic".to_owned(),
                 Details::Topic,
             )
-        } else if let Some(MachineDescription { name, tickets }) =
-            MachineDescription::decode(description)
-        {
+        } else if let Some(machine) = MachineDescription::decode(description) {
             (
-                name,
+                machine.name.clone(),
                 MachineDescription::KIND.to_owned(),
-                Details::Machine(tickets),
+                Details::Machine(machine),
             )
         } else {
             let decoded = Description::decode(description)?;

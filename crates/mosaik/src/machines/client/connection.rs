@@ -21,7 +21,11 @@ use {
         tickets::Policy,
         util::{Backoff, PeerId, inspection::node},
     },
-    core::time::Duration,
+    core::{
+        sync::atomic::{AtomicU32, Ordering::Relaxed},
+        time::Duration,
+    },
+    mosaik_machines::{MAX_SHARDS, Shard},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{History, Rank, Timing},
@@ -63,6 +67,10 @@ struct Known {
 
 pub(in crate::machines) struct Connection {
     pub(super) name: String,
+    /// `None` is for the whole machine.
+    pub(super) shard: Option<Shard>,
+    /// The number of shards in the latest reply about any of them, or 0.
+    count: Arc<AtomicU32>,
     pub(super) discovery: Discovery,
     locator: Arc<Locator>,
     caller: Caller<Raw, Raw, ()>,
@@ -100,6 +108,8 @@ impl Connection {
             .with_call_timeout(CALL_TIMEOUT);
         Arc::new(Self {
             name: name.to_owned(),
+            shard: None,
+            count: Arc::default(),
             discovery: network.discovery().clone(),
             locator: Arc::clone(&network.locator),
             caller: caller.online_when(|when| when.minimum_of(0)).build(),
@@ -113,6 +123,43 @@ impl Connection {
             needs_servers: network.groups().has_role(),
             is_server: network.keeper().is_some(),
             known: Mutex::default(),
+        })
+    }
+
+    /// Returns a new connection to one of this machine's shards.
+    pub(super) fn to_shard(&self, shard: Shard) -> Arc<Self> {
+        Arc::new(Self {
+            name: self.name.clone(),
+            shard: Some(shard),
+            count: Arc::clone(&self.count),
+            discovery: self.discovery.clone(),
+            locator: Arc::clone(&self.locator),
+            caller: self.caller.clone(),
+            members: self.members.clone(),
+            own: Weak::clone(&self.own),
+            known: Mutex::default(),
+            ..*self
+        })
+    }
+
+    /// Returns the number of shards, and asks a member if that is not known yet.
+    #[mosaik_macros::precompiled]
+    pub(super) async fn count(&self, timeout: Duration) -> Result<u32, Error> {
+        if self.count.load(Relaxed) == 0 {
+            let hello = Box::new(|_: &Types| Ok(Request::Hello));
+            self.request(timeouts(timeout, Duration::ZERO), Repeat::Freely, hello)
+                .await?;
+        }
+        Ok(self.count.load(Relaxed))
+    }
+
+    fn other_shards(&self, count: u32) -> Error {
+        let name = &self.name;
+        Error::Invalid(match self.shard {
+            None => format!("the machine {name:?} has {count} shards; name a key to choose one"),
+            Some(shard) => {
+                format!("the request is for {shard}, but the machine {name:?} has {count}")
+            }
         })
     }
 
@@ -162,6 +209,7 @@ impl Connection {
             lineage,
             types: types.map(Types::id),
             request,
+            shard: self.shard,
         };
         let is_local = member == self.discovery.links().local_id();
         let response = if let Some(own) = self.own.upgrade().filter(|_| is_local) {
@@ -173,6 +221,13 @@ impl Connection {
             wire::decode_response(&called?)?
         };
         self.accept(member, &response, is_handshake)?;
+        if !(1..=MAX_SHARDS).contains(&response.shards) {
+            return Err(wire::unexpected());
+        }
+        self.count.store(response.shards, Relaxed);
+        if matches!(response.answer, Answer::OtherShards) {
+            return Err(self.other_shards(response.shards).into());
+        }
         Ok(response)
     }
 
@@ -217,7 +272,7 @@ impl Connection {
     /// Returns the chosen member, after handshakes if there is none.
     #[mosaik_macros::precompiled]
     pub(super) async fn member(&self, patience: Duration) -> Result<PeerId, Refusal> {
-        wire::check(&self.name)?;
+        wire::check(&self.name, 1)?;
         if self.discovery.tasks().is_cancelled() {
             return Err(Refusal::object(Error::Closed));
         }

@@ -21,17 +21,24 @@ use {
     commands::{Encode, Queue},
     connection::timeouts,
     core::{marker::PhantomData, time::Duration},
-    futures::future::BoxFuture,
-    mosaik_machines::Codec,
+    futures::future::{BoxFuture, join_all},
+    mosaik_machines::{Codec, Shard},
     mosaik_primitives::Datum,
     mosaik_state::request::Repeat,
-    std::sync::{Arc, Weak},
+    parking_lot::Mutex,
+    std::{
+        collections::BTreeMap,
+        sync::{Arc, Weak},
+    },
     tokio::time::Instant,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Keeps deadlines from overflowing.
 const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
+
+/// The parts of a shard's client that all its copies share.
+type Opened = (Arc<Connection>, Queue);
 
 /// The client of the machine `M`.
 pub type ClientOf<M> = Client<
@@ -49,7 +56,7 @@ pub type ClientOf<M> = Client<
 /// Clones share one queue. Commands are applied in the order in which they were sent, and at most once
 /// each, although the client repeats them through other members. Concurrent commands share commits.
 ///
-/// The [module](super) has an example.
+/// The [module](super) has an example. If the machine has shards, execute and query through [`shard`](Self::shard).
 ///
 /// # Cancel safety
 /// `query` and `types` are cancel safe. A command that has been sent, and an activation, may take
@@ -58,6 +65,8 @@ pub struct Client<C = Value, O = Value, Q = Value, A = Value> {
     connection: Arc<Connection>,
     queue: Queue,
     timeout: Duration,
+    /// The shards that this client or its clones have used, by their number and index.
+    shards: Arc<Mutex<BTreeMap<(u32, u32), Opened>>>,
     #[expect(clippy::type_complexity, reason = "a marker")]
     types: PhantomData<fn(C, Q) -> (O, A)>,
 }
@@ -69,6 +78,7 @@ impl<C, O, Q, A> Clone for Client<C, O, Q, A> {
         Self {
             connection: Arc::clone(&self.connection),
             queue: self.queue.clone(),
+            shards: Arc::clone(&self.shards),
             ..*self
         }
     }
@@ -90,6 +100,7 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
             queue: Queue::new(&connection),
             connection,
             timeout: TIMEOUT,
+            shards: Arc::default(),
             types: PhantomData,
         }
     }
@@ -109,7 +120,48 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
         &self.connection.name
     }
 
-    /// Returns the active version, with the shapes of its types.
+    /// Returns the client of the shard that owns `key`. A machine without shards has one.
+    ///
+    /// Only the first call waits, for a member to tell the number of shards. All clients that this one
+    /// returns for a shard share one queue.
+    pub async fn shard(&self, key: &str) -> Result<Self, Error> {
+        let count = self.connection.count(self.timeout).await?;
+        Ok(self.at(Shard::of(key, count)))
+    }
+
+    /// Returns the clients of all shards, in order.
+    pub async fn shards(&self) -> Result<Vec<Self>, Error> {
+        let count = self.connection.count(self.timeout).await?;
+        Ok(Shard::all(count).map(|shard| self.at(shard)).collect())
+    }
+
+    fn at(&self, shard: Shard) -> Self {
+        if self.connection.shard.unwrap_or_default() == shard {
+            return self.clone();
+        }
+        let mut shards = self.shards.lock();
+        let (connection, queue) = shards.entry((shard.count, shard.index)).or_insert_with(|| {
+            let connection = self.connection.to_shard(shard);
+            (Arc::clone(&connection), Queue::new(&connection))
+        });
+        Self {
+            connection: Arc::clone(connection),
+            queue: queue.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the connections to this client's shard, or else to all.
+    async fn connections(&self) -> Result<Vec<Arc<Connection>>, Error> {
+        if self.connection.shard.is_some() {
+            return Ok(vec![Arc::clone(&self.connection)]);
+        }
+        let shards = self.shards().await?.into_iter();
+        Ok(shards.map(|shard| shard.connection).collect())
+    }
+
+    /// Returns the active version, with the shapes of its types. For a machine with shards, this is
+    /// the version of any one of them, unless the client is a [shard's](Self::shard).
     pub async fn types(&self) -> Result<Types, Error> {
         self.connection.types(self.timeout).await
     }
@@ -121,9 +173,19 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
     ///
     /// # Errors
     /// Fails with [`Error::VotersLackVersion`] at the timeout, or up to 2 s later. Nothing has changed
-    /// then, and nothing is activated later.
+    /// then, and nothing is activated later. Shards are activated separately, so after an error some
+    /// may have the version. Repeat the call then.
     pub async fn activate(&self, version: u32) -> Result<(), Error> {
-        self.connection.activate(version, self.timeout).await
+        activate_all(&self.connections().await?, version, self.timeout).await
+    }
+
+    /// Lets shards apply each other's commands again, after one has gone back to an earlier state.
+    /// Returns the number of pairs of shards that had stopped. With credentials, this needs the right
+    /// `manage`.
+    ///
+    /// **The commands that took effect on only one side stay that way.**
+    pub async fn accept_loss(&self) -> Result<u32, Error> {
+        accept_loss(&self.connections().await?, self.timeout).await
     }
 }
 
@@ -242,4 +304,33 @@ impl Connection {
             }
         }
     }
+}
+
+#[mosaik_macros::precompiled]
+async fn accept_loss(shards: &[Arc<Connection>], timeout: Duration) -> Result<u32, Error> {
+    let mut total = 0u32;
+    for shard in shards {
+        let request = Box::new(|_: &Types| Ok(Request::AcceptLoss));
+        match shard
+            .request(timeouts(timeout, POLL), Repeat::Idempotently, request)
+            .await?
+        {
+            (_, Answer::Resumed(count)) => total = total.saturating_add(count),
+            _ => return Err(wire::unexpected().into()),
+        }
+    }
+    Ok(total)
+}
+
+#[mosaik_macros::precompiled]
+async fn activate_all(
+    shards: &[Arc<Connection>],
+    version: u32,
+    timeout: Duration,
+) -> Result<(), Error> {
+    let activations = shards.iter().map(|shard| shard.activate(version, timeout));
+    join_all(activations.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .collect()
 }

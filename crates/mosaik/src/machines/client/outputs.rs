@@ -16,7 +16,7 @@ use {
         util::{impl_debug, progress::system_time},
     },
     bytes::Bytes,
-    mosaik_machines::{Codec, Link, Output, Page, Succession},
+    mosaik_machines::{Codec, Link, Output, Page, Shard, Succession},
     mosaik_primitives::{Datum, Unreadable, shape::Shape},
     mosaik_state::{cluster::MachineDescription, request::Repeat},
     std::{
@@ -33,6 +33,7 @@ const CLOCK_MARGIN_MS: u64 = 60_000;
 ///
 /// Servers keep the outputs in the topic `NAME.outputs`, whose retention decides how far back a reader
 /// can start. Without servers, the members keep the latest 16,384 outputs, up to 16 MiB.
+/// Each shard has outputs of [its own](Self::of_shard).
 ///
 /// # Cancel safety
 /// `next` is cancel safe.
@@ -113,13 +114,41 @@ impl<O: Datum> Outputs<O> {
 
     /// Like [`new`](Self::new), with the machine's ticket rules.
     pub fn with_config(network: &Network, name: &str, config: &Config) -> Self {
+        let topic = MachineDescription::topic_of(name, Shard::default());
+        let connection = Connection::new(network, name, config, Weak::new());
+        Self::over(
+            connection,
+            Topic::with_config(network, &topic, config.of_topic()),
+        )
+    }
+
+    /// Opens the outputs of the shard with this index, from 0. `config` must have the machine's number
+    /// of shards. Servers keep these outputs in the topic `NAME.outputs.INDEX`.
+    ///
+    /// # Errors
+    /// Fails if `config` has no such shard.
+    pub fn of_shard(
+        network: &Network,
+        name: &str,
+        config: &Config,
+        index: u32,
+    ) -> Result<Self, Error> {
+        let count = config.shards()?;
+        let shard = Shard::all(count).nth(index as usize).ok_or_else(|| {
+            Error::Invalid(format!("the shards are numbered from 0 to {}", count - 1))
+        })?;
+        let topic = MachineDescription::topic_of(name, shard);
+        let connection = Connection::new(network, name, config, Weak::new()).to_shard(shard);
+        Ok(Self::over(
+            connection,
+            Topic::with_config(network, &topic, config.of_topic()),
+        ))
+    }
+
+    fn over(connection: Arc<Connection>, topic: Topic<Decoded<O>>) -> Self {
         Self {
-            connection: Connection::new(network, name, config, Weak::new()),
-            topic: Topic::with_config(
-                network,
-                &MachineDescription::topic_of(name),
-                config.of_topic(),
-            ),
+            connection,
+            topic,
             position: Position::default(),
             source: Source::at(&Position::default()),
         }

@@ -15,10 +15,12 @@ use {
         panic::AssertUnwindSafe,
         sync::atomic::{AtomicU64, Ordering},
     },
-    mosaik_machines::{Encoded, Entry, Page, Place, Replica, Reply, Status, Timers, View},
+    mosaik_machines::{
+        Encoded, Entry, Link, Page, Pending, Place, Replica, Reply, Status, Timers, View,
+    },
     mosaik_primitives::{Datum, Digest, UniqueId},
     std::{io, panic::catch_unwind, sync::Arc, time::SystemTime},
-    tokio::sync::watch,
+    tokio::sync::{Notify, watch},
 };
 
 /// What the member's tasks ask its replica.
@@ -27,6 +29,8 @@ pub(super) enum Question {
     Nothing,
     Query(Encoded),
     Outputs(u64),
+    /// Asks for the messages to a shard, after the one that it has received.
+    Pending(u32, Link),
     Duties(View, Timers),
     Activation {
         version: u32,
@@ -42,6 +46,7 @@ pub(super) enum Finding {
     /// `None` if the query is not in the active version.
     Answer(Option<Bytes>),
     Page(Page),
+    Pending(Pending),
     Duties(Vec<Entry>, Timers),
     Activation(Option<Entry>),
 }
@@ -69,6 +74,33 @@ pub(super) struct Published {
     pub(super) status: watch::Sender<Status>,
     /// The number of entries that have been applied. It changes too often for `status`.
     pub(super) index: Arc<AtomicU64>,
+    /// Wakes the task that exchanges messages, for each of the machine's shards.
+    pub(super) exchanges: Arc<[Notify]>,
+    pub(super) shard: u32,
+}
+
+impl Published {
+    /// Wakes the shards that may have something to exchange with this one after a change.
+    fn wake_exchanges(&self, before: &Status, after: &Status) {
+        let general = |status: &Status| {
+            let versions = status.versions.len();
+            (
+                status.is_current,
+                status.disputed,
+                status.is_outbox_full,
+                versions,
+            )
+        };
+        let concerns_all = general(before) != general(after);
+        if !concerns_all && before.pairs == after.pairs {
+            return;
+        }
+        for (exchange, other) in self.exchanges.iter().zip(0..) {
+            if concerns_all || other == self.shard || before.pair(other) != after.pair(other) {
+                exchange.notify_one();
+            }
+        }
+    }
 }
 
 pub(super) struct Adapter {
@@ -112,10 +144,12 @@ impl Adapter {
         let Published {
             status: shown,
             index,
+            ..
         } = &self.published;
         index.store(self.replica.index(), Ordering::Relaxed);
         shown.send_if_modified(|shown| {
             let has_changed = *shown != status;
+            self.published.wake_exchanges(shown, &status);
             *shown = status;
             has_changed
         });
@@ -198,6 +232,7 @@ impl StateMachine for Adapter {
             Question::Duties(..) if self.predecessor.is_some() => Ok(Finding::Nothing),
             Question::Query(query) => replica.query(&query).map(Finding::Answer),
             Question::Outputs(count) => replica.outputs(count).map(Finding::Page),
+            Question::Pending(to, received) => replica.pending(to, received).map(Finding::Pending),
             Question::Duties(view, mut timers) => {
                 let entries = replica.duties(&view, &mut timers);
                 Ok(Finding::Duties(entries, timers))

@@ -20,8 +20,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// A dispute that is shorter than this is only waiting for another vote.
 const DISPUTE_PATIENCE: Duration = Duration::from_secs(3);
 
+/// `first` is the machine's first shard, whose id is the same for every number of shards.
 #[mosaik_macros::precompiled]
-pub(super) async fn propose(host: Host, has_topic: bool) {
+pub(super) async fn propose(host: Host, first: Host, has_topic: bool) {
     let (started, mut timers) = (Instant::now(), Timers::default());
     let mut status = host.status.clone();
     let mut leadership = host.group.shared().leadership.subscribe();
@@ -33,6 +34,7 @@ pub(super) async fn propose(host: Host, has_topic: bool) {
             leads: host.leads(),
             voters: host.voters(),
             has_topic,
+            may_found: host.shard.index == 0 || first.status.borrow().serving().is_ok(),
         };
         // Ask even while offline, because that also lets the replica notice a finished digest.
         match host

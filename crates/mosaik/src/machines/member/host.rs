@@ -1,4 +1,4 @@
-//! [`Host`]: a member's group, as its service and its tasks use it.
+//! [`Host`]: a member's group for one shard, as its service and its tasks use it.
 
 use {
     super::adapter::{Adapter, Finding, Local, Question},
@@ -10,7 +10,7 @@ use {
     bytes::Bytes,
     core::sync::atomic::AtomicU64,
     futures::FutureExt,
-    mosaik_machines::{Boxed, Encoded, Entry, Reply, Status},
+    mosaik_machines::{Boxed, Encoded, Entry, Reply, Shard, Status},
     mosaik_primitives::Digest,
     std::sync::Arc,
     tokio::sync::watch,
@@ -19,6 +19,7 @@ use {
 #[derive(Clone)]
 pub(super) struct Host {
     pub(super) group: Group<Adapter>,
+    pub(super) shard: Shard,
     pub(super) status: watch::Receiver<Status>,
     /// The number of entries that the replica has applied.
     pub(super) index: Arc<AtomicU64>,

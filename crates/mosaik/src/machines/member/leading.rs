@@ -23,23 +23,30 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) type Task = Box<dyn FnMut(u64) -> Boxed<Result<(), String>> + Send>;
 
 /// The member behind a program's `Term`, which the program may keep after it has dropped the member.
-pub(super) struct WeakLeader(pub(super) Weak<Service>);
+pub(super) struct WeakLeader {
+    pub(super) service: Weak<Service>,
+    pub(super) shard: usize,
+}
 
 impl Leader for WeakLeader {
     fn types(&self) -> Result<Types, Error> {
-        self.0.upgrade().ok_or(Error::TermEnded)?.host.types()
+        self.service.upgrade().ok_or(Error::TermEnded)?.hosts[self.shard].types()
     }
 
     fn propose(&self, entry: &Entry) -> Boxed<Result<Reply, Error>> {
-        match self.0.upgrade() {
-            Some(service) => service.host.propose(entry),
+        match self.service.upgrade() {
+            Some(service) => service.hosts[self.shard].propose(entry),
             None => Box::pin(ready(Err(Error::TermEnded))),
         }
     }
 
     fn query(&self, query: Encoded) -> Boxed<Result<Option<Bytes>, Error>> {
-        match self.0.upgrade() {
-            Some(service) => Box::pin(service.host.clone().answer(query, Consistency::Weak)),
+        match self.service.upgrade() {
+            Some(service) => Box::pin(
+                service.hosts[self.shard]
+                    .clone()
+                    .answer(query, Consistency::Weak),
+            ),
             None => Box::pin(ready(Err(Error::TermEnded))),
         }
     }

@@ -1,14 +1,17 @@
 //! [`Member`]: runs a machine's replica in a group, and serves its clients.
 //!
-//! The `adapter` is the group's state machine, and the `host` the handle through which everything
-//! else uses it. `service` answers clients. `duties` and `export` are the library's own tasks, and
-//! `leading` runs both `export` and the program's tasks while this member leads. `running` starts all
-//! of them. A `predecessor` is the plain state machine that a group had before it became a machine.
+//! Each shard has a group. The `adapter` is its state machine, and the `host` the handle through which
+//! everything else uses it. `service` answers clients. `duties`, `export` and `exchange` are the library's
+//! own tasks, and `leading` runs the last two and the program's tasks while this member leads. `joining`
+//! and `running` start all of them. A `predecessor` is the plain state machine that a group had before
+//! it became a machine.
 
 mod adapter;
 mod duties;
+mod exchange;
 mod export;
 mod host;
+mod joining;
 mod leading;
 mod predecessor;
 mod running;
@@ -23,7 +26,8 @@ use {
     },
     core::{fmt::Display, ops::Deref},
     futures::TryFutureExt,
-    mosaik_machines::Build,
+    host::Host,
+    mosaik_machines::{Boxed, Build, Shard},
     mosaik_primitives::{Datum, UniqueId},
     predecessor::{Plain, Predecessor},
     running::Running,
@@ -37,7 +41,7 @@ use {
 ///
 /// On a [server](crate::keepers::Role), the servers vote, and every server's program must open the
 /// machine. On a node without a role, the members vote as they appear. The replica is durable if the
-/// node has a data directory.
+/// node has a data directory. A member of a machine with [shards](Config::with_shards) has a replica of each.
 ///
 /// # Cancel safety
 /// `online`, `stopped` and `query_local` are cancel safe.
@@ -71,7 +75,14 @@ impl<M: Machine> Member<M> {
     /// Like [`new`](Self::new), with settings.
     pub fn with_config(network: &Network, name: &str, config: &Config) -> Result<Self, Error> {
         let key = UniqueId::hash(b"mosaik.machines").derive(name);
-        Self::start(network, name, config, network.groups().with_key(key), None)
+        // The first shard's id does not depend on the number of shards. A build with another number
+        // therefore meets the data, and stops.
+        let groups = Shard::all(config.shards()?).map(|shard| match shard {
+            Shard { index: 0, .. } => key,
+            Shard { index, count } => key.derive(format!("shard {index} of {count}")),
+        });
+        let groups = groups.map(|key| network.groups().with_key(key));
+        Self::start(network, name, config, groups.collect(), None)
     }
 
     /// Opens an existing group of the state machine `S`, which is to become this machine in place.
@@ -82,7 +93,7 @@ impl<M: Machine> Member<M> {
     /// it. Later builds must open the machine in the same way.
     ///
     /// # Errors
-    /// Fails as [`new`](Self::new) does.
+    /// Fails as [`new`](Self::new) does, and if `config` has shards.
     pub fn continuing<S: StateMachine<StateSync = LogReplaySync<S>>>(
         network: &Network,
         name: &str,
@@ -91,12 +102,16 @@ impl<M: Machine> Member<M> {
         make: impl Fn() -> S + Send + Sync + 'static,
         convert: fn(S) -> M,
     ) -> Result<Self, Error> {
+        if config.shards()? > 1 {
+            let why = "a group cannot become a machine with shards";
+            return Err(Error::Invalid(why.to_owned()));
+        }
         let make = move || -> Box<dyn Predecessor> {
             let machine = make();
             Box::new(Plain { machine, convert })
         };
         let group = group.with_commands(S::Command::positional_shape);
-        Self::start(network, name, config, group, Some(Box::new(make)))
+        Self::start(network, name, config, vec![group], Some(Box::new(make)))
     }
 
     /// Makes the group of a [`continuing`](Self::continuing) member a machine, whose state every member
@@ -115,10 +130,17 @@ impl<M: Machine> Member<M> {
         network: &Network,
         name: &str,
         config: &Config,
-        group: GroupBuilder<'_>,
+        groups: Vec<GroupBuilder<'_>>,
         predecessor: Option<predecessor::Make>,
     ) -> Result<Self, Error> {
-        let running = Running::start(network, name, config, Build::of::<M>()?, group, predecessor)?;
+        let running = Running::start(
+            network,
+            name,
+            config,
+            &Build::of::<M>()?,
+            groups,
+            predecessor,
+        )?;
         let connection = Connection::new(network, name, config, Arc::downgrade(&running.service));
         Ok(Self {
             client: ClientOf::<M>::over(connection),
@@ -131,28 +153,44 @@ impl<M: Machine> Member<M> {
     ///
     /// If the task fails or panics while the term lasts, it starts again after 100 ms, and the error
     /// is logged. After `Ok`, it starts again in the next term.
-    pub fn while_leading<F, E>(&self, mut task: impl FnMut(Term<M>) -> F + Send + 'static)
+    ///
+    /// With shards, a task runs for each shard that this member leads, and its `Term` is that shard's.
+    pub fn while_leading<F, E>(&self, task: impl FnMut(Term<M>) -> F + Send + 'static)
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Display,
     {
-        let leader = self.running.leader();
-        self.running.lead(Box::new(move |era| {
-            let term = Term::new(Arc::clone(&leader), era);
-            Box::pin(task(term).map_err(|why| why.to_string()))
-        }));
+        let task = Arc::new(parking_lot::Mutex::new(task));
+        for host in self.hosts() {
+            let (task, leader) = (Arc::clone(&task), self.running.leader(host));
+            let start = move |era| -> Boxed<_> {
+                let term = Term::new(Arc::clone(&leader), era);
+                Box::pin(task.lock()(term).map_err(|why| why.to_string()))
+            };
+            self.running.lead(host, Box::new(start));
+        }
+    }
+
+    fn hosts(&self) -> &[Host] {
+        &self.running.service.hosts
     }
 
     /// Queries this member's replica, without asking the leader. The answer may be stale.
     ///
     /// # Errors
     /// Fails with [`Error::Unavailable`] until the member is [online](Self::online) for the first
-    /// time, and once it has stopped.
+    /// time, and once it has stopped. Fails with [`Error::Invalid`] if the machine has shards.
     pub async fn query_local(&self, query: M::Query) -> Result<M::Answer, Error> {
-        Term::<M>::new(self.running.leader(), 0).query(query).await
+        let [host] = self.hosts() else {
+            let why = "the machine has shards; query one through `shard`";
+            return Err(Error::Invalid(why.to_owned()));
+        };
+        Term::<M>::new(self.running.leader(host), 0)
+            .query(query)
+            .await
     }
 
-    /// Waits until this member has caught up, has matched the recorded digests, and has a leader.
+    /// Waits until this member has caught up, has matched the recorded digests, and has a leader, in every shard.
     ///
     /// # Errors
     /// Fails if the member [stops](Self::stopped) first.
@@ -160,30 +198,33 @@ impl<M: Machine> Member<M> {
         self.running.online().await
     }
 
-    /// Resolves with the cause when the replica has stopped on this node, as when it is too old for
+    /// Resolves with the cause when a replica has stopped on this node, as when it is too old for
     /// the active version, or its digest differs. A program should then report the cause.
     pub async fn stopped(&self) -> Halted {
         self.running.stopped().await
     }
 
-    /// Returns the active version as this replica knows it, or `None` before the machine has started.
+    /// Returns the active version as this member knows it, or `None` before the machine has started.
+    /// With shards, this is the lowest of their versions.
     pub fn version(&self) -> Option<u32> {
-        let status = self.running.service.host.status.borrow();
-        status.versions.last().map(super::Types::version)
+        let active = |host: &Host| Some(host.status.borrow().versions.last()?.version());
+        self.hosts().iter().map(active).min().flatten()
     }
 
-    /// Returns this member's view of the machine's group.
+    /// Returns this member's view of the machine's group, or of its first shard's.
     pub fn status(&self) -> GroupStatus {
-        self.running.service.host.group.status()
+        self.hosts()[0].group.status()
     }
 
-    /// Hands leadership over, as [`Group::transfer_leadership`](crate::Group::transfer_leadership) does.
+    /// Hands the leadership of every shard over, as [`Group::transfer_leadership`](crate::Group::transfer_leadership) does.
     pub fn transfer_leadership(&self, peer: Option<PeerId>) {
-        self.running.service.host.group.transfer_leadership(peer);
+        for host in self.hosts() {
+            host.group.transfer_leadership(peer);
+        }
     }
 
-    /// Returns futures that wait for a condition of the machine's group.
+    /// Returns futures that wait for a condition of the machine's group, or of its first shard's.
     pub fn when(&self) -> &When {
-        self.running.service.host.group.when()
+        self.hosts()[0].group.when()
     }
 }

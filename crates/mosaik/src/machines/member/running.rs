@@ -1,31 +1,30 @@
-//! [`Running`]: starts a member's group, its service and its tasks, without the machine's types.
+//! [`Running`]: starts a member's groups, its service and its tasks, without the machine's types.
 
 use {
     super::{
-        adapter::{Adapter, Published},
-        duties, export,
+        duties,
+        exchange::{self, Exchange},
+        export,
         host::Host,
-        leading,
-        predecessor::{self, MARKER},
+        joining::Joining,
+        leading, predecessor,
         service::Service,
     },
     crate::{
         functions::Handler,
         groups::{GroupBuilder, Halted},
-        machines::{Config, Error, Stopped, Types, raw::Raw, wire},
+        machines::{Config, Error, Stopped, raw::Raw, wire},
         network::Network,
         tickets::Policy,
         topics::Topic,
-        util::{
-            PeerId,
-            inspection::{node, report::MachineReport},
-        },
+        util::PeerId,
     },
-    mosaik_machines::{Build, Leader, Replica},
-    mosaik_primitives::Digest,
+    futures::future::{join_all, select_all},
+    mosaik_machines::{Build, Leader, Shard},
     mosaik_state::cluster::{Level, MachineDescription, grants::Target},
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock, Weak},
+    tokio::sync::Notify,
     tokio_util::task::AbortOnDropHandle,
 };
 
@@ -42,11 +41,12 @@ impl Running {
         network: &Network,
         name: &str,
         config: &Config,
-        build: Build,
-        group: GroupBuilder<'_>,
-        predecessor: Option<predecessor::Make>,
+        build: &Build,
+        groups: Vec<GroupBuilder<'_>>,
+        mut predecessor: Option<predecessor::Make>,
     ) -> Result<Self, Error> {
-        wire::check(name)?;
+        let count = groups.len() as u32;
+        wire::check(name, count)?;
         let (discovery, keeper) = (network.discovery(), network.keeper());
         if keeper.is_none() && (network.groups().has_role() || discovery.access().is_some()) {
             return Err(Error::Invalid(
@@ -59,73 +59,24 @@ impl Running {
                  give servers and clients credentials, `require_keeper_ticket` or `with_keeper_ids`".to_owned(),
             ));
         }
-        let timings = config.timings(group.consensus())?;
         // The handler comes first, so that a second member of this name never joins the group.
         let serving = Arc::new(OnceLock::new());
         let handler = serve(network, name, Arc::clone(&serving))?;
 
-        let published = Published::default();
-        let (status, index) = (published.status.subscribe(), Arc::clone(&published.index));
-        let marker = if predecessor.is_some() { MARKER } else { &[] };
-        let (member, label) = (
-            node(&discovery.links().local_id()),
-            discovery.links().probes().name().to_owned(),
-        );
-        let (own, overruled) = (build.clone(), config.overruled);
-        let adapter = move || {
-            let process =
-                u64::from_le_bytes(*Digest::random().as_bytes().first_chunk().expect("32 bytes"));
-            let replica = Replica::new(own.clone(), member, process, &label).overruling(overruled);
-            let predecessor = predecessor.as_ref().map(|make| (make(), own.types.clone()));
-            Adapter::new(replica, published.clone(), predecessor)
-        };
-        // A member can propose any entry, so it must meet the rule for keepers.
-        let mut gate = config.validators.clone();
-        gate.extend(keeper.iter().flat_map(|keeper| keeper.rules.clone()));
-        let description = MachineDescription {
-            name: name.to_owned(),
-            tickets: config
-                .validators
-                .iter()
-                .map(|validator| validator.signature())
-                .collect(),
-        };
-        let group = group
-            .with_machine_description(description.encode())
-            .with_name(name)
-            .with_timings(timings)
-            .with_state_machine_fn(adapter)
-            .join_gated(&gate);
-        // If the node still has the group, joining has dropped the new adapter.
-        if status.has_changed().is_err() && !*group.shared().ended.borrow() {
-            let why = "this node's earlier member of the machine is still stopping";
-            return Err(Error::Unavailable(why.to_owned()));
-        }
-        let (shown, oldest, newest) = (status.clone(), build.oldest, build.types.version());
-        group.describe_with(move |report| {
-            let status = shown.borrow();
-            report.machine = Some(MachineReport {
-                active: status.versions.last().map_or(0, Types::version),
-                oldest,
-                newest,
-                outputs: status.outputs,
-                unstored_outputs: if status.has_topic {
-                    status.held_outputs
-                } else {
-                    0
-                },
-            });
-        });
-
-        let host = Host {
-            group,
-            status,
-            index,
-            marker,
-        };
-        let service = Arc::new(Service {
-            host: host.clone(),
+        let wakers: Arc<[Notify]> = (0..count).map(|_| Notify::new()).collect();
+        let joining = Joining {
+            network,
+            name,
+            config,
             build,
+            wakers: &wakers,
+        };
+        let shards = Shard::all(count).zip(groups);
+        let hosts = shards.map(|(shard, group)| joining.join(shard, group, predecessor.take()));
+        let hosts: Arc<[Host]> = hosts.collect::<Result<_, _>>()?;
+        let service = Arc::new(Service {
+            hosts: Arc::clone(&hosts),
+            build: build.clone(),
             discovery: discovery.clone(),
             functions: network.functions().clone(),
             keeper: keeper.map(Arc::downgrade),
@@ -143,20 +94,31 @@ impl Running {
             tasks: Mutex::default(),
             _handler: handler,
         };
-        running.spawn(duties::propose(host.clone(), keeper.is_some()));
-        running.spawn(duties::compact(host.clone(), network.groups().clone()));
-        running.spawn(duties::report_disputes(host.clone()));
-        if keeper.is_some() {
-            let topic = Topic::with_config(
-                network,
-                &MachineDescription::topic_of(name),
-                config.of_topic(),
-            );
-            if !config.validators.is_empty() {
-                running.lead(export::protect(topic.clone(), config.of_topic()));
+        for host in &*hosts {
+            running.spawn(duties::propose(
+                host.clone(),
+                hosts[0].clone(),
+                keeper.is_some(),
+            ));
+            running.spawn(duties::compact(host.clone(), network.groups().clone()));
+            running.spawn(duties::report_disputes(host.clone()));
+            let exchange = Exchange {
+                host: host.clone(),
+                hosts: Arc::clone(&hosts),
+                build: build.clone(),
+                wakers: Arc::clone(&wakers),
+            };
+            running.lead(host, exchange.into_task());
+            running.spawn(exchange::report(host.clone()));
+            if keeper.is_some() {
+                let topic = MachineDescription::topic_of(name, host.shard);
+                let topic = Topic::with_config(network, &topic, config.of_topic());
+                if !config.validators.is_empty() {
+                    running.lead(host, export::protect(topic.clone(), config.of_topic()));
+                }
+                running.lead(host, export::task(host.clone(), topic));
+                running.spawn(export::withdraw_problem(host.clone()));
             }
-            running.lead(export::task(host.clone(), topic));
-            running.spawn(export::withdraw_problem(host));
         }
         Ok(running)
     }
@@ -166,24 +128,28 @@ impl Running {
         self.tasks.lock().push(task);
     }
 
-    pub(super) fn leader(&self) -> Arc<dyn Leader> {
-        Arc::new(leading::WeakLeader(Arc::downgrade(&self.service)))
+    pub(super) fn leader(&self, host: &Host) -> Arc<dyn Leader> {
+        Arc::new(leading::WeakLeader {
+            service: Arc::downgrade(&self.service),
+            shard: host.shard.index as usize,
+        })
     }
 
-    pub(super) fn lead(&self, task: leading::Task) {
-        self.spawn(leading::run(self.service.host.clone(), task));
+    pub(super) fn lead(&self, host: &Host, task: leading::Task) {
+        self.spawn(leading::run(host.clone(), task));
     }
 
     #[mosaik_macros::precompiled]
     pub(super) async fn convert(&self) -> Result<(), Error> {
         let Service {
-            host,
+            hosts,
             build,
             discovery,
             keeper,
             target,
             ..
         } = &*self.service;
+        let host = &hosts[0];
         if host.marker.is_empty() || !host.status.borrow().versions.is_empty() {
             return Ok(());
         }
@@ -218,9 +184,8 @@ impl Running {
 
     #[mosaik_macros::precompiled]
     pub(super) async fn online(&self) -> Result<(), Halted> {
-        let host = &self.service.host;
-        let mut status = host.status.clone();
-        let serving = async {
+        let serving = self.service.hosts.iter().map(async |host| {
+            let mut status = host.status.clone();
             if status
                 .wait_for(|status| status.serving().is_ok())
                 .await
@@ -229,18 +194,24 @@ impl Running {
                 core::future::pending::<()>().await;
             }
             host.group.when().online().await;
-        };
+        });
+        let serving = join_all(serving.collect::<Vec<_>>());
         tokio::select! {
             biased;
             why = self.stopped() => Err(why),
-            () = serving => Ok(()),
+            _ = serving => Ok(()),
         }
     }
 
     #[mosaik_macros::precompiled]
     pub(super) async fn stopped(&self) -> Halted {
-        let group = &self.service.host.group;
-        group.ended().await;
+        let hosts = &self.service.hosts;
+        let ends: Vec<_> = hosts
+            .iter()
+            .map(|host| Box::pin(host.group.ended()))
+            .collect();
+        let ((), first, _) = select_all(ends).await;
+        let group = &hosts[first].group;
         if group.shared().is_dropped() {
             // Let the erasure finish. A program that exited sooner would stop again at its next start.
             if let Some(keeper) = self.service.keeper.as_ref().and_then(Weak::upgrade) {

@@ -20,7 +20,7 @@ use {
         util::inspection::node,
     },
     core::{sync::atomic::Ordering, time::Duration},
-    mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply},
+    mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{
@@ -39,7 +39,8 @@ pub(in crate::machines) const POLL: Duration = Duration::from_secs(2);
 const ACTIVATION_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(in crate::machines) struct Service {
-    pub(super) host: Host,
+    /// One for each shard, in order.
+    pub(super) hosts: Arc<[Host]>,
     pub(super) build: Build,
     pub(super) discovery: Discovery,
     pub(super) functions: Functions,
@@ -79,6 +80,9 @@ fn owned(owner: &[u8], number: u128) -> u128 {
 /// One request, as admission sees it.
 struct Incoming<'a> {
     service: &'a Service,
+    host: &'a Host,
+    /// Whether the request may run on `host`.
+    has_shard: bool,
     keeper: Option<Arc<Keeper>>,
     /// `None` for the member's own handle, which has all rights.
     client: Option<&'a PeerInfo>,
@@ -134,16 +138,41 @@ impl request::Request for Incoming<'_> {
     async fn execute(&mut self, _: Option<Stamp>) -> Result<Answer, Refusal> {
         let request = self.request.take().expect("a request is executed once");
         if let Some(keeper) = &self.keeper {
-            keeper.touch(self.service.host.group.id(), false);
+            keeper.touch(self.host.group.id(), false);
+        }
+        if !self.has_shard {
+            // A member that has yet to read its data may have the wrong number of shards.
+            self.host.online()?;
+            return Ok(Answer::OtherShards);
         }
         Ok(self
             .service
-            .answer(request, self.types, self.lineage, self.client)
+            .answer(self.host, request, self.types, self.lineage, self.client)
             .await?)
     }
 }
 
 impl Service {
+    /// Returns the shard that answers a call, and whether the call may run there.
+    fn choose(&self, call: &Call) -> (&Host, bool) {
+        let named = call.shard.and_then(|shard| {
+            let host = self.hosts.get(shard.index as usize);
+            host.filter(|host| host.shard == shard)
+        });
+        match (named, &*self.hosts) {
+            (Some(host), _) => (host, true),
+            (None, [only]) => (only, call.shard.is_none()),
+            (None, all) => {
+                let online = all.iter().find(|host| host.online().is_ok());
+                let is_for_any = matches!(call.request, Request::Hello | Request::Version);
+                (
+                    online.unwrap_or(&all[0]),
+                    call.shard.is_none() && is_for_any,
+                )
+            }
+        }
+    }
+
     #[mosaik_macros::precompiled]
     pub(in crate::machines) async fn reply(
         &self,
@@ -155,8 +184,11 @@ impl Service {
                 .upgrade()
                 .ok_or_else(|| Refusal::offline("the server is stopping"))
         });
+        let (host, has_shard) = self.choose(&call);
         let mut incoming = Incoming {
             service: self,
+            host,
+            has_shard,
             keeper: keeper.transpose()?,
             client,
             class: call.request.class(),
@@ -166,12 +198,9 @@ impl Service {
             request: Some(call.request),
         };
         let (history, answer) = admit(&mut incoming, call.history).await?;
-        let (leader, index) = (
-            self.host.group.leader(),
-            self.host.index.load(Ordering::Relaxed),
-        );
-        let lineage = self.host.lineage();
-        let status = self.host.status.borrow();
+        let (leader, index) = (host.group.leader(), host.index.load(Ordering::Relaxed));
+        let lineage = host.lineage();
+        let status = host.status.borrow();
         let is_other = |encoded: &Encoded| Some(encoded.types) != call.types;
         let has_other_versions = status.versions.last().map(Types::id) != call.types
             || matches!(&answer, Answer::Executed(all) if all.iter().flatten().any(is_other));
@@ -186,17 +215,18 @@ impl Service {
                 Vec::new()
             },
             answer,
+            shards: host.shard.count,
         })
     }
 
     async fn answer(
         &self,
+        host: &Host,
         request: Request,
         types: Option<u64>,
         lineage: Option<Digest>,
         client: Option<&PeerInfo>,
     ) -> Result<Answer, Error> {
-        let host = &self.host;
         let active = host.online()?;
         Ok(match request {
             Request::Hello => Answer::Done,
@@ -209,7 +239,8 @@ impl Service {
             }
             Request::Execute(turn, orders) => match host.lineage() {
                 Some(own) if lineage == Some(own) => {
-                    self.execute(&active, &own, turn, orders, client).await?
+                    self.execute(host, &active, &own, turn, orders, client)
+                        .await?
                 }
                 _ => Answer::OtherVersion,
             },
@@ -221,25 +252,46 @@ impl Service {
                 answer.await?.map_or(Answer::OtherVersion, Answer::Answered)
             }
             Request::Outputs(_) if self.keeper.is_some() => Answer::InTopic,
-            Request::Outputs(count) => self.outputs(count).await?,
+            Request::Outputs(count) => self.outputs(host, count).await?,
             Request::Activate(version) => {
-                self.activate(version).await?;
-                if let Some((keeper, client)) =
-                    self.keeper.as_ref().and_then(Weak::upgrade).zip(client)
-                {
-                    let name = self.target.label();
-                    keeper.audit(
+                Self::activate(host, version).await?;
+                self.audit(host, client, format_args!("activated version {version} of"));
+                Answer::Done
+            }
+            Request::AcceptLoss => {
+                let count = host.accept_loss(&self.hosts).await?;
+                if count > 0 {
+                    self.audit(
+                        host,
                         client,
-                        format_args!("activated version {version} of the machine {name:?}"),
+                        format_args!("accepted the loss of commands to"),
                     );
                 }
-                Answer::Done
+                Answer::Resumed(count)
             }
         })
     }
 
+    fn audit(&self, host: &Host, client: Option<&PeerInfo>, action: core::fmt::Arguments<'_>) {
+        let Some((keeper, client)) = self.keeper.as_ref().and_then(Weak::upgrade).zip(client)
+        else {
+            return;
+        };
+        let name = self.target.label();
+        match host.shard {
+            Shard { count: 1, .. } => {
+                keeper.audit(client, format_args!("{action} the machine {name:?}"));
+            }
+            shard => keeper.audit(
+                client,
+                format_args!("{action} the machine {name:?} ({shard})"),
+            ),
+        }
+    }
+
     async fn execute(
         &self,
+        host: &Host,
         active: &Types,
         lineage: &Digest,
         turn: Turn,
@@ -283,7 +335,7 @@ impl Service {
             origin: Origin::Client { turn, sender },
             orders: orders.collect(),
         });
-        Ok(match self.host.propose(&entry).await? {
+        Ok(match host.propose(&entry).await? {
             Reply::Executed(outcomes, _) => {
                 let outcomes = outcomes.into_iter().zip(commands);
                 let outcomes = outcomes.map(|pair| match pair {
@@ -297,8 +349,8 @@ impl Service {
         })
     }
 
-    async fn outputs(&self, count: u64) -> Result<Answer, Error> {
-        let mut status = self.host.status.clone();
+    async fn outputs(&self, host: &Host, count: u64) -> Result<Answer, Error> {
+        let mut status = host.status.clone();
         let changed = async {
             status
                 .wait_for(|status| status.outputs != count)
@@ -310,8 +362,7 @@ impl Service {
             () = self.functions.closing() => {}
         }
         // A replica that lags would take the reader's position for one of another history.
-        match self
-            .host
+        match host
             .ask(Question::Outputs(count), Consistency::Strong)
             .await?
         {
@@ -320,8 +371,8 @@ impl Service {
         }
     }
 
-    async fn activate(&self, version: u32) -> Result<(), Error> {
-        let (host, deadline) = (&self.host, Instant::now() + POLL);
+    async fn activate(host: &Host, version: u32) -> Result<(), Error> {
+        let deadline = Instant::now() + POLL;
         let Ok(Reply::Roll(roll)) = host.propose(&Entry::RollCall).await else {
             return Err(Error::Unavailable("the machine has no majority".to_owned()));
         };

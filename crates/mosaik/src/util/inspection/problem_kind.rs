@@ -141,6 +141,19 @@ kinds! {
             remedy: "Run a `Server` in the members' program. If the topic is full or has other \
                 rules, the message says so.",
         }
+        UNDELIVERED_COMMANDS = "undelivered commands" {
+            severity: "warning",
+            meaning: "For 10 s, a [shard](machines.md#shards) has applied none of the commands that \
+                another has sent it. The sender refuses clients once its outbox is full.",
+            remedy: "Look at the receiver's problems. If only some shards have a new version, \
+                activate it again.",
+        }
+        LOST_COMMANDS = "lost commands" {
+            severity: "error",
+            meaning: "A shard has [gone back](machines.md#when-a-shard-goes-back) to an earlier \
+                state, so a command between two shards has taken effect on only one side.",
+            remedy: "Restore all shards from one backup, or run `mosaik machine accept-loss`.",
+        }
         OUTDATED_MEMBER = "outdated member" {
             severity: "warning",
             meaning: "A member must be [upgraded](upgrading.md). A member runs a version of mosaik \

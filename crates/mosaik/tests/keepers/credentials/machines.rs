@@ -41,6 +41,7 @@ async fn each_request_needs_its_right_and_ids_belong_to_a_service() {
         comes_to(expected(1), async || bank.query("ada".into()).await).await;
         comes_to(expected(2), async || deposit(&bank).await).await;
         comes_to(expected(3), async || bank.activate(1).await).await;
+        comes_to(expected(3), async || bank.accept_loss().await).await;
     }
     network.grant("till", Right::Write, "ban*").await;
     let other = ClientOf::<Bank>::new(&till, "bank");

@@ -17,7 +17,7 @@ use {
     mosaik::{
         Network,
         keepers::{Role, Server},
-        machines::{Context, Machine, Member},
+        machines::{Config, Context, Machine, Member},
         network::Preset,
     },
     serde::{Deserialize, Serialize},
@@ -212,6 +212,48 @@ fn the_tool_and_a_gateway_use_a_machine_through_its_upgrade() {
     assert_eq!(api.ask("GET /machines/sum").ok(), shown);
 }
 
+#[test]
+fn a_key_chooses_the_same_shard_in_rust_the_tool_and_a_gateway() {
+    let host = Host::start();
+    let api = as_holder(&host.api, &host.shell, "admin");
+    let _entered = host.runtime.enter();
+    let config = Config::default().with_shards(16);
+    let member = Member::<Sum>::with_config(&host.network, "sums", &config).unwrap();
+    succeeds(&host.runtime, member.online());
+    until("the gateway knows the machine", || {
+        api.ask("GET /machines/sums").status == 200
+    });
+    let add = json!({ "Add": { "amount": 2 } });
+    assert_eq!(
+        host.output(&format!("machine execute % sums --key Zürich {add}")),
+        "2"
+    );
+    assert_eq!(
+        api.send("POST /machines/sums/commands?key=Z%C3%BCrich", &add)
+            .ok(),
+        4
+    );
+    assert_eq!(host.output("machine query % sums --key Zürich"), "4");
+    assert_eq!(api.ask("POST /machine/queries?name=sums&key=Bern").ok(), 0);
+    let shard = succeeds(&host.runtime, member.shard("Zürich"));
+    assert_eq!(succeeds(&host.runtime, shard.query(())), 4);
+
+    host.fails(
+        "machine execute % sums Clear",
+        2,
+        "has 16 shards; name a key",
+    );
+    host.fails("machine query % sums", 2, "name a key");
+    api.send("POST /machines/sums/commands", &add)
+        .refused(409, "name a key");
+    api.ask("POST /machines/sums/queries")
+        .refused(409, "name a key");
+    // Every key belongs to a machine without shards.
+    assert_eq!(host.output("machine query % sum --key any"), "0");
+    assert_eq!(api.ask("POST /machines/sum/queries?key=any").ok(), 0);
+    host.output("machine activate % sums 1");
+}
+
 // Guarantees: R5, W2
 #[test]
 fn every_command_and_route_of_a_machine_takes_its_right() {
@@ -226,6 +268,7 @@ fn every_command_and_route_of_a_machine_takes_its_right() {
             ("machine query % sum", READ),
             ("machine execute % sum Clear", WRITE),
             ("machine activate % sum 1", "manage"),
+            ("machine accept-loss % sum", "manage"),
         ] {
             let mut tool = host.shell.start(&host.line(service, line));
             let has_run = tool.wait(seconds(60)).success();

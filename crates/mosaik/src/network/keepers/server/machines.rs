@@ -18,7 +18,7 @@ use {
         },
     },
     mosaik_primitives::ShortFmtExt,
-    mosaik_state::cluster::{Level, registry::name_of},
+    mosaik_state::cluster::{Level, MachineDescription, Shard, registry::name_of},
 };
 
 /// Returns `None` unless the program has opened the group as a machine.
@@ -27,6 +27,10 @@ pub(super) fn description(group: &Overview) -> Option<&[u8]> {
         HostingMode::Machine(description) => Some(description),
         _ => None,
     }
+}
+
+fn shard(description: &[u8]) -> Option<Shard> {
+    Some(MachineDescription::decode(description)?.shard)
 }
 
 /// Returns `None` before the machine has started, or has been converted from a plain group.
@@ -53,24 +57,41 @@ impl Keeper {
             || self.level() >= Level::SECOND && !is_adoptable && !self.is_listed(id)
     }
 
-    /// Fails if `group` would be a second machine with its name.
+    /// Fails if `group` would be a second machine with its name, rather than a further shard.
     pub(super) fn check_machine_name(&self, group: &Overview) -> Result<(), Refusal> {
-        let Some(name) = description(group).map(name_of) else {
+        let Some((name, own)) =
+            description(group).and_then(|bytes| Some((name_of(bytes), shard(bytes)?)))
+        else {
             return Ok(());
         };
-        let directory = &self.state.borrow().directory;
-        match directory.named(&name).next() {
-            Some((other, _)) if !directory.objects.contains_key(group.config.group_id()) => {
-                Err(Refusal::rejected(
-                    format!(
-                        "the servers have this machine as group {}, so no empty one is created",
-                        other.short()
-                    ),
-                    "Open it as the previous build did; a converted group always needs `Member::continuing`. \
+        let state = self.state.borrow();
+        if state
+            .directory
+            .objects
+            .contains_key(group.config.group_id())
+        {
+            return Ok(());
+        }
+        let listed = state.directory.named(&name);
+        let mut listed =
+            listed.filter_map(|(id, _)| Some((id, shard(state.descriptions.get(&id)?)?)));
+        match listed.find(|(_, other)| other.count != own.count || *other == own) {
+            Some((_, other)) if other.count != own.count => Err(Refusal::rejected(
+                format!(
+                    "the servers have this machine with `shards: {}`, so no empty shard is created",
+                    other.count
+                ),
+                "The number of shards cannot change, so start the previous build again.",
+            )),
+            Some((other, _)) => Err(Refusal::rejected(
+                format!(
+                    "the servers have this machine as group {}, so no empty one is created",
+                    other.short()
+                ),
+                "Open it as the previous build did; a converted group always needs `Member::continuing`. \
                      To start empty, remove it with `mosaik drop`.",
-                ))
-            }
-            _ => Ok(()),
+            )),
+            None => Ok(()),
         }
     }
 
@@ -94,7 +115,8 @@ impl Keeper {
         let listed = self.state.borrow().descriptions.get(&id).cloned();
         if let Some(listed) = listed {
             // The members' rules differ during a rolling restart, so only the leader's count.
-            if listed != description && self.leads(group) {
+            // A member with another number of shards is about to stop.
+            if listed != description && shard(&listed) == shard(description) && self.leads(group) {
                 self.redescribe(id, &listed, description.to_vec(), false)
                     .await?;
             }

@@ -5,9 +5,10 @@ use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry},
     crate::{
         groups::{GroupStatus, Overview, sweep::Scope},
-        util::{GroupId, PeerId},
+        util::{GroupId, inspection::node},
     },
     core::time::Duration,
+    mosaik_primitives::Digest,
     std::collections::BTreeSet,
     tokio::time::timeout,
 };
@@ -20,8 +21,8 @@ fn suspension_time() -> Duration {
     2 * consensus.election_timeout + consensus.election_timeout_jitter + 3 * INTERVAL
 }
 
-fn voters(status: &GroupStatus) -> BTreeSet<PeerId> {
-    status.voters().map(|voter| voter.peer).collect()
+fn voters(status: &GroupStatus) -> BTreeSet<Digest> {
+    status.voters().map(|voter| node(&voter.peer)).collect()
 }
 
 impl Keeper {
@@ -48,23 +49,25 @@ impl Keeper {
         ))
     }
 
-    /// Returns whether every majority of the object's group overlaps every majority of the registry.
-    /// This is `false` for an object that this server lacks.
-    pub(crate) fn shares_quorums(&self, object: &GroupId) -> bool {
+    /// Returns the voters of the object's group, unless they are the registry's. The set is empty
+    /// for an object that this server lacks.
+    pub(crate) fn other_voters(&self, object: &GroupId) -> Option<BTreeSet<Digest>> {
         let group = self.state.borrow().group_of(object);
-        kept_of(&self.node.groups, &Scope::Only([group].into()))
-            .first()
-            .is_some_and(|group| self.has_registrys_voters(group))
+        match kept_of(&self.node.groups, &Scope::Only([group].into())).first() {
+            Some(group) if self.has_registrys_voters(group) => None,
+            Some(group) => Some(voters(&group.shared.status.lock())),
+            None => Some(BTreeSet::new()),
+        }
     }
 
-    /// Waits until each keeper has either erased the objects that were dropped so far, or has had
-    /// time to suspend their groups.
-    pub(crate) async fn outlast_absent_keepers(&self) {
+    /// Waits until each keeper, and each of these `voters`, has either erased the objects that were
+    /// dropped so far, or has had time to suspend their groups.
+    pub(crate) async fn outlast_absent_servers(&self, voters: &BTreeSet<Digest>) {
         let mut state = self.state.clone();
         let upto = state.borrow().directory.erase_upto;
         let erased = state.wait_for(|state| {
-            let mut keepers = state.keepers.iter();
-            keepers.all(|keeper| state.directory.has_erased(keeper, upto))
+            let mut servers = state.keepers.iter().chain(voters);
+            servers.all(|server| state.directory.has_erased(server, upto))
         });
         drop(timeout(suspension_time(), erased).await);
     }

@@ -33,7 +33,8 @@ const START_CHECKS: u32 = 10;
 const FOUNDING_MS: u64 = 10_000;
 /// The errors that a client or a stranger can cause on all servers at once, and that no restart
 /// changes.
-const NOT_THE_SERVERS: [&str; 13] = [
+const NOT_THE_SERVERS: [&str; 14] = [
+    problem_kind::LOST_COMMANDS,
     problem_kind::INCOMPATIBLE_COMMANDS,
     problem_kind::UNFINISHED_MIGRATION,
     problem_kind::SPLIT_NAME,

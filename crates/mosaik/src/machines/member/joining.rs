@@ -1,0 +1,119 @@
+//! [`Joining`]: joins the group of each of a machine's shards.
+
+use {
+    super::{
+        adapter::{Adapter, Published},
+        host::Host,
+        predecessor::{self, MARKER},
+    },
+    crate::{
+        groups::GroupBuilder,
+        machines::{Config, Error, Types},
+        network::Network,
+        util::inspection::{node, report::MachineReport},
+    },
+    mosaik_machines::{Build, Replica, Shard},
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::MachineDescription,
+    std::sync::Arc,
+    tokio::sync::Notify,
+};
+
+/// What is the same for all shards.
+pub(super) struct Joining<'a> {
+    pub(super) network: &'a Network,
+    pub(super) name: &'a str,
+    pub(super) config: &'a Config,
+    pub(super) build: &'a Build,
+    pub(super) wakers: &'a Arc<[Notify]>,
+}
+
+impl Joining<'_> {
+    pub(super) fn join(
+        &self,
+        shard: Shard,
+        group: GroupBuilder<'_>,
+        predecessor: Option<predecessor::Make>,
+    ) -> Result<Host, Error> {
+        let Self {
+            network,
+            name,
+            config,
+            build,
+            ..
+        } = *self;
+        let (discovery, keeper) = (network.discovery(), network.keeper());
+        let timings = config.timings(group.consensus())?;
+        let published = Published {
+            exchanges: Arc::clone(self.wakers),
+            shard: shard.index,
+            ..Published::default()
+        };
+        let (status, index) = (published.status.subscribe(), Arc::clone(&published.index));
+        let marker = if predecessor.is_some() { MARKER } else { &[] };
+        let (member, label) = (
+            node(&discovery.links().local_id()),
+            discovery.links().probes().name().to_owned(),
+        );
+        let (own, overruled) = (build.clone(), config.overruled);
+        let adapter = move || {
+            let process =
+                u64::from_le_bytes(*Digest::random().as_bytes().first_chunk().expect("32 bytes"));
+            let replica = Replica::new(own.clone(), member, process, &label)
+                .of_shard(shard)
+                .overruling(overruled);
+            let predecessor = predecessor.as_ref().map(|make| (make(), own.types.clone()));
+            Adapter::new(replica, published.clone(), predecessor)
+        };
+        // A member can propose any entry, so it must meet the rule for keepers.
+        let mut gate = config.validators.clone();
+        gate.extend(keeper.iter().flat_map(|keeper| keeper.rules.clone()));
+        let description = MachineDescription {
+            name: name.to_owned(),
+            tickets: config
+                .validators
+                .iter()
+                .map(|validator| validator.signature())
+                .collect(),
+            shard,
+        };
+        let group_name = match shard {
+            Shard { count: 1, .. } => name.to_owned(),
+            Shard { index, .. } => format!("{name}/{index}"),
+        };
+        let group = group
+            .with_machine_description(description.encode())
+            .with_name(&group_name)
+            .with_timings(timings)
+            .with_state_machine_fn(adapter)
+            .join_gated(&gate);
+        // If the node still has the group, joining has dropped the new adapter.
+        if status.has_changed().is_err() && !*group.shared().ended.borrow() {
+            let why = "this node's earlier member of the machine is still stopping";
+            return Err(Error::Unavailable(why.to_owned()));
+        }
+        let (shown, oldest, newest) = (status.clone(), build.oldest, build.types.version());
+        group.describe_with(move |report| {
+            let status = shown.borrow();
+            report.machine = Some(MachineReport {
+                active: status.versions.last().map_or(0, Types::version),
+                oldest,
+                newest,
+                outputs: status.outputs,
+                unstored_outputs: if status.has_topic {
+                    status.held_outputs
+                } else {
+                    0
+                },
+            });
+        });
+
+        Ok(Host {
+            group,
+            shard,
+            status,
+            index,
+            marker,
+        })
+    }
+}
