@@ -64,7 +64,7 @@ pub(super) fn ended() -> Problem {
 /// Converts the error of a request that may have an id.
 pub(super) fn failed(error: collections::Error<()>, id: Option<LeaseId>) -> Problem {
     match error {
-        collections::Error::Invalid((), why) if why == LeaseId::ENDED => ended(),
+        collections::Error::LeaseEnded => ended(),
         other => Problem::of_write(other, id),
     }
 }

@@ -107,6 +107,10 @@ pub enum Error<T> {
     /// This node's [credentials](crate::credentials) lack a grant, have expired or have been revoked. The text has the reason and the remedy.
     #[error("{1}")]
     Denied(T, String),
+    /// Only a gateway's claims get this, because only they have ids.
+    #[doc(hidden)]
+    #[error("The first claim with this id has succeeded, and its lease has ended")]
+    LeaseEnded,
 }
 
 impl<T> fmt::Debug for Error<T> {
@@ -131,6 +135,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::MigrationFailed(..) => "MigrationFailed",
             Self::Full(_) => "Full",
             Self::Denied(..) => "Denied",
+            Self::LeaseEnded => "LeaseEnded",
         };
         write!(f, "{name}({self})")
     }
@@ -158,7 +163,7 @@ impl<T> Error<T> {
             | Self::Full(item)
             | Self::Denied(item, _)
             | Self::Halted(item, _) => Some(item),
-            Self::NetworkDown => None,
+            Self::NetworkDown | Self::LeaseEnded => None,
         }
     }
 
@@ -167,6 +172,7 @@ impl<T> Error<T> {
             Self::Offline(item) => Error::Offline(of(item)),
             Self::Encoding(item, error) => Error::Encoding(of(item), error),
             Self::NetworkDown => Error::NetworkDown,
+            Self::LeaseEnded => Error::LeaseEnded,
             Self::Unknown(item) => Error::Unknown(of(item)),
             Self::TooLarge { item, bytes, max } => Error::TooLarge {
                 item: of(item),
@@ -200,6 +206,7 @@ impl<T> Error<T> {
     pub const fn has_run(&self) -> Option<bool> {
         match self {
             Self::NetworkDown | Self::Unknown(..) => None,
+            Self::LeaseEnded => Some(true),
             Self::Offline(..)
             | Self::Encoding(..)
             | Self::TooLarge { .. }

@@ -35,9 +35,6 @@ impl Action {
 pub struct LeaseId(pub Digest);
 
 impl LeaseId {
-    /// Why a collection refuses a claim that repeats an id.
-    pub const ENDED: &str = "the first claim with this id has succeeded, and its lease has ended";
-
     pub(crate) fn bytes(self) -> [u8; 16] {
         *self.0.as_bytes().first_chunk().expect("32 bytes")
     }

@@ -22,10 +22,6 @@ use {
 /// Receives the version at which no job was free, unless jobs can become free without a new one.
 type Idle = Option<oneshot::Sender<u64>>;
 
-fn ended() -> Error<()> {
-    Error::Invalid((), LeaseId::ENDED.to_owned())
-}
-
 impl Remote {
     pub(in crate::collections) async fn claim<P: OrderedKey, K: Key, V: Value>(
         &self,
@@ -79,7 +75,7 @@ impl Remote {
             let answer = self.call(Request::Take(Box::new(take))).await?;
             let Some((item, token)) = answer.item()?.zip(answer.token) else {
                 if answer.applied {
-                    return Err(ended());
+                    return Err(Error::LeaseEnded);
                 }
                 let notice = &self.reader.recovery;
                 notice.note(answer.is_waiting_out, self.id(), terms.lease);
@@ -105,7 +101,7 @@ impl Remote {
                     lease: millis(terms.lease),
                 };
                 if !grant.submit(renewal, None).await?.applied() {
-                    return Err(ended());
+                    return Err(Error::LeaseEnded);
                 }
             }
             let why = match self.job(&item) {

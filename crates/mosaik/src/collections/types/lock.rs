@@ -360,7 +360,7 @@ impl Attempt {
             .submit(LeaseOperation::Renew(attempt, lease))
             .await?;
         let token = self.target.look(attempt.0, self.lease).await?.token;
-        let token = token.ok_or_else(|| Error::Invalid((), LeaseId::ENDED.to_owned()))?;
+        let token = token.ok_or(Error::LeaseEnded)?;
         Ok(Some((token, self.until(asked))))
     }
 

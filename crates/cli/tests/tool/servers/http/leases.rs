@@ -1,7 +1,9 @@
 //! Repeated claims and settlements, alike for everything that has a lease.
 
 use {
-    super::{Api, Response, gateway, single},
+    super::{
+        super::credentials::save, Api, Response, access::as_holder, gateway, machines::Host, single,
+    },
     serde_json::{Value, json},
     std::thread,
 };
@@ -138,5 +140,29 @@ fn waiting_claims_with_one_key_share_a_lease_and_a_failed_claim_leaves_its_key_u
         let rest = kind.claim(&first, "work", 0);
         assert_eq!(rest.status, if kind.fill.is_some() { 200 } else { 409 });
         settle(&second, "renew", &one).ok();
+    }
+}
+
+// Guarantees: W1
+#[test]
+fn a_key_holds_for_all_tokens_of_a_service_and_for_no_other_service() {
+    let host = Host::start();
+    let [one, again, other] = ["one", "one", "other"].map(|service| {
+        save(
+            &host.shell,
+            service,
+            &format!("credentials issue root --service {service}"),
+        );
+        let grant = format!("grant % {service} --manage work");
+        host.shell.output(&host.line("admin", &grant));
+        keyed(&as_holder(&host.api, &host.shell, service), "a")
+    });
+    let admin = as_holder(&host.api, &host.shell, "admin");
+    for kind in &KINDS {
+        kind.fill(&admin, "work", 1);
+        let claimed = kind.claim(&one, "work", 60_000).ok();
+        assert_eq!(grant(&kind.claim(&again, "work", 0).ok()), grant(&claimed));
+        let status = kind.claim(&other, "work", 0).status;
+        assert_eq!(status, if kind.fill.is_some() { 204 } else { 409 });
     }
 }
