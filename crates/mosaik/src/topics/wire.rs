@@ -266,6 +266,12 @@ pub(crate) enum Seek {
     Now,
 }
 
+pub(crate) fn no_lease_ids() -> super::Error {
+    super::Error::invalid(
+        "a claim or verdict with an id needs servers at feature level 2 (`mosaik cluster upgrade`)",
+    )
+}
+
 pub(crate) fn unix_ms(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, millis)

@@ -5,17 +5,18 @@ use {
     super::{
         Running,
         clusters::launch,
+        kinds::fails,
         machines::{close, lists, names},
         ready,
         topics::one_server,
     },
     crate::{
-        machines::shards::{Greeter, SHARDS, greet, greet_all, have_heard, sharded},
-        support::{begins, ends, succeeds, within},
+        machines::shards::{Greeter, SHARDS, greet_all, have_heard, sharded},
+        support::{succeeds, within},
     },
     mosaik::{
         groups::Halted,
-        keepers::{Cluster, Selection, Server},
+        keepers::{Cluster, Selection},
         machines::{Member, Outputs, Stopped},
         network::control,
     },
@@ -77,6 +78,12 @@ async fn all_shards_are_listed_restored_as_one_cut_and_dropped_together() {
 
     let cluster = Cluster::new(&client);
     let doomed = succeeds("a listing", cluster.to_drop("bank".into())).await;
+    assert!(doomed[0].type_name.contains(" of 4"), "{doomed:?}");
+    fails(
+        "only be dropped together",
+        cluster.drop_listed(&doomed[1..4]),
+    )
+    .await;
     assert_eq!(
         names(&doomed)[3..],
         [
@@ -90,33 +97,4 @@ async fn all_shards_are_listed_restored_as_one_cut_and_dropped_together() {
     succeeds("a drop", cluster.drop("bank")).await;
     let listing = succeeds("a listing", cluster.list(Selection::all())).await;
     assert_eq!(listing.objects, []);
-}
-
-// Guarantees: M6, I2
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_that_has_gone_back_stops_its_pairs_until_an_operator_accepts_the_loss() {
-    let (_site, server, client) = one_server().await;
-    let member = open(&server).await;
-    greet(&member, 2, 1, 1).await;
-    have_heard(&member, [0, 1, 0, 0]).await;
-    lists(&client, &ROWS).await;
-    let cluster = Cluster::new(&client);
-    let mut shards = succeeds("a listing", cluster.list("bank")).await.objects;
-    shards.retain(|shard| shard.type_name.contains("shard 2"));
-    close(member, &server).await;
-    succeeds("a drop", cluster.drop_listed(&shards)).await;
-
-    let member = open(&server).await;
-    begins(&server.node, "lost commands").await;
-    greet(&member, 2, 1, 2).await;
-    greet(&member, 2, 3, 2).await;
-    begins(&server.node, "undelivered commands").await;
-    have_heard(&member, [0, 1, 0, 1]).await;
-    assert_eq!(Server::check_ready(&server.node), Ok(()));
-
-    assert_eq!(member.accept_loss().await, Ok(1));
-    have_heard(&member, [0, 2, 0, 1]).await;
-    for kind in ["lost commands", "undelivered commands"] {
-        ends(&server.node, kind).await;
-    }
 }

@@ -2,13 +2,16 @@
 
 use {
     super::{NAME, close_leader, quick},
-    crate::support::{durable_builder, network_id, nodes, start_node, succeeds, within},
+    crate::support::{
+        begins, durable_builder, ends, network_id, nodes, start_node, succeeds, within,
+    },
     core::time::Duration,
     futures::future::try_join_all,
     mosaik::{
         groups::Halted,
         machines::{ClientOf, Config, Context, Error, Machine, Member, Outputs, Stopped, Term},
     },
+    mosaik_storage::{DiskStore, LogStore, WriteBatch},
     serde::{Deserialize, Serialize},
     testkit::{TempDir, seconds},
 };
@@ -66,7 +69,7 @@ pub fn sharded(count: u32) -> Config {
 pub const KEYS: [&str; SHARDS as usize] = ["bob", "cy", "kim", "ada"];
 
 /// Lets the shard `from` greet the shard `to`.
-pub async fn greet(machine: &ClientOf<Greeter>, from: usize, to: usize, number: u64) {
+async fn greet(machine: &ClientOf<Greeter>, from: usize, to: usize, number: u64) {
     let shard = machine.shard(KEYS[from]).await.unwrap();
     let owns = shard.execute(Command::Greet(KEYS[to].into(), number)).await;
     assert_eq!(owns, Ok(from == to));
@@ -189,4 +192,42 @@ async fn a_build_with_another_number_of_shards_stops_and_the_data_stays() {
     }
     let (_, member, _node) = open(SHARDS).await;
     have_heard(&member, [4; 4]).await;
+}
+
+// Guarantees: M6, I2
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_that_has_gone_back_stops_its_pairs_until_an_operator_accepts_the_loss() {
+    let (id, directory) = (network_id(), TempDir::new("shards"));
+    let open = async || {
+        let node = start_node(durable_builder(id, directory.path(), None)).await;
+        let member = Member::<Greeter>::with_config(&node, NAME, &sharded(SHARDS)).unwrap();
+        succeeds("online", member.online()).await;
+        (member, node)
+    };
+    let (member, node) = open().await;
+    greet(&member, 2, 1, 1).await;
+    have_heard(&member, [0, 1, 0, 0]).await;
+    let mut groups = node.inspect().groups.into_iter();
+    let sender = groups
+        .find(|it| it.group.name == "bank/2")
+        .unwrap()
+        .group
+        .id;
+    node.close().await;
+    let mut store = DiskStore::open(directory.path()).unwrap();
+    store.write(WriteBatch::new(sender).remove()).unwrap();
+    drop(store);
+
+    let (member, node) = open().await;
+    begins(&node, "lost commands").await;
+    greet(&member, 2, 1, 2).await;
+    greet(&member, 2, 3, 2).await;
+    begins(&node, "undelivered commands").await;
+    have_heard(&member, [0, 1, 0, 1]).await;
+
+    assert_eq!(member.accept_loss().await, Ok(1));
+    have_heard(&member, [0, 2, 0, 1]).await;
+    for kind in ["lost commands", "undelivered commands"] {
+        ends(&node, kind).await;
+    }
 }

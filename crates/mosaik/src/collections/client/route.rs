@@ -4,7 +4,7 @@
 use {
     super::connection::{Connection, RETRY_DELAY, SLOW_CALL_THRESHOLD},
     crate::{
-        collections::service::wire::{Answer, Fault, HEARTBEAT, Refusal, Request, Sequence},
+        collections::service::wire::{Answer, Fault, HEARTBEAT, Read, Refusal, Request, Sequence},
         compat::Features,
         network::keepers::client::{self, Route},
         util::{Backoff, PeerId},
@@ -12,7 +12,7 @@ use {
     core::time::Duration,
     mosaik_primitives::Digest,
     mosaik_state::request::{Repeat, Session, Timeouts},
-    tokio::time::{Instant, sleep},
+    tokio::time::{Instant, sleep, timeout_at},
 };
 
 const NO_SESSIONS: &str = "a write with an id needs servers at feature level 2 (`mosaik cluster upgrade`), no replica of mosaik 0.7.0 in the last minute, and no writer's replica on this client";
@@ -100,6 +100,13 @@ impl Route for CollectionRoute<'_> {
                     Repeat::Freely
                 },
             ));
+        }
+        // The cluster may have been upgraded since the last reply, and the id have run through another node.
+        if self.request.has_id() && connection.session_version.lock().is_none() {
+            let read = connection.ask(server, None, Request::Read(vec![Read::Len]));
+            let answered = timeout_at(self.deadline, read).await;
+            let answered = answered.unwrap_or_else(|_| Err(Fault::Offline.into()));
+            answered.map_err(|refusal| refusal.uncertain(false))?;
         }
         let version = *connection.session_version.lock();
         self.version = version.filter(|_| {

@@ -172,10 +172,10 @@ impl request::Request for Incoming<'_> {
         let Some(mut request) = self.request.take() else {
             return Ok(None);
         };
-        let has_sessions = self
-            .keeper
-            .as_ref()
-            .is_some_and(|keeper| replica.offers_sessions(keeper.level()));
+        let keeper = self.keeper.as_ref();
+        let offers_sessions =
+            || keeper.is_some_and(|keeper| replica.offers_sessions(keeper.level()));
+        let has_sessions = offers_sessions();
         let is_tagged = match &request {
             Request::Write(writes) => writes.iter().any(|write| write.tag.is_some()),
             Request::Take(take) => take.tag.is_some(),
@@ -197,7 +197,10 @@ impl request::Request for Incoming<'_> {
             }
         }
         let mut reply = replica.reply(self.types, request).await?;
-        reply.session_version = reply.session_version.filter(|_| has_sessions);
+        // A read brings the replica up to date, and may so reveal a write with an id.
+        reply.session_version = reply
+            .session_version
+            .filter(|_| has_sessions || offers_sessions());
         for (position, refusal) in self.denied.drain(..) {
             reply
                 .answers

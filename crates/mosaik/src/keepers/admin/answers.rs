@@ -344,16 +344,18 @@ impl Admin {
             Details::Machine(MachineDescription { tickets, shard, .. }) => {
                 object.rules = rule_names("ticket", tickets);
                 self.collections.check_asker(tickets, asker).await?;
-                match self.keeper.machine_version(&object.id).await {
-                    Some(version) if shard.count > 1 => {
-                        object.type_name = format!("version {version}, {shard}");
-                    }
-                    Some(version) => object.type_name = format!("version {version}"),
-                    None if self.keeper.exists(&object.id) => {
-                        object.state = ObjectState::Unavailable;
-                    }
-                    None => object.state = ObjectState::Unused,
+                let version = self.keeper.machine_version(&object.id).await;
+                let version = version.map(|version| format!("version {version}"));
+                if version.is_none() {
+                    object.state = if self.keeper.exists(&object.id) {
+                        ObjectState::Unavailable
+                    } else {
+                        ObjectState::Unused
+                    };
                 }
+                let shard = (shard.count > 1).then(|| shard.to_string());
+                let parts: Vec<_> = version.into_iter().chain(shard).collect();
+                object.type_name = parts.join(", ");
                 Ok(())
             }
         }

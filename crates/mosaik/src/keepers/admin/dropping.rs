@@ -62,6 +62,20 @@ impl Admin {
                 .ok_or_else(changed)?
                 .clone()
         };
+        // A program would create the missing shards again, empty, beside the others.
+        let is_shard = |details: &Details| matches!(details, Details::Machine(machine) if machine.shard.count > 1);
+        let left = name
+            .groups
+            .iter()
+            .filter(|id| objects.iter().all(|(object, _)| object.id != **id));
+        if left
+            .filter_map(|id| self.object(*id))
+            .any(|(_, details)| is_shard(&details))
+        {
+            return Err(Error::Invalid(format!(
+                "the {first} has shards, which can only be dropped together; leave out --id"
+            )));
+        }
         // If another machine keeps the name, it also keeps the outputs.
         if name
             .groups

@@ -10,7 +10,7 @@ use {
         topics::{
             Error, MAX_ITEM_BYTES,
             state::{Claim, MAX_BATCH, Operation, Outcome, Settings, Turn, check_name, root},
-            wire::{Answer, Applicant, Refusal, Request},
+            wire::{Answer, Applicant, Refusal, Request, no_lease_ids},
         },
         util::progress::worker_label,
     },
@@ -42,13 +42,15 @@ fn is_well_formed(operation: &Operation) -> bool {
 }
 
 impl TopicServer {
-    fn check_lease_ids(&self) -> Result<(), Error> {
-        if self.node.keeper.level() >= Level::SECOND {
-            return Ok(());
+    async fn check_lease_ids(&self) -> Result<(), Refusal> {
+        let keeper = &self.node.keeper;
+        if keeper.level() < Level::SECOND {
+            Box::pin(keeper.refresh()).await?;
         }
-        Err(Error::invalid(
-            "a claim or verdict with an id needs servers at feature level 2 (`mosaik cluster upgrade`)",
-        ))
+        if keeper.level() < Level::SECOND {
+            return Err(no_lease_ids().into());
+        }
+        Ok(())
     }
 
     async fn lease(
@@ -105,7 +107,7 @@ impl TopicServer {
                 Self::lease(replica, (turn, claim, worker, None), client, is_alone).await?
             }
             Request::LeaseOnce(turn, claim, worker, id) => {
-                self.check_lease_ids()?;
+                self.check_lease_ids().await?;
                 let request = (turn, claim, worker, Some(id));
                 Box::pin(Self::lease(replica, request, client, is_alone)).await?
             }
@@ -170,7 +172,7 @@ impl TopicServer {
         replica.check_session(&turn, client.id())?;
         replica.check_memory(&operation)?;
         if matches!(operation, Operation::SettleOnce(..)) {
-            self.check_lease_ids()?;
+            self.check_lease_ids().await?;
         }
         if let Operation::Configure(settings) = &operation {
             self.check_settings(settings)?;

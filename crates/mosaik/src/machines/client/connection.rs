@@ -156,7 +156,9 @@ impl Connection {
     fn other_shards(&self, count: u32) -> Error {
         let name = &self.name;
         Error::Invalid(match self.shard {
-            None => format!("the machine {name:?} has {count} shards; name a key to choose one"),
+            None => format!(
+                "the machine {name:?} has {count} shards; name a key to choose one (--key, or ?key= over HTTP)"
+            ),
             Some(shard) => {
                 format!("the request is for {shard}, but the machine {name:?} has {count}")
             }

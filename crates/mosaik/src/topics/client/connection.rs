@@ -3,7 +3,7 @@
 use {
     super::{multiplexer::Multiplexer, types::Types},
     crate::{
-        compat::topics::handshake_types,
+        compat::{Features, topics::handshake_types},
         discovery::Discovery,
         dynamic::Shape,
         network::{
@@ -200,7 +200,13 @@ impl Connection {
             .check(server)
             .await
             .map_err(|why| Refusal::unreachable(format!("{SILENT}: {}", why.detail)))?;
-        locator.require(&server, request.feature())?;
+        match locator.require(&server, request.feature()) {
+            // Such a server keeps its cluster at level 1, so no other can take the request either.
+            Err(_) if request.feature() == Features::SESSIONS => {
+                return Err(wire::no_lease_ids().into());
+            }
+            required => required?,
+        }
         let is_handshake = request.class() == Class::Handshake;
         let known = *self.history.lock();
         if resets.is_some_and(|resets| resets != known.resets) {

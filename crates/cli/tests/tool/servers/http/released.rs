@@ -17,20 +17,20 @@ use {
     testkit::Process,
 };
 
-const ADMIN: &str = "-n shop --credentials test-only-keys/admin";
+pub(super) const ADMIN: &str = "-n shop --credentials test-only-keys/admin";
 const BILLING: &str = "-n shop --credentials test-only-keys/billing";
 /// The objects under both have the same history. The data directory has it as snapshots, or as commands.
 const PREFIXES: [&str; 2] = ["saved", "logged"];
 const DUE: &str = "2025-01-01T00:00:00.000Z";
 const ERROR: &str = "the command failed (exit status: 7)";
 
-fn unpack() -> Shell {
+pub(super) fn unpack() -> Shell {
     let shell = Shell(Place::new());
     sh(&shell, r#"tar xzf "$FIXTURES/secured-a4585e67.tgz""#);
     shell
 }
 
-fn serve(shell: &Shell, directory: &str) -> Process {
+pub(super) fn serve(shell: &Shell, directory: &str) -> Process {
     let server = shell.start(&format!(
         "server -n shop --credentials test-only-keys/server --data-dir {directory} --http 127.0.0.1:0"
     ));
