@@ -116,12 +116,17 @@ impl ChildGuard {
         self.wait().expect("the child can be awaited");
     }
 
-    /// Sends the signal of this name, such as `STOP`.
+    /// Sends the signal of this name. After `STOP`, waits until the process has stopped.
     pub fn signal(&self, name: &str) {
         // The shell has `kill` built in, while the program may be missing.
         let kill = format!("kill -s {name} {}", self.id());
         let status = Command::new("sh").args(["-c", &kill]).status();
         assert!(status.expect("the shell runs").success());
+        if name == "STOP" {
+            crate::until("all threads have stopped", || {
+                !has_running_thread(self.id())
+            });
+        }
     }
 
     /// Waits for the process to exit. Returns `None` on timeout.
@@ -130,6 +135,17 @@ impl ChildGuard {
             self.try_wait().expect("the child can be awaited")
         })
     }
+}
+
+/// Linux delivers `STOP` to one thread, which stops the others only once it has been scheduled. Until
+/// then, they keep working. Without `/proc`, no thread is found.
+fn has_running_thread(process: u32) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task"));
+    threads.into_iter().flatten().flatten().any(|thread| {
+        let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
+        state.is_some_and(|state| !state.starts_with(['T', 't', 'Z', 'X']))
+    })
 }
 
 impl Deref for ChildGuard {
@@ -178,4 +194,13 @@ fn children_do_not_inherit_ignored_signals() {
             .unwrap()
             .success()
     );
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_suspended_process_has_stopped_when_the_signal_returns() {
+    let child = ChildGuard::spawn(Command::new("sh").args(["-c", "while :; do :; done"]));
+    assert!(has_running_thread(child.id()));
+    child.signal("STOP");
+    assert!(!has_running_thread(child.id()));
 }

@@ -173,7 +173,7 @@ impl Process {
         self.signal("TERM");
     }
 
-    /// Sends the signal of this name, such as `STOP`.
+    /// Sends the signal of this name. After `STOP`, waits until the process has stopped.
     pub fn signal(&self, name: &str) {
         self.child.signal(name);
     }
