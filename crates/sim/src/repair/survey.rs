@@ -151,6 +151,7 @@ impl Run {
             weak: count(|facts| facts.is_weak),
             unrecovered: GROUPS.into_iter().filter(is_unrecovered).count() as u32,
             awaited: awaited.filter(|voter| keepers.contains(voter)).collect(),
+            ..Report::default()
         }
     }
 }

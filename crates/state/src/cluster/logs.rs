@@ -56,13 +56,18 @@ impl State {
         self.logs.homes.get(object).map_or(*object, |home| home.log)
     }
 
-    /// Assigns a topic that the current command has listed to a log. An adopted topic keeps its
-    /// group, which may have content.
+    /// Assigns a topic that the current command has listed to a log, or to that of its dead letters. An
+    /// adopted topic keeps its group, which may have content.
     pub(super) fn share(&mut self, topic: Digest, log: Digest, now: u64) {
         let listed = self.directory.objects.get(&topic);
         let is_new = listed.is_some_and(|object| object.generation == self.directory.position());
         if is_new && self.is_upgraded() {
+            let relative = self
+                .topic_name(&topic)
+                .and_then(|name| self.log_of_relative(name));
+            let log = relative.unwrap_or(log);
             self.logs.list(log, now);
+            self.place(log, &[]);
             let is_moved = false;
             self.logs.homes.insert(topic, Home { log, is_moved });
         }

@@ -3,7 +3,7 @@
 //! `identity` says which servers are the same cluster, and `locator` chooses one of them. The
 //! `registry` lists the objects and their `logs`, `names` decides which object has a name, and `shares`
 //! divides a server among its clients. The `level` says which formats are in use. The `planner` replaces
-//! servers, from their roles in the `roster`, and `spreading` moves leaders.
+//! servers, from their roles in the `roster`, and changes the `placement` of objects. `spreading` moves leaders.
 
 pub mod grants;
 mod identity;
@@ -13,6 +13,7 @@ pub mod logs;
 mod machine;
 pub mod names;
 pub mod namesakes;
+pub mod placement;
 pub mod planner;
 pub mod registry;
 pub mod roster;

@@ -6,6 +6,7 @@ use {
         Epoch, Generation, Level, MachineDescription,
         grants::{Change, Grants, Target},
         logs::Logs,
+        placement::Placement,
         roster::{Amendment, Roster},
     },
     crate::{
@@ -139,6 +140,21 @@ pub enum Command {
         log: GroupId,
         topics: Vec<(GroupId, Generation)>,
     },
+    /// Like `Describe` or `Sketch`, in a spread cluster. A new unit gets these holders.
+    Place {
+        group: GroupId,
+        description: Vec<u8>,
+        limit: u32,
+        is_tentative: bool,
+        holders: Vec<Digest>,
+    },
+    /// Records that these topics have moved between two shared logs, and whether that ends the split.
+    Transfer {
+        from: GroupId,
+        to: GroupId,
+        topics: Vec<(GroupId, Generation)>,
+        is_last: bool,
+    },
 }
 
 /// How far a keeper has erased its files.
@@ -239,6 +255,8 @@ pub struct State {
     pub roster: Roster,
     #[serde(skip)]
     pub logs: Logs,
+    #[serde(skip)]
+    pub placement: Placement,
 }
 
 /// Returns the hash of the kind and name in a description.
@@ -254,12 +272,14 @@ pub fn name_of(description: &[u8]) -> Digest {
     }
 }
 
-/// Decodes the last part of a snapshot, which an earlier version did not write.
-fn decode_optional<'a, T: Default + Deserialize<'a>>(bytes: &'a [u8]) -> postcard::Result<T> {
+/// Decodes a part at the end of a snapshot, which is left out while it is empty.
+fn take_optional<'a, T: Default + Deserialize<'a>>(
+    bytes: &'a [u8],
+) -> postcard::Result<(T, &'a [u8])> {
     if bytes.is_empty() {
-        return Ok(T::default());
+        return Ok((T::default(), bytes));
     }
-    postcard::from_bytes(bytes)
+    postcard::take_from_bytes(bytes)
 }
 
 impl Directory {
@@ -427,6 +447,9 @@ impl State {
                 &self.roster,
             );
             let bytes = postcard::to_extend(&parts, RAISED.to_vec())?;
+            if self.placement != Placement::default() {
+                return postcard::to_extend(&(&self.logs, &self.placement), bytes);
+            }
             if self.logs.all.is_empty() {
                 return Ok(bytes);
             }
@@ -449,6 +472,7 @@ impl State {
         if let Some(bytes) = bytes.strip_prefix(RAISED) {
             let ((level, state, directory, tentative, grants, roster), rest) =
                 postcard::take_from_bytes::<(_, Self, Directory, _, _, _)>(bytes)?;
+            let (logs, rest) = take_optional(rest)?;
             return Ok(Self {
                 directory: Directory {
                     tentative,
@@ -457,7 +481,8 @@ impl State {
                 grants,
                 level,
                 roster,
-                logs: decode_optional(rest)?,
+                logs,
+                placement: take_optional(rest)?.0,
                 ..state
             });
         }
@@ -465,7 +490,7 @@ impl State {
             let ((state, directory), rest): ((Self, _), _) = postcard::take_from_bytes(bytes)?;
             return Ok(Self {
                 directory,
-                grants: decode_optional(rest)?,
+                grants: take_optional(rest)?.0,
                 ..state
             });
         }
@@ -581,7 +606,7 @@ impl State {
         self.directory
             .recoveries
             .get(group)
-            .filter(|(keeper, _)| self.keepers.contains(keeper))
+            .filter(|(keeper, _)| self.holders(group).contains(keeper))
             .map_or(0, |(_, count)| *count)
     }
 
@@ -634,7 +659,7 @@ impl State {
                 group,
                 description,
                 limit,
-            } => self.describe(group, description, limit as usize, now),
+            } => self.list((group, description), limit, false, &[], now),
             Command::Change { from, to } => self.change(&from, to)?,
             Command::Roster(amendment) => self.amend(amendment, now)?,
             Command::Begin {
@@ -727,7 +752,20 @@ impl State {
                 object,
                 description,
                 limit,
-            } => self.sketch(object, description, limit, now),
+            } => self.list((object, description), limit, true, &[], now),
+            Command::Place {
+                group,
+                description,
+                limit,
+                is_tentative,
+                holders,
+            } => self.list((group, description), limit, is_tentative, &holders, now),
+            Command::Transfer {
+                from,
+                to,
+                topics,
+                is_last,
+            } => self.transfer((from, to), topics, is_last, now),
             Command::Share {
                 topic,
                 description,
@@ -735,15 +773,12 @@ impl State {
                 is_tentative,
                 log,
             } => {
-                if is_tentative {
-                    self.sketch(topic, description, limit, now);
-                } else {
-                    self.describe(topic, description, limit as usize, now);
-                }
+                self.list((topic, description), limit, is_tentative, &[], now);
                 self.share(topic, log, now);
             }
             Command::Move { log, topics } => {
                 self.logs.list(log, now);
+                self.place(log, &[]);
                 for (topic, generation) in topics {
                     self.record_move(topic, generation, log);
                 }
@@ -781,9 +816,27 @@ impl State {
         let spare = self
             .nodes
             .iter()
-            .position(|(id, _)| !self.keepers.contains(id));
+            .position(|(id, _)| !self.is_in_service(id));
         if let Some(oldest) = spare.filter(|_| self.nodes.len() > MAX_NODES) {
             self.directory.erased.remove(&self.nodes.remove(oldest).0);
+        }
+    }
+
+    fn list(
+        &mut self,
+        (group, description): (GroupId, Vec<u8>),
+        limit: u32,
+        is_tentative: bool,
+        holders: &[Digest],
+        now: u64,
+    ) {
+        if is_tentative {
+            self.sketch(group, description, limit, now);
+        } else {
+            self.describe(group, description, limit as usize, now);
+        }
+        if !self.logs.homes.contains_key(&group) {
+            self.place(group, holders);
         }
     }
 
@@ -841,6 +894,7 @@ impl State {
     }
 
     fn remove(&mut self, group: &GroupId) {
+        self.unplace(group);
         self.origins.remove(group);
         self.descriptions.remove(group);
         self.directory.recoveries.remove(group);

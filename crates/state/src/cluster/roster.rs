@@ -1,7 +1,10 @@
 //! [`Roster`]: the part of the registry from which servers repair themselves (ADR 59).
 
 use {
-    super::registry::{MAX_NODES, State},
+    super::{
+        placement::Change,
+        registry::{MAX_NODES, State},
+    },
     crate::collections::planted::planted,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
@@ -30,6 +33,7 @@ pub enum Step {
     },
     /// Removes the entry of a server that is neither listed nor running.
     Forget(Digest),
+    Place(Change),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,6 +54,8 @@ pub enum Amendment {
         step: Step,
         reason: String,
     },
+    /// Makes a name or prefix require a tag of its holders, or none.
+    RequireTag(String, Option<String>),
 }
 
 impl Roster {
@@ -118,6 +124,7 @@ impl State {
                     self.roster.retire(id);
                 }
             }
+            Amendment::RequireTag(pattern, tag) => self.require_tag(pattern, tag)?,
             Amendment::Pause(0) => self.roster.paused_until = 0,
             Amendment::Pause(millis) => self.roster.paused_until = now.saturating_add(millis),
             Amendment::Planned {
@@ -128,7 +135,7 @@ impl State {
                 if basis != self.basis() && !planted("any-basis") {
                     return None;
                 }
-                self.take(&step)?;
+                self.take(&step, now)?;
                 if !planted("logs-nothing") {
                     self.roster.log(reason, now);
                 }
@@ -147,8 +154,12 @@ impl State {
         known.extend(copies.map(|copies| (node, copies)));
     }
 
-    fn take(&mut self, step: &Step) -> Option<()> {
-        let (Step::Replace { new: spare, .. } | Step::Forget(spare)) = step;
+    fn take(&mut self, step: &Step, now: u64) -> Option<()> {
+        let spare = match step {
+            Step::Place(change) => return self.change_placement(change, now),
+            Step::Forget(server) if self.is_in_service(server) => return None,
+            Step::Replace { new: spare, .. } | Step::Forget(spare) => spare,
+        };
         if self.keepers.contains(spare) || !self.is_enrolled(spare) {
             return None;
         }

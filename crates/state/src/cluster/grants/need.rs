@@ -203,7 +203,7 @@ impl Target {
 
     /// Returns the entries whose name, id or prefix covers the object.
     pub fn covering<'a, T>(
-        &'a self,
+        &self,
         patterns: &'a BTreeMap<String, T>,
     ) -> impl Iterator<Item = (&'a String, &'a T)> {
         let exact = [&self.name, &self.id]

@@ -1,7 +1,7 @@
 //! Which spares may replace a server.
 
 use {
-    super::{Report, View},
+    super::{Report, View, layout::nearness},
     crate::collections::planted::planted,
     mosaik_primitives::{Digest, ShortFmtExt},
 };
@@ -100,7 +100,7 @@ impl View<'_> {
 
     /// Fails unless `spare` can replace `old` now. A server that still works gives way only to a
     /// complete spare.
-    fn check_candidate(
+    pub(super) fn check_candidate(
         &self,
         spare: &Digest,
         old: &Digest,
@@ -160,13 +160,23 @@ impl View<'_> {
         for spare in self.spares() {
             match self.check_candidate(spare, old, is_missing) {
                 Ok(_) if best.is_some() && planted("takes-first-spare") => {}
-                Ok(report) => best = best.max(Some((report.is_complete(), report.copied, *spare))),
+                Ok(report) => {
+                    let others = self.listed().filter(|(id, _)| *id != old);
+                    let near = others.map(|(_, other)| nearness(&other.location, &report.location));
+                    let distance = core::cmp::Reverse(near.sum::<u32>());
+                    best = best.max(Some((
+                        report.is_complete(),
+                        distance,
+                        report.copied,
+                        *spare,
+                    )));
+                }
                 Err(why) => reasons.push(format!("spare {} {why}", self.name(spare))),
             }
         }
         reasons.truncate(4);
         match best {
-            Some((_, _, spare)) => Ok(spare),
+            Some((.., spare)) => Ok(spare),
             None if reasons.is_empty() => Err("there is no spare".to_owned()),
             None => Err(reasons.join(", and ")),
         }

@@ -4,8 +4,16 @@
 //! Every server evaluates a [`View`], and the registry's leader commits the step. A step only
 //! changes the list of servers. Quorums come from each group's log, so a wrong step or clock cannot
 //! lose a write.
+//!
+//! With more servers than copies, the leader also runs `placing`, which searches a `layout` of the
+//! servers' `holding`s for repairs, `balancing` moves and `obstacles` (ADR 70).
 
+mod balancing;
 mod candidates;
+mod holding;
+mod layout;
+mod obstacles;
+mod placing;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -18,7 +26,12 @@ use {
     std::collections::BTreeMap,
     timers::Trouble,
 };
-pub use {report::Report, timers::Timers};
+pub use {
+    holding::{Holding, Inventory, fingerprint},
+    placing::{ADMISSION_TIME, Placing, SPARE_TIME},
+    report::{Placed, Report},
+    timers::Timers,
+};
 
 /// How many milliseconds a server must be missing by default, and beside a blank newcomer.
 pub const REPLACE_AFTER: u64 = 60_000;
@@ -177,6 +190,32 @@ impl View<'_> {
         }
     }
 
+    /// Fails unless every holder answers and stores, and no placed group lacks a vote or has a `fault`.
+    fn check_placed(&self, fault: impl Fn(&Digest, &Placed) -> u32) -> Result<(), String> {
+        let placement = &self.state.placement;
+        for id in placement.servers.keys() {
+            let holds = || {
+                placement
+                    .units
+                    .values()
+                    .any(|unit| unit.holders.contains(id))
+            };
+            let why = match self.reports.get(id) {
+                Some(own) if !own.is_broken && !own.is_stopping && !own.keepers.is_empty() => {
+                    match (own.placed.weak, fault(id, &own.placed)) {
+                        (0, 0) => continue,
+                        (0, groups) => format!("takes part in moving {groups} groups"),
+                        (groups, _) => format!("waits for a copy or a vote in {groups} groups"),
+                    }
+                }
+                _ if !holds() || planted("ready-before-missed") => continue,
+                _ => "does not serve".to_owned(),
+            };
+            return Err(format!("{} {why}", self.name(id)));
+        }
+        Ok(())
+    }
+
     /// Succeeds if `server` may become ready for the first time, after which a platform stops the
     /// next machine.
     pub fn check_first_readiness(&self, server: &Digest) -> Result<(), String> {
@@ -189,12 +228,24 @@ impl View<'_> {
         {
             return Err("this server is copying the data".to_owned());
         }
+        // Moves among the other servers do not count, because each keeps its group's copies.
+        let own_copies = |id: &Digest, placed: &Placed| placed.behind * u32::from(id == server);
         self.check_whole()
+            .and_then(|()| self.check_placed(own_copies))
             .map_err(|why| format!("the cluster lacks a copy or a vote: {why}"))
     }
 
     /// Returns whether no group needs the vote or the items of `server`.
     pub fn may_stop(&self, server: &Digest) -> bool {
+        let has_surplus = self
+            .reports
+            .get(server)
+            .is_some_and(|own| own.placed.surplus > 0);
+        self.is_relieved(server) && !self.state.is_in_service(server) && !has_surplus
+    }
+
+    /// Like [`Self::may_stop`], apart from the placed groups.
+    fn is_relieved(&self, server: &Digest) -> bool {
         let complete = self
             .listed()
             .filter(|(_, report)| report.is_complete() && !report.is_broken && !report.is_full);
@@ -220,8 +271,11 @@ impl View<'_> {
         {
             return false;
         }
+        if self.is_draining(server) {
+            return true;
+        }
         if !self.state.keepers.contains(server) {
-            return self.state.is_automatic() && !self.may_stop(server);
+            return self.state.is_automatic() && !self.is_relieved(server);
         }
         self.suspension().is_none() && self.expects_candidate()
     }
@@ -301,8 +355,31 @@ impl View<'_> {
         if let Err(why) = self.check_present() {
             return Decision::Waiting(why);
         }
+        let mut unplaced = self
+            .reports
+            .values()
+            .filter_map(|report| report.unplaced.clone());
+        if let Some((why, has_to_wait)) = unplaced.next() {
+            return if has_to_wait {
+                Decision::Waiting(why)
+            } else {
+                Decision::Moving(why)
+            };
+        }
+        let moves =
+            |_: &Digest, placed: &Placed| placed.behind.max(placed.moving).max(placed.surplus);
         self.check_whole()
+            .and_then(|()| self.check_placed(moves))
             .map_or_else(Decision::Moving, |()| self.forget(timers))
+    }
+
+    /// Returns for how long a server must be in trouble before it is replaced.
+    fn patience(&self, is_missing: bool) -> u64 {
+        if is_missing && self.has_newcomer() && !planted("never-hurries") {
+            self.replace_after.min(BESIDE_NEWCOMER)
+        } else {
+            self.replace_after
+        }
     }
 
     fn replacement(&self, old: &Digest, trouble: Option<(Trouble, u64)>) -> Result<Digest, String> {
@@ -312,11 +389,7 @@ impl View<'_> {
         if !is_missing && !planted("moves-all-at-once") {
             self.check_moved()?;
         }
-        let limit = if is_missing && self.has_newcomer() && !planted("never-hurries") {
-            self.replace_after.min(BESIDE_NEWCOMER)
-        } else {
-            self.replace_after
-        };
+        let limit = self.patience(is_missing);
         if trouble.is_some_and(|(_, lasted)| lasted < limit)
             && (self.departure(old).is_none() || planted("waits-for-retired"))
             && !planted("replaces-at-once")
@@ -334,7 +407,11 @@ impl View<'_> {
     fn has_newcomer(&self) -> bool {
         let is_copying = self
             .listed()
-            .any(|(_, report)| report.is_newcomer && !report.is_complete());
+            .any(|(_, report)| report.is_newcomer && !report.is_complete())
+            || self
+                .reports
+                .values()
+                .any(|report| report.is_newcomer && report.placed.behind > 0);
         (!is_copying || planted("hurries-while-copying"))
             && self
                 .spares()
@@ -360,8 +437,8 @@ impl View<'_> {
             .state
             .directory
             .recoveries
-            .values()
-            .any(|(keeper, _)| keeper == old);
+            .iter()
+            .any(|(group, (keeper, _))| keeper == old && self.state.placed(group).is_none());
         let is_alone = others
             .iter()
             .any(|report| report.keepers.is_empty() || report.unrecovered > 0);
@@ -374,6 +451,7 @@ impl View<'_> {
     fn forget(&self, timers: &Timers) -> Decision {
         let is_gone = |id: &&Digest| {
             (!self.is_running(id) || planted("forgets-running"))
+                && !self.state.placement.servers.contains_key(*id)
                 && timers
                     .of(id)
                     .is_some_and(|(_, lasted)| lasted >= FORGET_AFTER || planted("forgets-at-once"))

@@ -7,7 +7,7 @@ use {
 };
 
 /// One server's state, for the planner. Other releases decode this by name, so a new field needs a
-/// safe default.
+/// safe default. The counts leave out the placed groups, which have their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -47,6 +47,30 @@ pub struct Report {
     pub unrecovered: u32,
     /// The voters for which groups without a majority wait.
     pub awaited: BTreeSet<Digest>,
+    /// The server's location, or nothing.
+    pub location: String,
+    pub tags: BTreeSet<Digest>,
+    pub placed: Placed,
+    /// From the registry's leader, what remains to be placed, and whether that has to wait.
+    pub unplaced: Option<(String, bool)>,
+}
+
+/// A server's part in the groups that only some servers hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Placed {
+    /// The number of groups that the server is to hold, and their size.
+    pub groups: u32,
+    pub bytes: u64,
+    /// The number of those of which it has no up-to-date copy with all items.
+    pub behind: u32,
+    /// The number of those whose committed voters are not exactly their holders.
+    pub moving: u32,
+    /// The number of groups that could not lose a voter: the server votes without a complete copy, or
+    /// leads without all the votes.
+    pub weak: u32,
+    /// The number of copies that the server keeps until their holders have confirmed theirs.
+    pub surplus: u32,
 }
 
 impl Report {

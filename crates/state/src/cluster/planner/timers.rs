@@ -25,12 +25,19 @@ struct Timer {
     lasted: u64,
     /// For how long too few servers have answered to confirm the trouble.
     unconfirmed: Option<u64>,
+    /// Whether the trouble has lasted long enough to move the server's units.
+    is_given_up: bool,
 }
 
 /// How long each server has been in trouble. Every server counts, so that a new leader need not
 /// start again.
 #[derive(Clone, Debug, Default)]
-pub struct Timers(BTreeMap<Digest, Timer>);
+pub struct Timers {
+    troubles: BTreeMap<Digest, Timer>,
+    /// For how long a complete spare has been waiting since the latest step.
+    spare_for: u64,
+    stepped_at: u64,
+}
 
 impl Timers {
     /// Takes in a view, `elapsed` milliseconds after the previous one.
@@ -43,7 +50,7 @@ impl Timers {
             elapsed.min(MAX_GAP)
         };
         let next = |id: &Digest| {
-            let before = self.0.get(id);
+            let before = self.troubles.get(id);
             if let Some(trouble) = view.trouble(id) {
                 // Platforms kill a server whose disk has failed, which must not restart the count.
                 let before = before
@@ -52,10 +59,13 @@ impl Timers {
                     (timer.trouble == Trouble::Full) == (trouble == Trouble::Full)
                         || planted("counts-full-as-missing")
                 });
+                let lasted = before.map_or(0, |timer| timer.lasted + counted);
                 return Some(Timer {
                     trouble,
-                    lasted: before.map_or(0, |timer| timer.lasted + counted),
+                    lasted,
                     unconfirmed: None,
+                    is_given_up: before.is_some_and(|timer| timer.is_given_up)
+                        || lasted >= view.patience(trouble != Trouble::Full),
                 });
             }
             let before = before.filter(|_| {
@@ -68,18 +78,35 @@ impl Timers {
                 ..*before
             })
         };
-        self.0 = view
+        self.troubles = view
             .state
             .nodes
             .iter()
             .filter_map(|(id, _)| Some((*id, next(id)?)))
             .collect();
+        let stepped_at = view.state.roster.steps.back().map_or(0, |(at, _)| *at);
+        let has_spare = core::mem::replace(&mut self.stepped_at, stepped_at) == stepped_at
+            && view.applicants().any(|id| !view.reports[id].is_newcomer);
+        self.spare_for = if has_spare {
+            self.spare_for + counted
+        } else {
+            0
+        };
+    }
+
+    pub(super) const fn spare_for(&self) -> u64 {
+        self.spare_for
+    }
+
+    pub(super) fn is_given_up(&self, server: &Digest) -> bool {
+        let timer = self.troubles.get(server);
+        timer.is_some_and(|timer| timer.is_given_up)
     }
 
     /// Returns a server's trouble, and for how long it has lasted. That is zero unless the latest
     /// view has confirmed it.
     pub(super) fn of(&self, server: &Digest) -> Option<(Trouble, u64)> {
-        let timer = self.0.get(server)?;
+        let timer = self.troubles.get(server)?;
         Some((timer.trouble, timer.unconfirmed.map_or(timer.lasted, |_| 0)))
     }
 }

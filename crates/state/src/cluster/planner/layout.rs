@@ -1,0 +1,303 @@
+//! [`Layout`]: the servers and units of a spread cluster, in the form that the planner searches.
+
+use {
+    super::{
+        Timers, View,
+        holding::{Holding, Inventory, confirmations},
+        timers::Trouble,
+    },
+    crate::{
+        cluster::placement::{Move, Unit},
+        collections::planted::planted,
+    },
+    mosaik_primitives::Digest,
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+/// The bytes that must stay free after a move which only improves the balance. Otherwise a full
+/// server would get back what it has just handed over.
+const HEADROOM: u64 = 512 << 20;
+
+/// Why a server is to hold nothing more, or to hand its units over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    Sound,
+    /// The server keeps its units, and gets no others.
+    Unfit,
+    Stopping,
+    /// The server does not answer or store, and may still return in time.
+    Silent,
+    Full,
+    Retired,
+    Missing,
+}
+
+pub(super) struct Server<'a> {
+    pub(super) id: Digest,
+    pub(super) location: &'a str,
+    pub(super) condition: Condition,
+    tags: Option<&'a BTreeSet<Digest>>,
+    /// The free bytes of the disk, less those of the units that are on their way.
+    room: u64,
+    pub(super) bytes: u64,
+    /// The number of other units, and that of machines' shards, which cost processor time rather than space.
+    pub(super) counts: [u32; 2],
+    /// The number and the bytes of the units that are on their way.
+    pub(super) arriving: (u32, u64),
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
+pub(super) struct Item<'a> {
+    pub(super) key: Digest,
+    pub(super) unit: &'a Unit,
+    /// Positions in [`Layout::servers`].
+    pub(super) holders: Vec<usize>,
+    pub(super) bytes: u64,
+    pub(super) is_machine: bool,
+    pub(super) is_divisible: bool,
+    /// Whether each group has a leader, or has never been founded.
+    pub(super) is_led: bool,
+    pub(super) is_settled: bool,
+    /// The tag that the unit's objects require, or each of them. Several make a log split.
+    pub(super) tags: BTreeSet<Option<&'a str>>,
+    required: Vec<Digest>,
+}
+
+pub(super) struct Layout<'a> {
+    pub(super) servers: Vec<Server<'a>>,
+    /// The largest first.
+    pub(super) items: Vec<Item<'a>>,
+    inventory: &'a Inventory,
+    /// How many leading parts the locations of two servers have in common.
+    shared: Vec<Vec<u32>>,
+}
+
+/// Returns how likely two locations are to fail together.
+pub(super) fn nearness(one: &str, other: &str) -> u32 {
+    let parts = one.split('/').zip(other.split('/'));
+    parts.take_while(|(one, other)| one == other).count() as u32
+}
+
+impl View<'_> {
+    pub(super) fn condition(&self, server: &Digest, timers: &Timers) -> Condition {
+        let report = self.reports.get(server);
+        let trouble = timers.of(server).map(|(trouble, _)| trouble);
+        match (trouble, timers.is_given_up(server)) {
+            _ if self.state.roster.retired.contains(server) => Condition::Retired,
+            (Some(Trouble::Full), true) => Condition::Full,
+            (Some(_), true) => Condition::Missing,
+            _ if report.is_none_or(|report| report.is_broken) => Condition::Silent,
+            _ if report.is_some_and(|report| report.is_stopping) => Condition::Stopping,
+            _ if self.check_holder(server).is_err() => Condition::Unfit,
+            _ => Condition::Sound,
+        }
+    }
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn new(view: &View<'a>, timers: &Timers, inventory: &'a Inventory) -> Self {
+        let (state, placement) = (view.state, &view.state.placement);
+        // A replacement is listed before it is admitted, and may hold new units already.
+        let holders = placement.units.values().flat_map(|unit| &unit.holders);
+        let ids: BTreeSet<_> = placement.servers.keys().chain(holders).collect();
+        let servers = ids.into_iter().map(|id| {
+            let (report, location) = (view.reports.get(id), placement.servers.get(id));
+            let condition = view.condition(id, timers);
+            let is_known = location.is_some() && inventory.contains_key(id);
+            Server {
+                id: *id,
+                location: location.map_or("", String::as_str),
+                condition: match condition {
+                    Condition::Sound if !is_known => Condition::Unfit,
+                    condition => condition,
+                },
+                tags: report.map(|report| &report.tags),
+                room: report
+                    .and_then(|report| report.free_bytes)
+                    .unwrap_or(u64::MAX),
+                bytes: 0,
+                counts: [0; 2],
+                arriving: (0, 0),
+            }
+        });
+        let mut servers: Vec<_> = servers.collect();
+        let mut copies = BTreeMap::<_, Vec<&Holding>>::new();
+        for (group, holding) in inventory.values().flatten() {
+            copies.entry(group).or_default().push(holding);
+        }
+        let mut tags = BTreeMap::<_, BTreeSet<_>>::new();
+        for object in state.descriptions.keys() {
+            if placement.tags.is_empty() {
+                break;
+            }
+            let of_group = tags.entry(state.group_of(object)).or_default();
+            of_group.insert(state.tag_of(object));
+        }
+        let mut items = Vec::new();
+        for (key, unit) in &placement.units {
+            let of = |group| copies.get(group).into_iter().flatten();
+            let position = |id| servers.binary_search_by_key(id, |server| server.id).ok();
+            let sizes = unit
+                .groups
+                .iter()
+                .map(|group| of(group).map(|copy| copy.bytes).max());
+            let tags = unit.groups.iter().filter_map(|group| tags.get(group));
+            let tags: BTreeSet<_> = tags.flatten().copied().collect();
+            let item = Item {
+                key: *key,
+                unit,
+                holders: unit.holders.iter().filter_map(position).collect(),
+                bytes: sizes.flatten().fold(0, u64::saturating_add),
+                is_machine: state.is_machine(key),
+                is_divisible: of(key).any(|copy| copy.leads && copy.is_divisible),
+                is_led: unit.groups.iter().all(|group| {
+                    of(group).any(|copy| copy.leads) || !state.origins.contains_key(group)
+                }),
+                is_settled: (unit.groups.iter())
+                    .all(|group| confirmations(inventory, group, &unit.holders).is_some()),
+                required: tags
+                    .iter()
+                    .flatten()
+                    .map(|tag| Digest::from(*tag))
+                    .collect(),
+                tags,
+            };
+            for at in &item.holders {
+                let server = &mut servers[*at];
+                let own = inventory
+                    .get(&server.id)
+                    .and_then(|all| all.get(&unit.groups[0]));
+                let is_arriving = own.is_none_or(|own| own.settled_on.is_none());
+                server.add(&item, is_arriving);
+            }
+            items.push(item);
+        }
+        items.sort_by_key(|item| core::cmp::Reverse(item.bytes));
+        let row = |one: &Server<'_>| {
+            let others = servers.iter();
+            others
+                .map(|other| nearness(one.location, other.location))
+                .collect()
+        };
+        Self {
+            shared: servers.iter().map(row).collect(),
+            servers,
+            items,
+            inventory,
+        }
+    }
+
+    pub(super) fn sound(&self) -> impl Iterator<Item = (usize, &Server<'a>)> {
+        let servers = self.servers.iter().enumerate();
+        servers.filter(|(_, server)| server.condition == Condition::Sound)
+    }
+
+    /// Returns the bytes that each sound server would hold in a perfect balance.
+    pub(super) fn share(&self) -> u64 {
+        let total = self.servers.iter().map(|server| server.bytes);
+        total.fold(0, u64::saturating_add) / self.sound().count().max(1) as u64
+    }
+
+    /// Returns how near a server is to the holders of `item` other than `leaving`.
+    pub(super) fn crowding(&self, item: &Item<'_>, leaving: Option<usize>, server: usize) -> u32 {
+        if planted("ignores-locations") {
+            return 0;
+        }
+        let others = item.holders.iter().filter(|at| Some(**at) != leaving);
+        others.map(|other| self.shared[server][*other]).sum()
+    }
+
+    /// Returns the servers that could become a further holder of `item`.
+    pub(super) fn targets<'s>(
+        &'s self,
+        item: &'s Item<'_>,
+        is_optional: bool,
+    ) -> impl Iterator<Item = (usize, &'s Server<'a>)> {
+        let needed = item
+            .bytes
+            .saturating_add(item.bytes / 4 + HEADROOM * u64::from(is_optional));
+        self.sound().filter(move |(at, server)| {
+            !item.holders.contains(at)
+                && server.has_tags(item)
+                && (server.room >= needed || planted("ignores-room"))
+        })
+    }
+
+    /// Returns the best server to take the place of `leaving`. One that still has a copy needs no other.
+    pub(super) fn successor(
+        &self,
+        item: &Item<'_>,
+        leaving: Option<usize>,
+        is_optional: bool,
+    ) -> Option<usize> {
+        let best = self.targets(item, is_optional).min_by_key(|(at, server)| {
+            let has_copy = self.inventory[&server.id].contains_key(&item.unit.groups[0]);
+            let count = server.counts[usize::from(item.is_machine)];
+            let bytes = if item.is_small(0) { 0 } else { server.bytes };
+            (self.crowding(item, leaving, *at), !has_copy, bytes, count)
+        });
+        best.map(|(at, _)| at)
+    }
+
+    /// Replaces one holder of an item, or adds or removes one.
+    pub(super) fn swap(&mut self, item: usize, from: Option<usize>, to: Option<usize>) {
+        let item = &mut self.items[item];
+        if let Some(from) = from {
+            item.holders.retain(|at| *at != from);
+            let server = &mut self.servers[from];
+            server.bytes = server.bytes.saturating_sub(item.bytes);
+            server.counts[usize::from(item.is_machine)] -= 1;
+        }
+        if let Some(to) = to {
+            item.holders.push(to);
+            self.servers[to].add(item, true);
+        }
+        item.is_settled = false;
+    }
+
+    /// Returns the swaps so far.
+    pub(super) fn moves(&self) -> impl Iterator<Item = (&Item<'a>, Move)> {
+        self.items.iter().filter_map(|item| {
+            let to = || item.holders.iter().map(|at| self.servers[*at].id);
+            let has_changed = !to().eq(item.unit.holders.iter().copied());
+            has_changed.then(|| {
+                let from = item.unit.holders.clone();
+                (
+                    item,
+                    Move {
+                        unit: item.key,
+                        from,
+                        to: to().collect(),
+                    },
+                )
+            })
+        })
+    }
+}
+
+impl Server<'_> {
+    fn add(&mut self, item: &Item<'_>, is_arriving: bool) {
+        self.bytes = self.bytes.saturating_add(item.bytes);
+        self.counts[usize::from(item.is_machine)] += 1;
+        if is_arriving {
+            self.arriving = (
+                self.arriving.0 + 1,
+                self.arriving.1.saturating_add(item.bytes),
+            );
+            self.room = self.room.saturating_sub(item.bytes);
+        }
+    }
+
+    /// A server that does not answer is given the benefit of the doubt.
+    pub(super) fn has_tags(&self, item: &Item<'_>) -> bool {
+        let has_all = |tags: &BTreeSet<_>| item.required.iter().all(|tag| tags.contains(tag));
+        self.tags.is_none_or(has_all) || planted("ignores-tags")
+    }
+}
+
+impl Item<'_> {
+    /// Returns whether the unit only counts by number, if each server's share has this many bytes.
+    pub(super) fn is_small(&self, share: u64) -> bool {
+        self.bytes <= (share / 1_000).max(16 << 10)
+    }
+}

@@ -1,0 +1,123 @@
+//! Words what keeps units from their holders, for an operator.
+
+use {
+    super::{
+        View,
+        layout::{Condition, Item, Layout},
+        placing::some_of,
+    },
+    mosaik_primitives::Digest,
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+impl<'a> Layout<'a> {
+    /// Returns the locations whose servers are all missing.
+    pub(super) fn lost_locations(&self) -> BTreeSet<&'a str> {
+        let with = |is_missing: bool| -> BTreeSet<_> {
+            let servers = self.servers.iter().filter(|server| {
+                server.condition != Condition::Retired
+                    && (server.condition == Condition::Missing) == is_missing
+            });
+            servers.map(|server| server.location).collect()
+        };
+        let (mut lost, left) = (with(true), with(false));
+        lost.retain(|location| !location.is_empty() && !left.contains(location));
+        lost
+    }
+}
+
+impl View<'_> {
+    fn labels<'o>(&self, objects: impl Iterator<Item = &'o Digest>) -> String {
+        let labels = objects.filter_map(|id| Some(format!("{:?}", self.state.target(id)?.label())));
+        some_of(labels.collect::<BTreeSet<_>>())
+    }
+
+    /// Names the objects in these units.
+    fn objects_in(&self, items: &[&Item<'_>]) -> String {
+        let groups: BTreeSet<_> = items.iter().flat_map(|item| &item.unit.groups).collect();
+        let objects = self.state.descriptions.keys();
+        match self.labels(objects.filter(|id| groups.contains(&self.state.group_of(id)))) {
+            none if none.is_empty() => "an empty shared log".to_owned(),
+            labels => labels,
+        }
+    }
+
+    fn scarce_tags(&self) -> Vec<String> {
+        let (state, copies) = (self.state, self.state.keepers.len());
+        let mut objects = BTreeMap::<_, Vec<_>>::new();
+        for object in state.descriptions.keys() {
+            if let Some(tag) = state.tag_of(object) {
+                objects.entry(tag).or_default().push(object);
+            }
+        }
+        let scarce = objects.into_iter().filter_map(|(tag, objects)| {
+            let tagged = self.reports.iter().filter(|(id, report)| {
+                report.tags.contains(&Digest::from(tag)) && !state.roster.retired.contains(id)
+            });
+            let count = tagged.count();
+            (count < copies).then(|| {
+                let objects = self.labels(objects.into_iter());
+                format!("{copies} servers with the tag {tag:?} must hold {objects}, but {count} are running")
+            })
+        });
+        scarce.collect()
+    }
+
+    /// Returns why a unit keeps a holder that is to go.
+    fn obstacle(&self, layout: &Layout<'_>, item: &Item<'_>) -> Option<String> {
+        let holders = || item.holders.iter().map(|at| &layout.servers[*at]);
+        let with = |conditions: &[Condition]| {
+            let servers = holders().filter(|server| conditions.contains(&server.condition));
+            Some(some_of(servers.map(|server| self.name(&server.id))))
+                .filter(|names| !names.is_empty())
+        };
+        if !item.is_led {
+            let absent = with(&[Condition::Silent, Condition::Missing, Condition::Retired])?;
+            return Some(format!("there is no majority without {absent}"));
+        }
+        let leaving = with(&[Condition::Missing, Condition::Retired, Condition::Full])?;
+        let is_full = holders().any(|server| server.condition == Condition::Full);
+        if layout.targets(item, is_full).next().is_some() {
+            return None;
+        }
+        let mut others = layout.sound().filter(|(at, _)| !item.holders.contains(at));
+        let lack = match others.next() {
+            None => "is running",
+            Some(first) if others.chain([first]).any(|(_, other)| other.has_tags(item)) => {
+                "has the room"
+            }
+            Some(_) => "has the required tag",
+        };
+        Some(format!(
+            "no further server {lack} to take the place of {leaving}"
+        ))
+    }
+
+    pub(super) fn problems(&self, layout: &Layout<'_>) -> Vec<String> {
+        let mut problems = self.scarce_tags();
+        let mut stuck = BTreeMap::<_, Vec<_>>::new();
+        for item in &layout.items {
+            if let Some(cause) = self.obstacle(layout, item) {
+                stuck.entry(cause).or_default().push(item);
+            }
+        }
+        for (cause, items) in stuck.into_iter().take(8) {
+            problems.push(format!("for {}, {cause}", self.objects_in(&items)));
+        }
+        for location in layout.lost_locations() {
+            let exposed = layout.items.iter().filter(|item| {
+                let holders = item.holders.iter().map(|at| layout.servers[*at].location);
+                let others: BTreeSet<_> = holders.filter(|other| *other != location).collect();
+                others.len() < item.holders.len()
+            });
+            let exposed: Vec<_> = exposed.collect();
+            let mut problem = format!("all servers in the location {location:?} are missing");
+            if !exposed.is_empty() {
+                let objects = self.objects_in(&exposed);
+                problem = format!("{problem}, so the copies of {objects} are in fewer locations");
+            }
+            problems.push(problem);
+        }
+        problems
+    }
+}
