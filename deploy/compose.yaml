@@ -31,6 +31,7 @@ x-server: &server
     MOSAIK_DATA_DIR: /data/node
 
 # No service depends on another's health: at the first start, no server is ready before all three run.
+# Before you remove a server: docker compose exec server-0 mosaik keeper retire NAME
 services:
   server-0:
     <<: *server

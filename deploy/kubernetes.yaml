@@ -17,6 +17,7 @@ metadata:
   name: server
 spec:
   serviceName: servers
+  # Lower this only with deploy/scale, which first moves the servers' data.
   replicas: 3
   # At the first start, no server is ready before all three run.
   podManagementPolicy: Parallel

@@ -53,7 +53,7 @@ impl Pair {
 pub type Pairs = Arc<BTreeMap<u32, Pair>>;
 
 /// What a sender has for a receiver.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Pending {
     pub(crate) from: u32,
     /// The receiver's position, as the member has read it.
@@ -66,6 +66,11 @@ pub struct Pending {
 }
 
 impl Pending {
+    /// Returns whether this is for a receiver whose latest message is `received`.
+    pub fn follows(&self, received: Link) -> bool {
+        self.after == received
+    }
+
     /// Returns whether the two shards seem not to fit together. A replica that lags looks the same.
     pub const fn is_mismatch(&self) -> bool {
         self.messages.is_none()

@@ -1,7 +1,7 @@
-//! [`Servers`]: three processes of this program that are servers, and members of a machine.
+//! [`Servers`]: processes of this program that are servers, and members of a machine.
 
 use {
-    super::{COMMAND, faults, rates},
+    super::{COMMAND, faults, rates, scaling},
     crate::{end::job::Result, nodes::NETWORK},
     core::time::Duration,
     mosaik::{
@@ -39,12 +39,17 @@ impl Servers {
             directory: tempfile::tempdir()?,
             started: 0,
         };
-        for _ in 0..3 {
-            let server = servers.spawn(program, None)?;
-            servers.running.push(server);
-        }
-        (0..3).try_for_each(|nth| servers.wait_ready(nth))?;
+        servers.grow(program, 3)?;
         Ok(servers)
+    }
+
+    /// Starts blank servers together until there are `count`, and waits until all are ready.
+    pub(super) fn grow(&mut self, program: &str, count: usize) -> Result<()> {
+        while self.running.len() < count {
+            let server = self.spawn(program, None)?;
+            self.running.push(server);
+        }
+        (0..count).try_for_each(|nth| self.wait_ready(nth))
     }
 
     /// Starts a server with this directory, or an empty one.
@@ -87,6 +92,7 @@ pub(super) async fn run(program: &str, seed: &str, data: &str) -> Result<()> {
         match program {
             "1" => faults::member::<1>(&network).await,
             "2" => faults::member::<2>(&network).await,
+            scaling::PROGRAM => scaling::member(&network).await,
             _ => rates::member(&network).await,
         }
     };

@@ -95,6 +95,8 @@ impl Fleet {
             ])
             .args(["--peer", &self.seed, "--health=127.0.0.1:0", "--data-dir"])
             .arg(&data)
+            .arg("--node-name")
+            .args(data.file_name())
             .args(options)
             .env_remove("MOSAIK_BACKUP_TO");
         let process = Process::start(piped(&mut command));

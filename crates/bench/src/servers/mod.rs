@@ -3,6 +3,7 @@
 mod cycles;
 mod fleet;
 mod grants;
+mod growth;
 mod repairs;
 mod shares;
 mod uploads;
@@ -26,6 +27,8 @@ use {
     testkit::{Process, piped},
 };
 
+pub(crate) use growth::has_spread;
+
 pub(crate) const COMMAND: &str = "servers";
 const SERVER: &str = "server";
 const CREDENTIALS: &str = "server.creds";
@@ -41,6 +44,7 @@ mosaik-bench servers filters [--servers N] [--items N]
 mosaik-bench servers fixture
 mosaik-bench servers churn TOOL [--replacements N]
 mosaik-bench servers copy TOOL [--objects N] [--data MIB] [--seconds N]
+mosaik-bench servers grow TOOL [--objects N] [--data MIB] [--seconds N]
 mosaik-bench servers backups TOOL [--topic MIB] [--gain MIB] [--interval N]
 
   --servers N   servers, with their data in TMPDIR (1)
@@ -52,7 +56,7 @@ mosaik-bench servers backups TOOL [--topic MIB] [--gain MIB] [--interval N]
 
   TOOL              the `mosaik` program, which runs three servers
   --replacements N  servers that are destroyed in turn (30)
-  --objects N       topics and maps that a blank server copies (300)
+  --objects N       topics and maps that blank servers copy (300)
   --data MIB        their total size (100)
   --topic MIB       the topic's size at the first backup (1024)
   --gain MIB        what it gains before the second (10)
@@ -134,10 +138,12 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
             Ok(options) => runtime.block_on(measure(name, &options)),
             Err(error) => return refuse(&error.to_string()),
         },
-        [name @ ("churn" | "copy" | "backups"), tool, ..] => match Options::parse(&words[2..]) {
-            Ok(options) => runtime.block_on(measure_tool(name, tool, &options)),
-            Err(error) => return refuse(&error.to_string()),
-        },
+        [name @ ("churn" | "copy" | "grow" | "backups"), tool, ..] => {
+            match Options::parse(&words[2..]) {
+                Ok(options) => runtime.block_on(measure_tool(name, tool, &options)),
+                Err(error) => return refuse(&error.to_string()),
+            }
+        }
         _ => return refuse("expected one of these commands"),
     };
     let outcome = outcome.inspect_err(|error| eprintln!("{error}"));
@@ -167,6 +173,7 @@ async fn measure_tool(name: &str, tool: &str, options: &Options) -> Result<()> {
         (Err(error), _) => Err(error),
         (_, "churn") => Box::pin(repairs::churn(&network, options, &mut fleet)).await,
         (_, "copy") => Box::pin(repairs::copy(&network, options, &mut fleet)).await,
+        (_, "grow") => Box::pin(growth::run(&network, options, &mut fleet)).await,
         _ => Box::pin(uploads::run(&network, options, &mut fleet)).await,
     };
     for (number, machine) in fleet.machines.iter().enumerate() {

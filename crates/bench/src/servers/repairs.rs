@@ -43,8 +43,8 @@ pub(super) async fn churn(network: &Network, options: &Options, fleet: &mut Flee
     Ok(())
 }
 
-/// Replaces one server of a filled cluster, and then adds a spare, which does nothing but copy.
-pub(super) async fn copy(network: &Network, options: &Options, fleet: &mut Fleet) -> Result<()> {
+/// Fills topics and maps of equal size.
+pub(super) async fn fill(network: &Network, options: &Options) -> Result<()> {
     let items = (options.data_mib << 20).div_ceil(ITEM_BYTES * options.objects);
     let fills = stream::iter(0..options.objects).map(|number| async move {
         let name = format!("object-{number}");
@@ -54,10 +54,12 @@ pub(super) async fn copy(network: &Network, options: &Options, fleet: &mut Fleet
             fill_map(network, &name, items).await
         }
     });
-    fills
-        .buffer_unordered(FILLED_AT_ONCE)
-        .try_collect::<()>()
-        .await?;
+    fills.buffer_unordered(FILLED_AT_ONCE).try_collect().await
+}
+
+/// Replaces one server of a filled cluster, and then adds a spare, which does nothing but copy.
+pub(super) async fn copy(network: &Network, options: &Options, fleet: &mut Fleet) -> Result<()> {
+    fill(network, options).await?;
     let writers = Writers::start(network).await?;
     sleep(SETTLE).await;
     fleet.wait_ready()?;

@@ -1,9 +1,9 @@
-//! `mosaik cluster`: shows and raises the servers' feature level.
+//! `mosaik cluster`: shows and raises the servers' feature level, and ties objects to some servers.
 
 use {
     super::objects::Client,
     crate::{failure::Failure, io::confirm::confirm, session::say, terminal::text::safe},
-    clap::Subcommand,
+    clap::{ArgGroup, Subcommand},
     mosaik::{
         keepers::{Cluster, Error},
         primitives::ShortFmtExt,
@@ -35,6 +35,21 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         client: Client,
     },
+    /// Keep some objects on the servers that have a tag. `mosaik keeper list` shows these rules.
+    #[command(group = ArgGroup::new("rule").required(true))]
+    Place {
+        /// A name, or a prefix such as 'logs.*'.
+        #[arg(value_parser = crate::names::parse)]
+        objects: String,
+        /// The tag, which servers get from `mosaik server --tag`.
+        #[arg(long, group = "rule", value_parser = crate::names::parse)]
+        tag: Option<String>,
+        /// Remove the rule for this name or prefix.
+        #[arg(long, group = "rule")]
+        anywhere: bool,
+        #[command(flatten)]
+        client: Client,
+    },
 }
 
 pub(crate) async fn run(command: ClusterCommand) -> Result<(), Failure> {
@@ -48,6 +63,19 @@ pub(crate) async fn run(command: ClusterCommand) -> Result<(), Failure> {
             client
                 .run(async |cluster| upgrade(&cluster, yes).await)
                 .await
+        }
+        ClusterCommand::Place {
+            objects,
+            tag,
+            client,
+            ..
+        } => {
+            let place = async |cluster: Cluster| {
+                cluster.require_tag(&objects, tag.as_deref()).await?;
+                say!("the rule is recorded; `mosaik ls` shows where the objects are");
+                Ok(())
+            };
+            client.run(place).await
         }
     }
 }

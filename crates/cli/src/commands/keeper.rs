@@ -67,7 +67,7 @@ enum Command {
         /// The new keeper.
         new: String,
     },
-    /// Take a keeper's votes away. Under `server:N`, wait until a spare has them and the server may be stopped.
+    /// Take a keeper's votes away. Under `server:N`, wait until other servers have them and its data, and the server may be stopped.
     Retire {
         /// The keeper to retire, running or not.
         old: String,
@@ -221,7 +221,11 @@ impl Asked {
         }
         let mut out = io::stdout().lock();
         for it in &self.registry.nodes {
-            let what = if it.is_listed { "keeper" } else { "spare" };
+            let what = match (it.is_listed, self.is_holder(it.node.id)) {
+                (true, _) => "keeper",
+                (false, true) => "holder",
+                (false, false) => "spare",
+            };
             let state = if it.is_running { "running" } else { "missing" };
             writeln!(
                 out,
@@ -246,7 +250,11 @@ impl Asked {
         if let Some(plan) = self.plan() {
             plan::print(&plan, &mut out)?;
         }
-        let listed = self.registry.nodes.iter().filter(|keeper| keeper.is_listed);
+        let listed = self
+            .registry
+            .nodes
+            .iter()
+            .filter(|keeper| keeper.is_listed || self.is_holder(keeper.node.id));
         for missing in listed.filter(|keeper| !keeper.is_running) {
             say!(
                 "warning: server {} ({}) is missing, and may lack the latest writes even of `kept` groups; start or replace it before you stop another",
@@ -278,7 +286,7 @@ impl Asked {
             .registry
             .nodes
             .iter()
-            .filter(|it| it.is_listed == is_listed)
+            .filter(|it| it.is_listed == is_listed || is_listed && self.is_holder(it.node.id))
             .map(|it| &it.node);
         let has_prefix =
             |id: Digest| parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix));

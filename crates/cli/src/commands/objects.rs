@@ -226,6 +226,7 @@ fn table(objects: &[Object]) -> Vec<String> {
     let mut rows = vec![
         [
             "NAME", "KIND", "TYPE", "ENTRIES", "SIZE", "RULES", "LAST USE", "STATE", "ID",
+            "SERVERS",
         ]
         .map(str::to_owned),
     ];
@@ -245,9 +246,16 @@ fn table(objects: &[Object]) -> Vec<String> {
             }),
             Some(it.state.to_string()),
             Some(it.id.short().to_string()),
+            Some(it.servers.join(", ") + if it.is_moving { " (moving)" } else { "" }),
         ]
         .map(or_dash)
     }));
+    // While every server has everything, the last column is left out.
+    if objects.iter().all(|object| object.servers.is_empty()) {
+        for [.., servers] in &mut rows {
+            servers.clear();
+        }
+    }
     aligned(&rows)
 }
 
@@ -289,6 +297,7 @@ pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
                         "type": it.type_name, "value_type": it.value_type,
                         "entries": it.entries, "bytes": it.bytes, "rules": it.rules,
                         "last_used_ms": it.last_used_ms, "state": it.state.to_string(),
+                        "servers": it.servers, "is_moving": it.is_moving,
                     })
                 });
                 let (cluster, objects) = (listing.cluster.to_string(), objects.collect::<Vec<_>>());
@@ -306,6 +315,15 @@ pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
                 )?;
             }
             args.client.note_partial(&args.names)?;
+            let unavailable = listing.objects.iter().filter(|object| {
+                object.state == ObjectState::Unavailable && !object.servers.is_empty()
+            });
+            if let count @ 1.. = unavailable.count() {
+                say!(
+                    "warning: the servers of {} do not answer",
+                    units::counted(count, "object")
+                );
+            }
             if listing.hidden > 0 {
                 say!(
                     "warning: this node lacks a ticket for {}",

@@ -17,7 +17,7 @@ use {
     clap::{Args, ValueHint},
     core::{convert::Infallible, future::pending, ops::ControlFlow, time::Duration},
     mosaik::{
-        Network,
+        Network, Tag,
         keepers::{Role, Server},
         network::NetworkBuilder,
     },
@@ -61,6 +61,9 @@ pub(crate) struct ServerArgs {
     /// Have the servers whose --location is nearest to this one lead the busy topics and collections.
     #[arg(long, value_name = "PATH")]
     leader_location: Option<mosaik::discovery::Location>,
+    /// A tag of this server, which `mosaik cluster place` can require for some objects. Repeatable.
+    #[arg(long = "tag", value_name = "TAG", value_parser = crate::names::parse)]
+    tags: Vec<String>,
     /// Serve /livez and /readyz over HTTP.
     #[arg(long, value_name = "ADDRESS:PORT")]
     health: Option<SocketAddr>,
@@ -127,7 +130,8 @@ async fn serve(
     listener: Option<&TcpListener>,
 ) -> Result<ControlFlow<()>, Failure> {
     let addresses: BTreeSet<_> = args.listen.listen.iter().copied().collect();
-    let mut node = args.network.builder(Vec::new())?;
+    let tags = args.tags.iter().map(|tag| Tag::from(tag.as_str()));
+    let mut node = args.network.builder(tags.collect())?;
     if let Some(backups) = backups {
         node = backups.prepare(node).await?;
     }

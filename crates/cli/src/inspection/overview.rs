@@ -47,6 +47,8 @@ pub(crate) struct Plan {
     pub(crate) servers: Vec<Server>,
     /// The most recent first.
     pub(crate) steps: Vec<Step>,
+    /// The tag that each name or prefix requires.
+    pub(crate) tags: std::collections::BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -54,13 +56,17 @@ pub(crate) struct Server {
     pub(crate) node: String,
     /// The peer id.
     pub(crate) id: String,
-    /// `keeper`, `retiring`, `retired` or `spare`.
+    /// `keeper`, `holder`, `retiring`, `retired` or `spare`.
     pub(crate) standing: &'static str,
     pub(crate) is_running: bool,
     pub(crate) may_stop: bool,
     /// The number of groups, and of those that the server has in full.
     pub(crate) groups: u32,
     pub(crate) copied: u32,
+    /// While objects are spread: the server's location, its data, and the groups that are leaving it.
+    pub(crate) location: Option<String>,
+    pub(crate) bytes: Option<u64>,
+    pub(crate) leaving: u32,
     pub(crate) note: Option<String>,
 }
 

@@ -61,6 +61,11 @@ pub(crate) fn describe(plan: &keepers::Plan, network: String) -> Plan {
         summary: clean_text(&plan.summary),
         servers: plan.servers.iter().map(server).collect(),
         steps,
+        tags: plan
+            .tags
+            .iter()
+            .map(|(objects, tag)| (clean_text(objects), clean_text(tag)))
+            .collect(),
     }
 }
 
@@ -68,8 +73,9 @@ fn server(server: &PlannedServer) -> Server {
     Server {
         node: clean_name(&server.name),
         id: server.id.to_string(),
-        standing: match (server.is_listed, server.is_retired) {
-            (true, false) => "keeper",
+        standing: match (server.is_listed || server.is_holder, server.is_retired) {
+            (true, false) if server.is_listed => "keeper",
+            (true, false) => "holder",
             (true, true) => "retiring",
             (false, true) => "retired",
             (false, false) => "spare",
@@ -78,6 +84,9 @@ fn server(server: &PlannedServer) -> Server {
         may_stop: server.may_stop,
         groups: server.groups,
         copied: server.copied,
+        location: server.location.as_deref().map(clean_text),
+        bytes: server.bytes,
+        leaving: server.leaving,
         note: server.note.as_deref().map(clean_text),
     }
 }

@@ -80,6 +80,9 @@ pub(crate) trait HeldTopics: Send + Sync {
     /// Locks the group's status.
     fn summaries(&self, group: &Shared) -> Vec<TopicSummary>;
 
+    /// Returns the ids of the topics whose files the group uses.
+    fn topics(&self) -> Vec<GroupId>;
+
     /// Returns the topics' problems. The group's status has only one of each kind.
     fn problems(&self) -> Vec<Problem>;
 
@@ -125,6 +128,8 @@ pub(crate) struct RoleState {
     pub(crate) is_dropped: AtomicBool,
     /// On a client, whether the keepers have had the group while this member was running.
     pub(crate) was_listed: AtomicBool,
+    /// On a server, whether this member's copy has been complete. Until then, it may be moving here.
+    pub(crate) has_arrived: AtomicBool,
     signals: Arc<Signals>,
 }
 
@@ -149,6 +154,7 @@ impl RoleState {
             leading: Mutex::default(),
             is_dropped: false.into(),
             was_listed: false.into(),
+            has_arrived: false.into(),
             signals: Arc::clone(&role.signals),
         })
     }
@@ -179,6 +185,21 @@ impl Shared {
 
     pub(crate) fn peer_policy(&self) -> Option<PeerPolicy> {
         *self.kept.as_ref()?.peer_policy.lock()
+    }
+
+    pub(crate) fn is_dormant(&self) -> bool {
+        self.peer_policy().is_some_and(|policy| policy.is_dormant)
+    }
+
+    /// Returns the servers that the core has been told are to vote.
+    pub(crate) fn listed_keepers(&self) -> Vec<mosaik_primitives::Digest> {
+        let keepers = self
+            .kept
+            .iter()
+            .flat_map(|kept| kept.keeping.lock().keepers.clone());
+        keepers
+            .map(|key| mosaik_primitives::Digest::from_bytes(key.0))
+            .collect()
     }
 
     /// Returns the group's topics if it is a shared log.

@@ -23,6 +23,9 @@ pub(crate) const CLUSTER: &str = "mosaik.servers.cluster";
 /// The function through which servers ask each other for the reports from which they plan repairs.
 pub(crate) const SURVEY: &str = "mosaik.servers.survey";
 /// The function through which servers offer each other the leadership of groups.
+pub(crate) const HOLDINGS: &str = "mosaik.servers.holdings";
+pub(crate) const ERRANDS: &str = "mosaik.servers.errands";
+pub(crate) const RELAYED_EXPORT: &str = "mosaik.servers.errands.export";
 pub(crate) const LEADERS: &str = "mosaik.servers.leaders";
 /// The functions through which objects are listed, dropped, imported and exported.
 pub(crate) const ADMIN: &str = "mosaik.servers.admin";

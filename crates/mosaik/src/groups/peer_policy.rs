@@ -28,6 +28,7 @@ pub(crate) enum Intent {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the rules are independent")]
 pub(crate) struct PeerPolicy {
     pub(crate) side: Side,
     /// The highest intent that a non-keeper's commands may have without the server's approval.
@@ -39,6 +40,8 @@ pub(crate) struct PeerPolicy {
     pub(crate) refuses_merges: bool,
     /// Whether this member refuses commands and strong reads.
     pub(crate) is_suspended: bool,
+    /// Whether other servers hold the group. A program's member then stays open, but has no bonds.
+    pub(crate) is_dormant: bool,
     /// The protocol revision that other keepers need. An older one would skip the commands of the
     /// cluster's feature level.
     pub(crate) keepers_revision: u8,
@@ -63,6 +66,7 @@ impl PeerPolicy {
             admits_any: true,
             refuses_merges: false,
             is_suspended: false,
+            is_dormant: false,
             keepers_revision: 0,
             pinned: None,
             grants: None,
@@ -89,6 +93,9 @@ impl PeerPolicy {
                 Verdict::Later
             }
         };
+        if self.is_dormant {
+            return Verdict::Later;
+        }
         let Some(theirs) = theirs else {
             return bond_if(!self.is_suspended && (self.admits_any || exists));
         };

@@ -324,7 +324,7 @@ impl Groups {
         self.0.joins.subscribe()
     }
 
-    /// Returns the groups that the application has handles to, including halted ones.
+    /// Returns the groups that the application has handles to, including halted ones, but no dormant ones.
     pub(crate) fn overview(&self) -> Vec<Overview> {
         self.overview_of(&Scope::All)
     }
@@ -345,6 +345,12 @@ impl Groups {
     }
 
     pub(crate) fn overview_of(&self, scope: &Scope) -> Vec<Overview> {
+        let mut members = self.overview_with_dormant(scope);
+        members.retain(|member| !member.shared.is_dormant());
+        members
+    }
+
+    pub(crate) fn overview_with_dormant(&self, scope: &Scope) -> Vec<Overview> {
         let joined = self.0.joined.lock();
         let existing = scope.of(&joined).filter_map(|(_, joined)| {
             let shared = joined.shared.upgrade()?;

@@ -23,6 +23,7 @@
 
 pub(crate) mod admin;
 mod collections;
+mod errands;
 mod server;
 mod topics;
 

@@ -6,7 +6,7 @@ use {
     super::{Error, Types, raw::Raw},
     crate::{groups::naming::MACHINE_PREFIX, topics::state::check_name, util::FunctionId},
     bytes::Bytes,
-    mosaik_machines::{Encoded, MAX_COMMAND_BYTES, Order, Page, Shard},
+    mosaik_machines::{Encoded, Link, MAX_COMMAND_BYTES, Order, Page, Pair, Pending, Shard},
     mosaik_primitives::{Digest, codec},
     mosaik_state::{
         cluster::{MachineDescription, Stamp, grants::Need},
@@ -68,6 +68,20 @@ pub(super) enum Request {
     Activate(u32),
     /// Continues the shard's stopped pairs.
     AcceptLoss,
+    /// From a server that leads another shard.
+    Pair(Glance),
+}
+
+/// Asks a shard for its side of a pair, and for its messages.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Glance {
+    /// The shard that asks, and the latest message that it has applied.
+    pub(super) from: u32,
+    pub(super) received: Link,
+    /// The answer waits a moment while the side is still this one.
+    pub(super) known: Option<Pair>,
+    /// Whether the answer must reflect every acknowledged command.
+    pub(super) is_strong: bool,
 }
 
 impl Request {
@@ -75,14 +89,16 @@ impl Request {
         match self {
             Self::Hello => Class::Handshake,
             Self::Version | Self::Query(_) => Class::Read,
-            Self::Outputs(_) => Class::Poll,
+            Self::Outputs(_) | Self::Pair(_) => Class::Poll,
             Self::Execute(..) | Self::Activate(_) | Self::AcceptLoss => Class::Write,
         }
     }
 
     pub(super) const fn need(&self) -> Need {
         match self {
-            Self::Hello | Self::Version | Self::Query(_) | Self::Outputs(_) => Need::Read,
+            Self::Hello | Self::Version | Self::Query(_) | Self::Outputs(_) | Self::Pair(_) => {
+                Need::Read
+            }
             Self::Execute(..) => Need::Write,
             Self::Activate(_) | Self::AcceptLoss => Need::Manage,
         }
@@ -119,6 +135,7 @@ pub(super) enum Answer {
     OtherShards,
     /// The number of pairs that continue.
     Resumed(u32),
+    Pair(Pair, Option<Pending>),
 }
 
 pub(super) fn encode(message: &impl Serialize) -> Raw {

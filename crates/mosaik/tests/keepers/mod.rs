@@ -16,6 +16,7 @@ mod machines;
 mod migrations;
 mod names;
 mod one_truth;
+mod placement;
 mod problems;
 mod refusals;
 mod repairing;

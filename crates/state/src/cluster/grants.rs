@@ -20,7 +20,7 @@ const MAX_LIMITS: usize = 1_024;
 /// Servers publish the revocations in their discovery entries.
 pub const MAX_REVOKED: usize = 2_048;
 const MAX_SERVICE_BYTES: usize = 64;
-const MAX_PATTERN_BYTES: usize = 256;
+pub(super) const MAX_PATTERN_BYTES: usize = 256;
 const MAX_GROUP_BYTES: usize = 128;
 const DAY_MS: u64 = 86_400_000;
 
@@ -196,7 +196,7 @@ fn excerpt(text: &str) -> &str {
     &text[..text.floor_char_boundary(80)]
 }
 
-fn check_pattern(pattern: &str, max: usize) -> Result<(), String> {
+pub(super) fn check_pattern(pattern: &str, max: usize) -> Result<(), String> {
     let why = if !(1..=max).contains(&pattern.len()) {
         &format!("must have 1 to {max} bytes")
     } else if pattern.strip_suffix('*').unwrap_or(pattern).contains('*') {

@@ -56,6 +56,11 @@ impl State {
         self.logs.homes.get(object).map_or(*object, |home| home.log)
     }
 
+    /// Returns whether a topic has had another log before its present one, which must never start it empty.
+    pub fn has_moved(&self, topic: &Digest) -> bool {
+        self.logs.is_moved(topic) || self.placement.transferred.contains(topic)
+    }
+
     /// Assigns a topic that the current command has listed to a log, or to that of its dead letters. An
     /// adopted topic keeps its group, which may have content.
     pub(super) fn share(&mut self, topic: Digest, log: Digest, now: u64) {

@@ -8,7 +8,7 @@
 use {
     super::{
         Generation, MachineDescription,
-        grants::Target,
+        grants::{MAX_PATTERN_BYTES, Target, check_pattern},
         registry::{State, TOPIC_PREFIX, name_of},
     },
     crate::{
@@ -25,6 +25,7 @@ pub const MAX_SERVERS: usize = 48;
 pub const MAX_LOGS: usize = 512;
 /// The most names and prefixes that require a tag.
 pub const MAX_TAG_RULES: usize = 256;
+const MAX_TAG_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unit {
@@ -254,6 +255,24 @@ impl State {
         }
     }
 
+    /// Fails with the reason if a rule for tags is malformed, or one too many.
+    pub fn check_tag_rule(&self, pattern: &str, tag: Option<&str>) -> Result<(), String> {
+        check_pattern(pattern, MAX_PATTERN_BYTES)?;
+        let tags = &self.placement.tags;
+        let is_plain = |tag: &str| tag.trim() == tag && !tag.contains(char::is_control);
+        match tag {
+            Some(tag) if !(1..=MAX_TAG_BYTES).contains(&tag.len()) || !is_plain(tag) => {
+                Err(format!(
+                    "a tag has 1 to {MAX_TAG_BYTES} bytes, without control characters or spaces at its ends"
+                ))
+            }
+            Some(_) if tags.len() >= MAX_TAG_RULES && !tags.contains_key(pattern) => Err(format!(
+                "at most {MAX_TAG_RULES} names and prefixes can require a tag"
+            )),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn require_tag(&mut self, pattern: String, tag: Option<String>) -> Option<()> {
         let tags = &mut self.placement.tags;
         tags.remove(&pattern);
@@ -304,12 +323,18 @@ impl State {
             Change::Assign(moves) => {
                 for Move { unit, from, to } in moves {
                     let is_known = |id| from.contains(id) || placement.servers.contains_key(id);
-                    if let Some(unit) = placement.units.get_mut(unit)
-                        && (unit.holders == *from || planted("moves-from-anywhere"))
-                        && !to.is_empty()
-                        && to.iter().all(is_known)
-                    {
-                        unit.holders.clone_from(to);
+                    let is_valid = placement.units.get(unit).is_some_and(|unit| {
+                        (unit.holders == *from || planted("moves-from-anywhere"))
+                            && !to.is_empty()
+                            && to.iter().all(is_known)
+                    });
+                    // Both parts of a split move together, because one server must have both to finish it.
+                    let mut splits = placement.splits.iter().map(|(log, new)| [*log, *new]);
+                    let parts = splits.find(|parts| parts.contains(unit));
+                    for part in parts.unwrap_or([*unit; 2]).iter().filter(|_| is_valid) {
+                        if let Some(unit) = placement.units.get_mut(part) {
+                            unit.holders.clone_from(to);
+                        }
                     }
                 }
             }

@@ -28,11 +28,27 @@ pub(super) fn print(plan: &Plan, out: &mut impl Write) -> io::Result<()> {
         let ago = units::span(now.saturating_sub(Duration::from_millis(step.at_ms))) + " ago";
         writeln!(out, "step    {:10}  {ago:11}  {}", "-", step.text)?;
     }
+    for (objects, tag) in &plan.tags {
+        writeln!(
+            out,
+            "rule    {:10}  {:11}  {objects:?} requires the tag {tag:?}",
+            "-", "-"
+        )?;
+    }
     for server in plan.servers.iter().filter(|server| server.is_running) {
         let progress = (server.copied < server.groups)
             .then(|| format!("has copied {} of {} groups", server.copied, server.groups));
         let leave = server.may_stop.then(|| "may be stopped".to_owned());
-        let notes: Vec<_> = [progress, server.note.clone(), leave]
+        let data = server
+            .bytes
+            .map(|bytes| format!("holds {}", units::bytes(bytes as f64)));
+        let leaving = (server.leaving > 0).then(|| {
+            format!(
+                "hands over {}",
+                units::counted(server.leaving as usize, "group")
+            )
+        });
+        let notes: Vec<_> = [data, progress, leaving, server.note.clone(), leave]
             .into_iter()
             .flatten()
             .collect();
@@ -61,6 +77,12 @@ impl Asked {
             self.registry.plan.as_ref()?,
             network.unwrap_or_default(),
         ))
+    }
+
+    /// Returns whether objects are spread over this server, among others.
+    pub(super) fn is_holder(&self, id: Digest) -> bool {
+        let mut servers = self.registry.plan.iter().flat_map(|plan| &plan.servers);
+        servers.any(|server| server.id == id && server.is_holder)
     }
 
     pub(super) fn is_automatic(&self) -> bool {

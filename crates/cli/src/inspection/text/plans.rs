@@ -68,6 +68,19 @@ pub(super) fn servers(overview: &Overview) -> Table {
             String::new()
         }
     })
+    .number("LEAVING", |(_, server)| match server.leaving {
+        0 => String::new(),
+        groups => groups.to_string(),
+    })
+    .number("DATA", |(_, server)| {
+        server
+            .bytes
+            .map(|bytes| units::bytes(bytes as f64))
+            .unwrap_or_default()
+    })
+    .text("LOCATION", |(_, server)| {
+        server.location.as_deref().unwrap_or_default()
+    })
     .prose("NOTE", |(_, server)| {
         server.note.as_deref().unwrap_or_default()
     })

@@ -431,7 +431,12 @@ impl Driver {
             }
             // These are not repeated, so keep them even if the stash is full.
             Command::Action {
-                action: Action::Leave { .. } | Action::Keep | Action::Forget | Action::Erase,
+                action:
+                    Action::Leave { .. }
+                    | Action::Keep
+                    | Action::ReviewTerms
+                    | Action::Forget
+                    | Action::Erase,
                 ..
             } => stashed.push(command),
             Command::Action { .. } if is_full => {

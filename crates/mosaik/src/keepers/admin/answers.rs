@@ -11,8 +11,8 @@ use {
     crate::{
         collections::service::wire::is_proof,
         discovery::Discovery,
-        groups::naming::{ADMIN, EXPORT},
-        keepers::{collections::CollectionServer, topics},
+        groups::naming::{ADMIN, ERRANDS, EXPORT, RELAYED_EXPORT},
+        keepers::{collections::CollectionServer, errands::Errand, topics},
         network::{
             Network,
             keepers::{Keeper, RoleError},
@@ -54,6 +54,13 @@ pub(in crate::keepers) struct Asker {
 }
 
 impl Asker {
+    fn new<T>(call: &Call<T>, peer: &PeerInfo) -> Self {
+        Self {
+            peer: peer.clone(),
+            proof: call.proof,
+        }
+    }
+
     pub(in crate::keepers) fn knows(&self, secret: &Digest) -> bool {
         self.proof
             .is_some_and(|shown| is_proof(&shown, &proof(secret, self.peer.id())))
@@ -64,7 +71,7 @@ impl Asker {
 pub(in crate::keepers) struct Outlet(mpsc::Sender<Result<Piece, Error>>);
 
 impl Outlet {
-    async fn send_piece(&self, piece: Piece) -> Result<(), Error> {
+    pub(super) async fn send_piece(&self, piece: Piece) -> Result<(), Error> {
         self.0
             .send_timeout(Ok(piece), PIECE_TIMEOUT)
             .await
@@ -83,6 +90,8 @@ pub(super) struct Admin {
     pub(super) topics: Arc<topics::TopicServer>,
     listings: Slots,
     exports: Slots,
+    /// Apart from `exports`, or two servers could each wait for a slot of the other.
+    relayed_exports: Slots,
 }
 
 /// Serves the functions until the result is dropped.
@@ -99,49 +108,45 @@ pub(in crate::keepers) fn serve(
         topics: Arc::clone(topics),
         listings: Slots::new(16, 2),
         exports: Slots::new(4, 1),
+        relayed_exports: Slots::new(4, 4),
     });
-    let (weak, other, tasks) = (
-        Arc::downgrade(&admin),
-        Arc::downgrade(&admin),
-        network.discovery().tasks().clone(),
-    );
-    let stopping = || Error::Unavailable("the server is stopping".to_owned());
+    let (weak, other) = (Arc::downgrade(&admin), Arc::downgrade(&admin));
     let requests = network
         .functions()
         .handler()
         .with_function_id(ADMIN)
-        .with_max_concurrent(MAX_CALLS)
-        .serve(move |call: Call<Request>, context| {
-            let (admin, asker) = (
-                weak.upgrade(),
-                Asker {
-                    peer: context.caller_info().clone(),
-                    proof: call.proof,
-                },
-            );
-            async move { Box::pin(admin.ok_or_else(stopping)?.reply(call, &asker)).await }
-        });
-    let exports = network
+        .with_max_concurrent(MAX_CALLS);
+    let requests = requests.serve(move |call: Call<Request>, context| {
+        let (admin, asker) = (weak.upgrade(), Asker::new(&call, context.caller_info()));
+        async move { Box::pin(admin.ok_or_else(stopping)?.reply(call, &asker)).await }
+    });
+    let errands = network
         .functions()
         .handler()
-        .with_function_id(EXPORT)
-        .with_max_concurrent(MAX_CALLS)
-        .serve_stream(move |call: Call<ObjectRef>, context| {
-            let (admin, asker) = (
-                other.upgrade(),
-                Asker {
-                    peer: context.caller_info().clone(),
-                    proof: call.proof,
-                },
-            );
+        .with_function_id(ERRANDS)
+        .with_max_concurrent(MAX_CALLS);
+    let errands = errands.serve(move |call: Call<Errand>, context| {
+        let (admin, asker) = (other.upgrade(), Asker::new(&call, context.caller_info()));
+        async move { Box::pin(admin.ok_or_else(stopping)?.run_errand(call, &asker)).await }
+    });
+    let exports = [(EXPORT, false), (RELAYED_EXPORT, true)].map(|(id, is_relayed)| {
+        let (weak, tasks) = (Arc::downgrade(&admin), network.discovery().tasks().clone());
+        let handler = network
+            .functions()
+            .handler()
+            .with_function_id(id)
+            .with_max_concurrent(MAX_CALLS);
+        let served = handler.serve_stream(move |call: Call<ObjectRef>, context| {
+            let (admin, asker) = (weak.upgrade(), Asker::new(&call, context.caller_info()));
             let (sender, mut pieces) = mpsc::channel(1);
             let task = tasks.spawn_owned(async move {
                 let out = Outlet(sender);
                 let done = async {
-                    admin
-                        .ok_or_else(stopping)?
-                        .export_while_granted(&call, &asker, &out)
-                        .await
+                    let admin = admin.ok_or_else(stopping)?;
+                    if is_relayed {
+                        return Box::pin(admin.export_to_server(&call, &asker, &out)).await;
+                    }
+                    admin.export_while_granted(&call, &asker, &out).await
                 }
                 .await;
                 // The client may have gone.
@@ -152,11 +157,18 @@ pub(in crate::keepers) fn serve(
                 pieces.poll_recv(cx)
             })
         });
+        served.ok()
+    });
     let handlers = requests
         .ok()
-        .zip(exports.ok())
-        .ok_or_else(|| RoleError("the node already runs a server".into()))?;
-    Ok((handlers, admin))
+        .zip(errands.ok())
+        .filter(|_| exports.iter().all(Option::is_some));
+    let handlers = handlers.ok_or_else(|| RoleError("the node already runs a server".into()))?;
+    Ok((handlers, exports, admin))
+}
+
+fn stopping() -> Error {
+    Error::Unavailable("the server is stopping".to_owned())
 }
 
 pub(super) fn unknown<E>(refusal: &request::Refusal<E>) -> Error {
@@ -329,36 +341,50 @@ impl Admin {
         }
     }
 
-    /// Adds what the object's replica knows to `object`.
+    /// Adds the object's rules to `object`, and if `asker` meets them, what a replica knows.
     async fn describe(
         &self,
         object: &mut Object,
         details: &Details,
         asker: &Asker,
     ) -> Result<(), Error> {
+        object.servers = self.keeper.holder_names(&object.id);
         match details {
-            Details::Topic => self.topics.describe(object, &asker.peer).await,
+            Details::Topic => self.topics.describe_rules(object, &asker.peer).await?,
             Details::Collection(description) => {
-                self.collections.describe(object, description, asker).await
+                object.set_rules(description);
+                self.collections
+                    .check_access(description, &description.tickets, asker)
+                    .await?;
             }
-            Details::Machine(MachineDescription { tickets, shard, .. }) => {
+            Details::Machine(MachineDescription { tickets, .. }) => {
                 object.rules = rule_names("ticket", tickets);
                 self.collections.check_asker(tickets, asker).await?;
-                let version = self.keeper.machine_version(&object.id).await;
-                let version = version.map(|version| format!("version {version}"));
-                if version.is_none() {
-                    object.state = if self.keeper.exists(&object.id) {
-                        ObjectState::Unavailable
-                    } else {
-                        ObjectState::Unused
-                    };
-                }
-                let shard = (shard.count > 1).then(|| shard.to_string());
-                let parts: Vec<_> = version.into_iter().chain(shard).collect();
-                object.type_name = parts.join(", ");
-                Ok(())
             }
         }
+        object.set_types(details);
+        self.measure(object, details).await
+    }
+
+    /// Exports an object for a server that has checked its client's rights.
+    async fn export_to_server(
+        &self,
+        call: &Call<ObjectRef>,
+        asker: &Asker,
+        out: &Outlet,
+    ) -> Result<(), Error> {
+        let _permit = self.relayed_exports.acquire(*asker.peer.id()).await;
+        self.admit_server(call, asker).await?;
+        let (object, details) = self.target(call.body)?;
+        // Only an up-to-date replica begins, so that the other server can still try the next holder.
+        self.is_blank_here(object.id).await?;
+        out.send_piece(Piece::Object(object.id, Bytes::new()))
+            .await?;
+        self.export_here(&object, &details, out).await?;
+        self.keeper
+            .stamp(None, call.history, false)
+            .map(drop)
+            .map_err(Error::from)
     }
 
     async fn export_while_granted(
@@ -404,7 +430,7 @@ impl Admin {
                     .check_access(description, &description.tickets, asker)
                     .await?;
             }
-            Details::Topic => {}
+            Details::Topic => self.topics.check_reader(&object.name, &asker.peer).await?,
             Details::Machine(_) => return Err(no_machines()),
         }
         let bytes = self
@@ -416,24 +442,13 @@ impl Admin {
             .cloned();
         out.send_piece(Piece::Object(object.id, bytes.unwrap_or_default().into()))
             .await?;
-        if matches!(details, Details::Topic) {
-            self.topics.export(&object.name, &asker.peer, out).await?;
+        if self.is_elsewhere(&object.id) {
+            self.relay_export(call.body, out).await?;
         } else {
-            self.collections.export(&object.id, out).await?;
+            self.export_here(&object, &details, out).await?;
         }
         self.keeper.stamp(None, call.history, false)?;
         self.target(call.body).map(drop)
-    }
-
-    /// Returns whether an object has its name and nothing else, as when an import ends before its
-    /// first command.
-    async fn is_blank(&self, id: GroupId) -> Result<bool, Error> {
-        match self.object(id) {
-            None => Ok(true),
-            Some((topic, Details::Topic)) => self.topics.is_blank(&topic.name).await,
-            Some((_, Details::Machine(_))) => Ok(false),
-            Some((_, Details::Collection(_))) => self.collections.is_blank(&id).await,
-        }
     }
 
     async fn check(&self, head: &Head, asker: &Asker) -> Result<(), Error> {
@@ -488,16 +503,7 @@ impl Admin {
             Instant::now() + BEGIN_TIMEOUT,
         );
         loop {
-            let begun = match &details {
-                Details::Machine(_) => Err(no_machines()),
-                Details::Collection(description) => {
-                    self.collections
-                        .begin_import(head.id, description, &asker.peer)
-                        .await
-                }
-                Details::Topic => self.topics.begin_import(&object.name).await,
-            };
-            match begun {
+            match self.prepare(&object, &details, asker).await {
                 Err(Error::Unavailable(_)) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
                 begun => break begun?,
             }
@@ -520,20 +526,21 @@ impl Admin {
         asker: &Asker,
     ) -> Result<(), Error> {
         match self.target(target)? {
-            (_, Details::Machine(_)) => Err(no_machines()),
+            (_, Details::Machine(_)) => return Err(no_machines()),
             (object, Details::Collection(description)) => {
                 self.collections
                     .check_access(&description, &[], asker)
                     .await?;
                 self.collections
-                    .import(&object.id, &description, commands, &asker.peer)
-                    .await
+                    .check_import(&object.id, &description, &asker.peer)
+                    .await?;
             }
             (object, Details::Topic) => {
                 self.topics
-                    .import(&object.name, &commands, &asker.peer)
-                    .await
+                    .check_importer(&object.name, &asker.peer)
+                    .await?;
             }
         }
+        self.fill(target, commands).await
     }
 }

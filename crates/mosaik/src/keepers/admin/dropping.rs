@@ -150,15 +150,15 @@ impl Admin {
     ) -> Result<u64, Error> {
         match details {
             Details::Collection(description) => {
-                return self
-                    .collections
+                self.collections
                     .check_drop(&object.id, description, asker)
-                    .await;
+                    .await?;
+                return self.check_unused(&object.id).await;
             }
             Details::Topic => self.topics.check_manager(&object.name, &asker.peer).await?,
             Details::Machine(MachineDescription { tickets, .. }) => {
                 self.collections.check_asker(tickets, asker).await?;
-                if let Some(servers) = self.keeper.servers_with(&object.id).await {
+                if let Some(servers) = self.keeper.servers_with(&object.id, &object.name).await {
                     return Err(Error::InUse(format!(
                         "it is open on {servers}, and a restart there would create it again, empty. \
                          First restart the servers with a program that does not open it, such as `mosaik server`"
@@ -190,7 +190,7 @@ impl Admin {
         for (id, name) in state
             .nodes
             .iter()
-            .filter(|(id, _)| state.keepers.contains(id) || running.contains(id))
+            .filter(|(id, _)| state.is_in_service(id) || running.contains(id))
         {
             let server = format!("{name} ({})", id.short());
             let copies = state

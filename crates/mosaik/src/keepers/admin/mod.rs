@@ -8,12 +8,13 @@ mod file;
 pub(crate) mod fuzzing;
 mod granting;
 mod grants;
+mod holders;
 mod level;
 mod object;
 mod route;
 mod servers;
 mod transfer;
-mod wire;
+pub(super) mod wire;
 
 use {
     crate::{
@@ -34,7 +35,6 @@ use {
     mosaik_primitives::{Datum, Digest},
     mosaik_state::cluster::{MachineDescription, Shard, registry::MAX_GROUPS},
     parking_lot::Mutex,
-    route::failed,
     std::{
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
@@ -46,6 +46,7 @@ use {
 pub(super) use {
     answers::{Asker, Outlet, serve},
     object::rule_names,
+    route::failed,
 };
 pub use {
     grants::{Grants, Limit},

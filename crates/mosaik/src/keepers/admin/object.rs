@@ -50,6 +50,12 @@ pub struct Object {
     /// What each of a collection's `rules` means. Empty if the server runs 0.7.0.
     #[serde(default)]
     pub(super) typed_rules: Vec<Rule>,
+    /// The names of the servers that hold the object. Empty if every server has a copy.
+    #[serde(default)]
+    pub servers: Vec<String>,
+    /// Whether the object is still on its way to those servers.
+    #[serde(default)]
+    pub is_moving: bool,
 }
 
 /// The rest of an object's description.
@@ -119,6 +125,20 @@ pub(in crate::keepers) fn rule_names<'a>(
 }
 
 impl Object {
+    /// Sets what the description says about the object's types.
+    pub(super) fn set_types(&mut self, details: &Details) {
+        self.type_name = match details {
+            Details::Collection(description) => description
+                .of
+                .split_once(" of ")
+                .unwrap_or_default()
+                .1
+                .to_owned(),
+            Details::Machine(machine) if machine.shard.count > 1 => machine.shard.to_string(),
+            Details::Machine(_) | Details::Topic => String::new(),
+        };
+    }
+
     /// Returns what the registry's description says.
     pub(super) fn described(id: GroupId, description: &[u8]) -> Result<(Self, Details), Error> {
         let (name, kind, details) = if let Some(name) = description.strip_prefix(TOPIC_PREFIX) {
@@ -161,6 +181,8 @@ impl Object {
             state: ObjectState::InUse,
             generation: Generation::ADOPTED,
             typed_rules: Vec::new(),
+            servers: Vec::new(),
+            is_moving: false,
         };
         Ok((object, details))
     }

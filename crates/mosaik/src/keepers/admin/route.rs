@@ -68,7 +68,7 @@ impl From<request::Refusal<NoObject>> for Error {
     }
 }
 
-pub(super) fn failed(error: CallError<Error>) -> Error {
+pub(in crate::keepers) fn failed(error: CallError<Error>) -> Error {
     refusals::of_call(error, Refusal::from).into()
 }
 

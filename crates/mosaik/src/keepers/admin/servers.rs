@@ -37,7 +37,7 @@ impl Cluster {
 
     /// Takes a server's votes away.
     ///
-    /// If the servers have the role `server:N`, it keeps them until a spare can replace it. Keep it
+    /// If the servers have the role `server:N`, it keeps them until other servers can take its data. Keep it
     /// running until [`may_stop`](crate::keepers::PlannedServer::may_stop) is set. Under
     /// `keeper:N`, or if the others have been restarted with a lower N, the number of copies falls
     /// by one.
@@ -65,6 +65,20 @@ impl Cluster {
     pub async fn pause_repairs(&self, duration: Duration) -> Result<(), Error> {
         self.order(Order::Pause {
             duration_ms: millis(duration),
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Moves the objects with this name, or with a prefix such as `logs.*`, to the servers that have `tag`
+    /// in their [discovery entries](crate::discovery::Config). `None` removes the rule.
+    ///
+    /// The rule with the longest pattern counts. A new object may begin on any server, so this is no
+    /// access rule. While too few servers have the tag, the objects keep working, and that is a problem.
+    pub async fn require_tag(&self, objects: &str, tag: Option<&str>) -> Result<(), Error> {
+        self.order(Order::RequireTag {
+            objects: objects.to_owned(),
+            tag: tag.map(str::to_owned),
         })
         .await
         .map(drop)

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Cluster, Error, Object, ObjectState, Selection, failed,
+        Cluster, Error, Object, ObjectState, Selection,
         file::{Reader, Writer, damaged},
         object::Details,
         route::HANDSHAKE_TIMEOUT,
@@ -16,7 +16,7 @@ use {
         },
         functions::CallError,
         groups::has_history,
-        keepers::{collections::Stored, topics},
+        keepers::{collections::Stored, errands::interrupted, topics},
         network::keepers::{refusals, stored_registry},
         topics::state::Import,
         util::blocking,
@@ -112,10 +112,6 @@ impl Cluster {
     }
 
     async fn export_one(&self, object: &Object, mut writer: Writer) -> Result<Writer, Error> {
-        let interrupted = |error| match failed(error) {
-            Error::Unknown(why) => Error::Unavailable(why),
-            error => error,
-        };
         let (server, mut candidates) = (self.server().await?, self.exports.candidates());
         // Ignore a timeout, because the call below fails if the server has gone.
         drop(

@@ -17,11 +17,11 @@ use {
 };
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Call<T> {
-    pub(super) history: Option<Stamp>,
+pub(in crate::keepers) struct Call<T> {
+    pub(in crate::keepers) history: Option<Stamp>,
     /// Shows that the client knows a collection's secret.
-    pub(super) proof: Option<Digest>,
-    pub(super) body: T,
+    pub(in crate::keepers) proof: Option<Digest>,
+    pub(in crate::keepers) body: T,
 }
 
 /// Proves that `client` knows `secret`. Links authenticate the client's id, so no other node can
@@ -31,7 +31,7 @@ pub(super) fn proof(secret: &Digest, client: &PeerId) -> Digest {
 }
 
 /// One generation of an object.
-pub(super) type ObjectRef = (GroupId, Generation);
+pub(in crate::keepers) type ObjectRef = (GroupId, Generation);
 
 /// An object's description, and the first of the commands that recreate it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -115,7 +115,7 @@ pub(super) type Reply = (Stamp, Answer);
 
 /// A part of an export, on the wire and in the file.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Piece {
+pub(in crate::keepers) enum Piece {
     Object(GroupId, Bytes),
     Command(Bytes),
     End,

@@ -14,8 +14,10 @@ use {
     },
     bytes::Bytes,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{grants::Need, namesakes::Summary},
-    std::{io, sync::Arc},
+    mosaik_state::cluster::{
+        grants::Need, namesakes::Summary, placement::unit_of_store, registry::Standing,
+    },
+    std::{collections::BTreeMap, io, sync::Arc},
     tokio::sync::mpsc,
 };
 
@@ -82,17 +84,56 @@ impl CollectionServer {
             .collect()
     }
 
+    /// Returns whether a collection that other servers hold is unwritten, and whether it is closed, from
+    /// the registry alone.
+    fn named_elsewhere(&self, group: &GroupId, description: &Description) -> (bool, bool) {
+        let is_unwritten = self
+            .object(group)
+            .is_some_and(|own| own.standing == Standing::Unwritten);
+        let has_holder = self
+            .same_name(description)
+            .iter()
+            .any(|id| self.is_bound(id));
+        (is_unwritten, has_holder && !self.is_bound(group))
+    }
+
     pub(super) async fn named(&self, store: Digest, client: &PeerInfo) -> Vec<Named> {
-        let (mut open, mut named) = (self.open(&crate::groups::sweep::Scope::All), Vec::new());
-        open.retain(|(id, description, _)| {
-            description.store == store
-                && self.keeper.is_listed(id)
-                && self.keeper.allows(client, Need::See, id)
-        });
-        for (group, description, replica) in open {
+        let open = self.open(&crate::groups::sweep::Scope::All).into_iter();
+        let mut all: BTreeMap<_, _> = open
+            .filter(|(id, description, _)| description.store == store && self.keeper.is_listed(id))
+            .map(|(id, description, replica)| (id, (description, Some(replica))))
+            .collect();
+        let unit = self
+            .keeper
+            .state
+            .borrow()
+            .placement
+            .units
+            .get(&unit_of_store(&store))
+            .cloned();
+        for id in unit.into_iter().flat_map(|unit| unit.groups) {
+            if let Some(description) = self.recorded(&id) {
+                all.entry(id).or_insert((Arc::new(description), None));
+            }
+        }
+        all.retain(|id, _| self.keeper.allows(client, Need::See, id));
+        let mut named = Vec::new();
+        for (group, (description, replica)) in all {
             let may_read = description.secret.is_none()
                 && self.check_rules(&description.tickets, client).await.is_ok();
-            let own = replica.summary();
+            let (is_unwritten, is_closed) = match replica.filter(|replica| {
+                replica.shared().has_history() || self.keeper.holder_names(&group).is_empty()
+            }) {
+                Some(replica) => {
+                    let own = replica.summary();
+                    let is_superseded = || self.is_superseded(&own, &self.summaries(&description));
+                    (
+                        own.version == 0,
+                        own.succession.is_closed() || is_superseded(),
+                    )
+                }
+                None => self.named_elsewhere(&group, &description),
+            };
             named.push(Named {
                 group,
                 of: description.of.clone(),
@@ -106,30 +147,19 @@ impl CollectionServer {
                     description.consensus.max_voters,
                 ),
                 is_tentative: self.keeper.hides(&group, client),
-                is_unwritten: own.version == 0,
-                is_closed: own.succession.is_closed()
-                    || self.is_superseded(&own, &self.summaries(&description)),
+                is_unwritten,
+                is_closed,
             });
         }
         named
     }
 
-    /// Adds the collection's details to `object`.
-    pub(in crate::keepers) async fn describe(
+    /// Adds what the collection's replica knows to `object`.
+    pub(in crate::keepers) async fn measure_object(
         &self,
         object: &mut Object,
         description: &Description,
-        asker: &Asker,
     ) -> Result<(), Error> {
-        object.set_rules(description);
-        self.check_access(description, &description.tickets, asker)
-            .await?;
-        description
-            .of
-            .split_once(" of ")
-            .unwrap_or_default()
-            .1
-            .clone_into(&mut object.type_name);
         let replica = self.current(&object.id).await?;
         let (own, all) = (replica.summary(), self.summaries(description));
         object.value_type = replica
@@ -154,13 +184,13 @@ impl CollectionServer {
         Ok(())
     }
 
-    /// Succeeds if `asker` may drop the collection, and returns a bound on its fencing tokens.
+    /// Succeeds if `asker` may drop the collection.
     pub(in crate::keepers) async fn check_drop(
         &self,
         group: &GroupId,
         description: &Description,
         asker: &Asker,
-    ) -> Result<u64, Error> {
+    ) -> Result<(), Error> {
         // Check the rules of the collection that has the name, because no node may meet those of
         // its predecessors any more.
         let mut owners = self.same_name(description);
@@ -172,10 +202,29 @@ impl CollectionServer {
             self.check_access(&owner, &owner.writer_rules(), asker)
                 .await?;
         }
+        Ok(())
+    }
+
+    /// Fails if a lock is held, and otherwise returns a bound on the collection's fencing tokens.
+    pub(in crate::keepers) async fn check_unused(&self, group: &GroupId) -> Result<u64, Error> {
+        let is_lock = self
+            .recorded(group)
+            .is_some_and(|description| description.is_lock());
+        // A copy that is still arriving knows neither the holder nor the tokens.
+        let is_arriving = self
+            .get(group)
+            .is_none_or(|(_, replica)| !replica.shared().has_history());
+        if is_arriving
+            && self.keeper.exists(group)
+            && !self.keeper.connected_holders(group).is_empty()
+            && !self.keeper.holder_names(group).is_empty()
+        {
+            self.current(group).await?;
+        }
         // A collection without a majority can be dropped too.
         let current = self.current(group).await.ok();
         if current.is_some_and(|replica| {
-            description.is_lock() && replica.len() > 0 && !replica.summary().succession.is_closed()
+            is_lock && replica.len() > 0 && !replica.summary().succession.is_closed()
         }) {
             return Err(Error::InUse(
                 "the lock is held; stop its holder, wait for the lease to end, or use `mosaik lock break`".to_owned(),
@@ -220,6 +269,16 @@ impl CollectionServer {
         })
     }
 
+    fn check_room(&self) -> Result<(), Error> {
+        let bytes: u64 = self.sizes.lock().values().map(|(_, bytes)| bytes).sum();
+        if bytes > self.settings.max_bytes {
+            return Err(Error::Invalid(
+                "the servers have reached --max-bytes".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     /// Succeeds if the server can keep the collection, and `peer` may write to it. The description
     /// contains any secret.
     pub(in crate::keepers) async fn check_import(
@@ -229,18 +288,7 @@ impl CollectionServer {
         peer: &PeerInfo,
     ) -> Result<(), Error> {
         drop(self.opener(group, description).await?);
-        if self
-            .sizes
-            .lock()
-            .values()
-            .map(|(_, bytes)| bytes)
-            .sum::<u64>()
-            > self.settings.max_bytes
-        {
-            return Err(Error::Invalid(
-                "the servers have reached --max-bytes".to_owned(),
-            ));
-        }
+        self.check_room()?;
         self.check_rules(&description.writer_rules(), peer)
             .await
             .map_err(denied)
@@ -266,11 +314,9 @@ impl CollectionServer {
     pub(in crate::keepers) async fn import(
         &self,
         group: &GroupId,
-        description: &Description,
         commands: Vec<Bytes>,
-        peer: &PeerInfo,
     ) -> Result<(), Error> {
-        self.check_import(group, description, peer).await?;
+        self.check_room()?;
         let done = self.is_bound(group)
             && self
                 .current(group)

@@ -145,6 +145,7 @@ impl CollectionServer {
                     .map_or(state.descriptions.contains_key(id), |(_, replica)| {
                         !replica.shared().is_dropped()
                     })
+                    && self.keeper.keeps_by(&state, id)
             });
             scope.retain(&mut self.sizes.lock(), |id, _| held.contains_key(id));
             scope.retain(&mut self.latest_types.lock(), |id, _| held.contains_key(id));
@@ -168,6 +169,7 @@ impl CollectionServer {
             let opener = opener.await;
             let _lifecycle = self.keeper.lifecycle.lock().await;
             if self.keeper.is_listed(&group)
+                && self.keeper.keeps(&group)
                 && self.keeper.state.borrow().descriptions.get(&group) == Some(&bytes)
             {
                 let opened =
@@ -293,6 +295,10 @@ impl CollectionHost for CollectionServer {
         Box::pin(self.named(store, client))
     }
 
+    fn free_log(&self) -> Option<GroupId> {
+        topics::free_log(&self.keeper.state.borrow())
+    }
+
     fn failure(&self) -> Option<Refusal> {
         let all = || {
             self.keeper
@@ -316,6 +322,8 @@ impl CollectionHost for CollectionServer {
             let (is_topic, group) = (description.starts_with(TOPIC_PREFIX), state.group_of(id));
             let refusal = match held.get(id) {
                 Some(held) => Some(held.as_ref().err()?.clone()),
+                // The planner's reports count the placed groups that are not open yet.
+                None if state.placed(id).is_some() => return None,
                 None if is_topic && self.groups.has_joined(&group) => return None,
                 None => state
                     .origins

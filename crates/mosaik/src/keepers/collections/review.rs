@@ -77,8 +77,9 @@ impl CollectionServer {
                 }
             }
             let index = self.keeper.state.borrow().directory.index;
-            if counted_at.replace(index) != Some(index) {
-                self.note_usage(&sizes);
+            let foreign = self.keeper.foreign_sizes();
+            if counted_at.replace(index) != Some(index) || !foreign.is_empty() {
+                self.note_usage(&sizes, foreign);
             }
             let is_full = sizes.values().map(|(bytes, _)| bytes).sum::<u64>() > max_bytes;
             let largest = is_full
@@ -141,16 +142,28 @@ impl CollectionServer {
         replica.transition(Transition::Full(is_full)).await
     }
 
-    /// Adds up what each prefix with a limit takes, in memory and in topics' files.
-    fn note_usage(&self, sizes: &Usage) {
+    /// Adds up what each prefix with a limit takes, in memory and in topics' files, here and in the
+    /// `foreign` objects of other servers.
+    fn note_usage(&self, sizes: &Usage, mut foreign: BTreeMap<GroupId, u64>) {
+        let own = sizes
+            .iter()
+            .map(|(id, (bytes, items))| (*id, bytes + items));
+        if self.keeper.state.borrow().is_spread() {
+            self.keeper.set_sizes(own.clone().collect());
+        }
         let Some(access) = self.keeper.access() else {
             return;
         };
+        // A copy that is still arriving is smaller than its object.
+        let own: Vec<_> = own
+            .map(|(id, bytes)| (id, bytes.max(foreign.remove(&id).unwrap_or(0))))
+            .collect();
         let state = self.keeper.state.borrow();
-        let objects = sizes
-            .iter()
+        let objects = own
+            .into_iter()
+            .chain(foreign)
             .filter(|(id, _)| state.directory.holds_slot(id))
-            .filter_map(|(id, (bytes, items))| Some((state.target(id)?, bytes + items)));
+            .filter_map(|(id, bytes)| Some((state.target(&id)?, bytes)));
         access.set_usage(state.grants.usage(objects));
     }
 
@@ -264,7 +277,7 @@ impl CollectionServer {
         );
         replica.set_superseded(self.is_superseded(&own, &all));
         let members = replica.shared().bonds.bonds::<NoOp>().len();
-        if members >= self.keeper.running().len() {
+        if members >= self.keeper.running_copies(id, &self.keeper.running()) {
             self.keeper.touch(id, false);
         }
         if replica.is_leader() {

@@ -47,8 +47,8 @@ impl TopicServer {
         Ok(replica)
     }
 
-    /// Adds the topic's details to `object`.
-    pub(in crate::keepers) async fn describe(
+    /// Adds the topic's rules to `object`, if `peer` meets them.
+    pub(in crate::keepers) async fn describe_rules(
         &self,
         object: &mut Object,
         peer: &PeerInfo,
@@ -64,6 +64,11 @@ impl TopicServer {
             rule_names("publisher ticket", &rules.publishers),
         ]
         .concat();
+        Ok(())
+    }
+
+    /// Adds what the topic's replica knows to `object`.
+    pub(in crate::keepers) async fn measure(&self, object: &mut Object) -> Result<(), Error> {
         let replica = self.current(&object.name).await?;
         let state = replica.store.state.read();
         state
@@ -94,10 +99,12 @@ impl TopicServer {
     ) -> Result<(), Error> {
         // Skip the check if there is no rule for keepers, because then no topic has access rules.
         // That lets a topic without a majority be dropped.
-        let is_open = self
-            .get(root(name))
-            .is_some_and(|replica| !replica.store.state.read().settings.is_protected());
-        if is_open && !self.node.keeper.is_gated() {
+        let (keeper, own) = (&self.node.keeper, self.get(root(name)));
+        let is_elsewhere = !keeper.is_holder(&topic_id(root(name)));
+        let is_open = own.map_or(is_elsewhere, |replica| {
+            !replica.store.state.read().settings.is_protected()
+        });
+        if is_open && !keeper.is_gated() || is_elsewhere && keeper.is_keeper(peer).await {
             return Ok(());
         }
         match self.authorize(name, Need::Manage, peer).await {
@@ -108,13 +115,23 @@ impl TopicServer {
         }
     }
 
-    pub(in crate::keepers) async fn export(
+    pub(in crate::keepers) async fn check_reader(
         &self,
         name: &str,
         peer: &PeerInfo,
-        out: &Outlet,
     ) -> Result<(), Error> {
-        self.authorize(name, Need::Read, peer).await?;
+        Ok(self.authorize(name, Need::Read, peer).await.map(drop)?)
+    }
+
+    pub(in crate::keepers) async fn check_importer(
+        &self,
+        name: &str,
+        peer: &PeerInfo,
+    ) -> Result<(), Error> {
+        Ok(self.authorize(name, Need::Manage, peer).await.map(drop)?)
+    }
+
+    pub(in crate::keepers) async fn export(&self, name: &str, out: &Outlet) -> Result<(), Error> {
         let replica = self.current(name).await?;
         let ([first, last], segments) = {
             let state = Some(replica.store.state.read())
@@ -174,7 +191,7 @@ impl TopicServer {
 
     pub(in crate::keepers) async fn begin_import(&self, name: &str) -> Result<(), Error> {
         if root(name) != name {
-            self.current(root(name)).await?;
+            self.rules(name).await?;
         }
         Ok(self.create(name).await?.refresh().await?)
     }
@@ -183,10 +200,8 @@ impl TopicServer {
         &self,
         name: &str,
         commands: &[Bytes],
-        peer: &PeerInfo,
     ) -> Result<(), Error> {
         let replica = self.current(name).await?;
-        self.authorize(name, Need::Manage, peer).await?;
         for command in commands {
             replica.check_room().map_err(Refusal::from)?;
             if let Outcome::Refused(why) = replica.submit(Entry::Import(decode(command)?)).await? {

@@ -14,8 +14,11 @@ use {
             state::{Entry, Operation, Settings, root},
             wire::Refusal,
         },
+        util::GroupId,
     },
     core::time::Duration,
+    mosaik_state::cluster::grants::Target,
+    std::collections::BTreeMap,
     tokio::time::timeout,
 };
 
@@ -40,8 +43,10 @@ impl TopicServer {
         creation: &Creation<'_>,
     ) -> Result<(Replica, bool), Refusal> {
         let name = creation.name;
-        self.leave_creation_to_leader(name).await?;
-        match self.create_without_reading(creation).await {
+        let log = self.choose_log(name);
+        self.node.keeper.check_keeps(&log)?;
+        self.leave_creation_to_leader(name, &log).await?;
+        match self.create_without_reading(creation, log).await {
             Ok(Some(replica)) => return Ok((replica, true)),
             Err(refusal) if !refusal.is_final() => return Err(refusal),
             // The topic may exist after all. Otherwise the refusal occurs again below.
@@ -53,7 +58,7 @@ impl TopicServer {
         self.check_creation(name, creation.declared, creation.client)
             .await?;
         let replica = if creation.is_tentative {
-            self.list_topic(name, self.max_groups, true).await?
+            self.list_topic(name, log, self.max_groups, true).await?
         } else {
             self.create(name).await?
         };
@@ -65,6 +70,7 @@ impl TopicServer {
     async fn create_without_reading(
         &self,
         creation: &Creation<'_>,
+        home: GroupId,
     ) -> Result<Option<Replica>, Refusal> {
         let Creation {
             name,
@@ -75,14 +81,15 @@ impl TopicServer {
         let (keeper, id) = (&self.node.keeper, topic_id(name));
         // A topic of dead letters depends on the current rules of another topic.
         let is_new = root(name) == name && !keeper.state.borrow().descriptions.contains_key(&id);
-        let Some(log) = self.shared().filter(|_| is_new) else {
+        let Some(log) = self.shared(&home).filter(|_| is_new) else {
             return Ok(None);
         };
         self.check_creation(name, declared, client).await?;
-        self.register(name, self.max_groups, is_tentative).await?;
+        self.register(name, home, self.max_groups, is_tentative)
+            .await?;
         let listed = {
             let state = keeper.state.borrow();
-            let is_shared = state.group_of(&id) != id && !state.logs.is_moved(&id);
+            let is_shared = state.group_of(&id) == home && !state.has_moved(&id);
             let object = state.directory.objects.get(&id).filter(|_| is_shared);
             object.map(|object| (object.generation, state.directory.position()))
         };
@@ -108,10 +115,12 @@ impl TopicServer {
     /// A client may ask all servers at once to create a topic. On a follower, this gives the shared
     /// log's leader a head start, and fails if the topic is listed meanwhile. Otherwise each server
     /// would commit the same commands.
-    async fn leave_creation_to_leader(&self, name: &str) -> Result<(), Refusal> {
+    async fn leave_creation_to_leader(&self, name: &str, log: &GroupId) -> Result<(), Refusal> {
         let (mut registry, id) = (self.node.keeper.state.clone(), topic_id(name));
         let follows = |log: Log| log.group.leader().is_some() && !log.group.is_leader();
-        if !self.shared().is_some_and(follows) || registry.borrow().descriptions.contains_key(&id) {
+        if !self.shared(log).is_some_and(follows)
+            || registry.borrow().descriptions.contains_key(&id)
+        {
             return Ok(());
         }
         let listed = registry.wait_for(|state| state.descriptions.contains_key(&id));
@@ -122,8 +131,50 @@ impl TopicServer {
         }
     }
 
-    async fn register(&self, name: &str, limit: u32, is_tentative: bool) -> Result<(), Refusal> {
-        let (ids, keeper) = ((topic_id(name), *SHARED), &self.node.keeper);
+    /// Returns the log of a topic, or the one for a new topic. Servers that reach each other choose the
+    /// same, so that only that log's holders create the topic.
+    fn choose_log(&self, name: &str) -> GroupId {
+        let keeper = &self.node.keeper;
+        if keeper.state.borrow().logs.all.len() <= 1 {
+            return *SHARED;
+        }
+        let (id, running) = (topic_id(name), keeper.running());
+        let state = keeper.state.borrow();
+        let home = state.logs.homes.get(&id).map(|home| home.log);
+        if let Some(log) = home.or_else(|| state.log_of_relative(name)) {
+            return log;
+        }
+        // The planner splits a log until its topics require one tag, so any topic stands for its log.
+        let (wanted, mut tags) = (state.tag_for(&Target::topic(name)), BTreeMap::new());
+        for (topic, home) in state
+            .logs
+            .homes
+            .iter()
+            .take_while(|_| !state.placement.tags.is_empty())
+        {
+            tags.entry(home.log).or_insert_with(|| state.tag_of(topic));
+        }
+        let best = state.logs.all.keys().max_by_key(|log| {
+            let holders = state.holders(log);
+            let has_majority =
+                2 * holders.iter().filter(|id| running.contains(id)).count() > holders.len();
+            (
+                has_majority,
+                tags.get(*log).copied().flatten() == wanted,
+                log.derive(name),
+            )
+        });
+        best.map_or(*SHARED, |log| *log)
+    }
+
+    async fn register(
+        &self,
+        name: &str,
+        log: GroupId,
+        limit: u32,
+        is_tentative: bool,
+    ) -> Result<(), Refusal> {
+        let (ids, keeper) = ((topic_id(name), log), &self.node.keeper);
         let description = [TOPIC_PREFIX, name.as_bytes()].concat();
         let described = keeper.describe_topic(ids, description, limit, is_tentative);
         Ok(described.await?)
@@ -132,17 +183,21 @@ impl TopicServer {
     pub(super) async fn list_topic(
         &self,
         name: &str,
+        log: GroupId,
         limit: u32,
         is_tentative: bool,
     ) -> Result<Replica, Refusal> {
-        self.register(name, limit, is_tentative).await?;
+        self.register(name, log, limit, is_tentative).await?;
         Ok(self.open(name).await?.ok_or(Error::NotFound)?)
     }
 
     pub(super) async fn create(&self, name: &str) -> Result<Replica, Refusal> {
         let replica = match self.get(name) {
             Some(_) => self.find(name).await?.ok_or(Error::NotFound)?,
-            None => self.list_topic(name, self.max_groups, false).await?,
+            None => {
+                self.list_topic(name, self.choose_log(name), self.max_groups, false)
+                    .await?
+            }
         };
         self.give_slot(&replica).await?;
         Ok(replica)

@@ -15,6 +15,7 @@ mod files;
 mod grants;
 mod leading;
 mod letters;
+mod listing;
 mod log;
 mod losses;
 mod maintenance;
@@ -32,12 +33,13 @@ mod report;
 mod requests;
 mod rules;
 mod scanning;
+mod splitting;
 mod store;
 pub(crate) mod stored;
 mod throttle;
 
 use {
-    super::Server,
+    super::{Server, errands::Errands},
     crate::{
         compat::{envelope::Envelope, topics::Fault},
         discovery::Discovery,
@@ -68,6 +70,8 @@ use {
     tokio::sync::Semaphore,
 };
 
+pub(super) use log::free_log;
+
 /// The most concurrent calls. Each waiting reader or worker is one.
 const MAX_CALLS: usize = 8_192;
 /// The most concurrent bundles. A client whose bundle is refused sends the requests one by one.
@@ -96,6 +100,13 @@ pub(super) struct TopicServer {
     max_groups: u32,
     logs: RwLock<Logs>,
     agenda: Arc<Agenda>,
+    errands: Errands,
+}
+
+impl TopicServer {
+    pub(super) const fn errands(&self) -> &Errands {
+        &self.errands
+    }
 }
 
 fn topic_names<'a>(
@@ -165,6 +176,7 @@ pub(super) fn host(
         max_groups: settings.max_collections,
         logs: RwLock::default(),
         agenda,
+        errands: Errands::new(keeper, network.functions()),
     }))
 }
 
@@ -240,6 +252,8 @@ pub(super) async fn run(
             host.open_in_turn(&sweep.next(&host.node.groups)).await;
             tokio::select! {
                 Ok(()) = copies.changed() => {}
+                // A log can be opened again only once its last handle has gone.
+                () = tokio::time::sleep(agenda::INTERVAL), if host.lacks_log() => {}
                 changed = registry.changed() => if changed.is_err() {
                     return RoleError(keeper.stopped().await);
                 },
@@ -253,6 +267,7 @@ pub(super) async fn run(
         never = Box::pin(host.review_in_turn()) => match never {},
         never = Box::pin(host.scrub()) => match never {},
         never = Box::pin(host.follow_registry()) => match never {},
+        never = Box::pin(host.split_logs()) => match never {},
         never = Box::pin(host.move_own_topics()) => match never {},
     }
 }

@@ -5,13 +5,14 @@
 //! 3. The shared log adds the topic, with its state and its directory.
 //! 4. The registry records the move, and each server erases the own group.
 //!
-//! The shared log's leader takes these steps. Each can be repeated, so any successor continues.
+//! The shared log's leader takes these steps. Each can be repeated, so any successor continues. A split
+//! moves topics between shared logs by steps 2 and 3.
 
 use {
     super::{
         TopicServer,
         disks::Question,
-        log::{Change, Command, Key, Log, SHARED},
+        log::{Change, Command, Key, Label, Log, SHARED, topic_id},
         replica::Replica,
         report,
         store::Saved,
@@ -145,14 +146,16 @@ impl Replica {
         state.fate(&self.store.id, self.generation) == registry::Fate::Listed
     }
 
-    async fn move_to(&self, shared: &Log, host: &TopicServer) -> Result<(), Refusal> {
-        let key = Key::Own(self.store.id);
-        if shared.table.by_key(&key).is_none() {
-            self.log.prepare(Command::Close).await?;
+    /// Parks a closed topic, and has the log `to` add it.
+    pub(super) async fn hand_to(&self, to: &Log, host: &TopicServer) -> Result<(), Refusal> {
+        let Label { name, key, .. } = self.label();
+        let has_arrived =
+            || to.table.by_key(&key).is_some() || to.table.has_sealed(&name, self.generation);
+        if !has_arrived() {
             self.park_voters(host).await?;
-            self.transfer(shared).await?;
+            self.transfer(to).await?;
         }
-        if shared.table.by_key(&key).is_none() {
+        if !has_arrived() {
             self.node.keeper.refresh().await?;
             return Err(Refusal::offline(
                 "the shared log has not taken its state yet",
@@ -160,11 +163,45 @@ impl Replica {
         }
         Ok(())
     }
+
+    async fn move_to(&self, shared: &Log, host: &TopicServer) -> Result<(), Refusal> {
+        if shared.table.by_key(&Key::Own(self.store.id)).is_none() {
+            self.log.prepare(Command::Close).await?;
+        }
+        self.hand_to(shared, host).await
+    }
+
+    /// Shows a problem from the second `failure` of a move on, or withdraws it.
+    pub(super) fn show_move(&self, failure: Option<&Refusal>) {
+        let detail = failure.and_then(|refusal| {
+            tracing::debug!(topic = self.store.name, ?refusal, "cannot move a topic yet");
+            let has_failed =
+                core::mem::replace(&mut self.store.progress.lock().has_failed_move, true);
+            (has_failed && self.store.has_ended()).then(|| {
+                format!(
+                    "it takes no requests, because its move to the shared log cannot finish: {}",
+                    refusal.detail
+                )
+            })
+        });
+        let remedy =
+            "Start or reconnect the servers, and check their disks. The move continues by itself.";
+        self.show(problem_kind::UNFINISHED_MOVE, true, detail, remedy);
+    }
 }
 
 impl TopicServer {
     pub(super) async fn park(&self, name: &str) -> Result<Vec<Segment>, Refusal> {
-        let replica = self.own(name).ok_or(Error::NotFound)?;
+        // The seal may not have reached this server yet, so the registry says which log has the topic.
+        let home = self.node.keeper.state.borrow().group_of(&topic_id(name));
+        let shared = || {
+            self.in_shared(name)
+                .find(|replica| replica.store.log == home)
+        };
+        let own = self
+            .own(name)
+            .filter(|own| !own.log.group.shared().is_dropped());
+        let replica = own.or_else(shared).ok_or(Error::NotFound)?;
         let parked = timeout(PARK_TIMEOUT, replica.park()).await;
         parked.map_err(|_| Refusal::offline("the topic's files cannot be synced"))?
     }
@@ -199,26 +236,12 @@ impl TopicServer {
         let moves = batch.iter().map(|replica| replica.move_to(shared, self));
         let (outcomes, mut topics) = (join_all(moves).await, Vec::new());
         for (replica, outcome) in batch.iter().zip(outcomes) {
-            let detail = match outcome {
-                Ok(()) => {
-                    topics.push((replica.store.id, replica.generation));
-                    None
-                }
-                Err(refusal) => {
-                    tracing::debug!(
-                        topic = replica.store.name,
-                        ?refusal,
-                        "cannot move a topic yet"
-                    );
-                    let has_failed = core::mem::replace(
-                        &mut replica.store.progress.lock().has_failed_move,
-                        true,
-                    );
-                    (has_failed && replica.store.has_ended()).then(|| format!("it takes no requests, because its move to the shared log cannot finish: {}", refusal.detail))
-                }
-            };
-            let remedy = "Start or reconnect the servers, and check their disks. The move continues by itself.";
-            replica.show(problem_kind::UNFINISHED_MOVE, true, detail, remedy);
+            replica.show_move(outcome.as_ref().err());
+            topics.extend(
+                outcome
+                    .ok()
+                    .map(|()| (replica.store.id, replica.generation)),
+            );
         }
         if let count @ 1.. = topics.len() {
             let record = registry::Command::Move {
@@ -243,7 +266,10 @@ impl TopicServer {
                 .execute(registry::Command::Move { log, topics })
                 .await?;
         }
-        let Some(shared) = self.open_shared().filter(|log| log.table.is_current()) else {
+        let Some(shared) = self
+            .open_shared(&SHARED)
+            .filter(|log| log.table.is_current())
+        else {
             return Ok(());
         };
         // Finish the moves that have begun first, because their clients are waiting.

@@ -3,7 +3,7 @@
 use {
     super::{
         Node, TopicServer,
-        log::{Log, SHARED, topic_id},
+        log::{Log, known_logs, topic_id},
         replica::Replica,
         store::Store,
         topic_names,
@@ -11,6 +11,7 @@ use {
     crate::{
         groups::{WAKING, naming::TOPIC_PREFIX, sweep::Scope},
         topics::wire::{self, Refusal},
+        util::GroupId,
     },
     core::ops::Bound,
     std::{collections::BTreeMap, sync::Arc},
@@ -23,7 +24,7 @@ type Running = (Log, AbortOnDropHandle<()>);
 
 #[derive(Default)]
 pub(super) struct Logs {
-    shared: Option<Running>,
+    shared: BTreeMap<GroupId, Running>,
     /// The topics' own groups, by name.
     own: BTreeMap<String, Running>,
 }
@@ -36,7 +37,7 @@ impl TopicServer {
     /// Like `open_recorded`, but a few groups at a time. A request opens its topic's at once.
     pub(super) async fn open_in_turn(&self, scope: &Scope) {
         let Node { keeper, groups, .. } = &*self.node;
-        self.open_shared();
+        self.review_shared();
         let closed = keeper.openable(scope, |id, bytes| {
             !bytes.starts_with(TOPIC_PREFIX) || groups.has_joined(id)
         });
@@ -53,19 +54,42 @@ impl TopicServer {
         (log, tasks.spawn_owned(async move { own.run().await }))
     }
 
-    /// Returns the shared log, and opens it if the registry knows it.
-    pub(super) fn open_shared(&self) -> Option<Log> {
-        let open = self.shared();
-        let keeper = &self.node.keeper;
-        // A recovered registry may know the log only as a stored group.
-        let is_known =
-            || keeper.exists(&SHARED) || keeper.state.borrow().logs.all.contains_key(&*SHARED);
-        if open.is_some() || !is_known() {
-            return open;
-        }
+    /// Returns the numbers and ids of the shared logs that this server is to have open.
+    fn wanted_logs(&self) -> Vec<(u16, GroupId)> {
+        let (keeper, state) = (&self.node.keeper, self.node.keeper.state.borrow());
+        let mut logs = known_logs(&state);
+        logs.retain(|(_, id)| keeper.keeps_by(&state, id));
+        logs
+    }
+
+    pub(super) fn lacks_log(&self) -> bool {
+        self.wanted_logs().len() > self.logs.read().shared.len()
+    }
+
+    /// Opens the shared logs that this server keeps, and closes those that it has released.
+    fn review_shared(&self) {
+        let wanted = self.wanted_logs();
         let shared = &mut self.logs.write().shared;
-        let (log, _) = shared.get_or_insert_with(|| self.start(Log::open_shared(&self.node)));
-        Some(log.clone())
+        for (_, (log, _)) in
+            shared.extract_if(.., |id, _| wanted.iter().all(|(_, other)| other != id))
+        {
+            // This ends the waiting requests, which hold handles to the log.
+            log.table.stores().iter().for_each(Store::retire);
+        }
+        for (number, id) in wanted {
+            if !self.node.groups.has_joined(&id) {
+                let open = || self.start(Log::open_shared(&self.node, number));
+                shared.entry(id).or_insert_with(open);
+            }
+        }
+    }
+
+    /// Returns a shared log, and opens it if this server keeps it.
+    pub(super) fn open_shared(&self, id: &GroupId) -> Option<Log> {
+        self.shared(id).or_else(|| {
+            self.review_shared();
+            self.shared(id)
+        })
     }
 
     async fn open_recorded(&self, scope: &Scope) {
@@ -88,8 +112,23 @@ impl TopicServer {
         }
     }
 
-    pub(super) fn shared(&self) -> Option<Log> {
-        Some(self.logs.read().shared.as_ref()?.0.clone())
+    pub(super) fn shared(&self, id: &GroupId) -> Option<Log> {
+        Some(self.logs.read().shared.get(id)?.0.clone())
+    }
+
+    pub(super) fn shared_logs(&self) -> Vec<Log> {
+        let logs = self.logs.read();
+        logs.shared.values().map(|(log, _)| log.clone()).collect()
+    }
+
+    /// Returns a topic's copies in the shared logs, whatever the registry says. There are two while it moves.
+    pub(super) fn in_shared(&self, name: &str) -> impl Iterator<Item = Replica> + use<> {
+        let logs = self.logs.read();
+        let found = logs.shared.values().filter_map(|(log, _)| {
+            let store = log.table.get(name)?;
+            Some(Replica::new(&self.node, log.clone(), store))
+        });
+        found.collect::<Vec<_>>().into_iter()
     }
 
     fn replica_in(&self, log: Log, name: &str) -> Option<Replica> {
@@ -109,7 +148,7 @@ impl TopicServer {
 
     pub(super) fn log_of(&self, store: &Store) -> Option<Log> {
         if store.is_shared() {
-            return self.shared();
+            return self.shared(&store.log);
         }
         let own = self.own(&store.name)?;
         core::ptr::eq(&raw const *own.store, store).then_some(own.log)
@@ -128,8 +167,9 @@ impl TopicServer {
     }
 
     pub(super) fn count(&self) -> usize {
-        let shared = self.shared().map_or(0, |log| log.table.len());
-        shared + self.logs.read().own.len()
+        let logs = self.logs.read();
+        let shared = logs.shared.values().map(|(log, _)| log.table.len());
+        shared.sum::<usize>() + logs.own.len()
     }
 
     /// Returns the topics of all open logs, whatever the registry says.
@@ -138,7 +178,7 @@ impl TopicServer {
             let logs = self.logs.read();
             logs.own
                 .values()
-                .chain(&logs.shared)
+                .chain(logs.shared.values())
                 .map(|(log, _)| log.clone())
                 .collect()
         };
@@ -162,8 +202,8 @@ impl TopicServer {
                 .range::<str, _>((Bound::Excluded(last), Bound::Unbounded));
             let mut own = own.filter_map(|(_, (log, _))| Some((log, log.table.own.clone()?)));
             let own = own.find(|(_, store)| !store.is_retired() && wanted(store));
-            let shared = logs.shared.as_ref();
-            let shared = shared.and_then(|(log, _)| Some((log, log.table.after(last, wanted)?)));
+            let shared = logs.shared.values();
+            let shared = shared.filter_map(|(log, _)| Some((log, log.table.after(last, wanted)?)));
             let (log, store) = own
                 .into_iter()
                 .chain(shared)
@@ -175,28 +215,10 @@ impl TopicServer {
         Some(next)
     }
 
-    /// Returns every topic that any keeper has recorded. Some may be moving.
-    pub(super) async fn all(&self) -> Result<Vec<Replica>, Refusal> {
-        self.node.keeper.refresh().await?;
-        let (mut names, mut all) = (
-            topic_names(&self.node.keeper.state.borrow().descriptions),
-            Vec::new(),
-        );
-        names.sort();
-        for name in names {
-            all.extend(match self.get(&name) {
-                None => self.find(&name).await?,
-                found => found,
-            });
-        }
-        Ok(all)
-    }
-
     /// Returns the copy of a topic that this server's registry lists, even if it is moving.
     pub(super) fn get(&self, name: &str) -> Option<Replica> {
-        let shared = self.shared().and_then(|log| self.replica_in(log, name));
         let own = || self.own(name).filter(Replica::is_listed);
-        shared.filter(Replica::is_listed).or_else(own)
+        self.in_shared(name).find(Replica::is_listed).or_else(own)
     }
 
     /// Returns a topic that any keeper has recorded. Waits a moment for one that is moving.
@@ -216,15 +238,16 @@ impl TopicServer {
         let opened = timeout(wire::POLL, async {
             while registry.borrow_and_update().descriptions.contains_key(&id) {
                 let is_shared = registry.borrow().group_of(&id) != id;
-                if is_shared {
-                    self.settle(name, id).await?;
+                let may_be_settled = if is_shared {
+                    self.settle(name, id).await?
                 } else {
                     self.open_recorded(&Scope::Only([id].into())).await;
-                }
+                    false
+                };
                 match self.get(name) {
                     Some(replica) if !replica.store.has_ended() => return Ok(Some(replica)),
                     // Settling may not have waited for anything, and the timeout needs a turn.
-                    _ if is_shared => tokio::task::yield_now().await,
+                    _ if may_be_settled => tokio::task::yield_now().await,
                     _ => tokio::select! {
                         Ok(()) = copies.changed() => {}
                         Ok(()) = registry.changed() => {}
@@ -234,8 +257,10 @@ impl TopicServer {
             Ok(None)
         });
         opened.await.unwrap_or_else(|_| {
-            let obstacle = self.shared().and_then(|log| log.group.status().obstacle());
-            let obstacle = obstacle.filter(|_| keeper.state.borrow().group_of(&id) != id);
+            let log = keeper.state.borrow().group_of(&id);
+            let obstacle = self
+                .shared(&log)
+                .and_then(|log| log.group.status().obstacle());
             Err(Refusal::offline(obstacle.unwrap_or_else(|| {
                 "the server is opening or moving the topic".to_owned()
             })))

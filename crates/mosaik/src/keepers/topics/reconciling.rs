@@ -6,7 +6,7 @@
 use {
     super::{
         TopicServer,
-        log::{Change, Key, Label, Log},
+        log::{Change, Label, Log},
         replica::Replica,
     },
     crate::{
@@ -21,7 +21,7 @@ use {
     },
     core::{convert::Infallible, time::Duration},
     mosaik_state::cluster::{Fate, Generation},
-    std::collections::BTreeSet,
+    std::collections::{BTreeMap, BTreeSet},
     tokio::time::timeout,
 };
 
@@ -32,27 +32,32 @@ const LOST_MOVE: &str = "a recovery has lost the topic's move to the shared log"
 const LOST_MOVE_REMEDY: &str = "If this lasts, drop the topic, and import it from a backup.";
 
 impl TopicServer {
-    /// Takes one step towards a shared log that has a topic as the registry lists it.
-    pub(super) async fn settle(&self, name: &str, id: GroupId) -> Result<(), Refusal> {
+    /// Takes one step towards a shared log that has a topic as the registry lists it. Returns `false` if
+    /// the topic is leaving that log, so that only the registry's next change can help.
+    pub(super) async fn settle(&self, name: &str, id: GroupId) -> Result<bool, Refusal> {
         let keeper = &self.node.keeper;
+        let home = keeper.state.borrow().group_of(&id);
+        keeper.check_keeps(&home)?;
         let log = self
-            .open_shared()
+            .open_shared(&home)
             .ok_or_else(|| Refusal::offline("the server is opening the shared log"))?;
         let listed = || {
             let state = keeper.state.borrow();
-            let generation = state.directory.objects.get(&id)?.generation;
-            Some((
-                generation,
-                state.directory.position(),
-                state.logs.is_moved(&id),
-            ))
+            let object = state.directory.objects.get(&id);
+            let generation = object.filter(|_| state.group_of(&id) == home)?.generation;
+            Some((generation, state.directory.position(), state.has_moved(&id)))
         };
         let Some((generation, seen, is_moved)) = listed() else {
-            return Ok(());
+            return Ok(true);
         };
+        if log.table.has_sealed(name, generation) {
+            return Ok(false);
+        }
         let known = log.table.get(name).map(|store| store.label.lock().clone());
         let change = match known {
-            Some(label) if label.generation == generation => return log.follow().await,
+            Some(label) if label.generation == generation => {
+                return log.follow().await.map(|()| true);
+            }
             Some(label) => {
                 // Catch up after reading the table, so that only a recovery explains a topic that
                 // the registry does not know.
@@ -64,18 +69,19 @@ impl TopicServer {
                         seen,
                     },
                     (Fate::Unknown, Some((generation, ..))) => Change::Renew(label, generation),
-                    _ => return Ok(()),
+                    _ => return Ok(true),
                 }
             }
             None if is_moved => {
                 log.refresh().await?;
                 keeper.refresh().await?;
                 let is_lost = log.table.get(name).is_none()
+                    && !log.table.has_sealed(name, generation)
                     && listed().is_some_and(|now| now.0 == generation);
                 return if is_lost {
                     Err(Refusal::offline(format!("{LOST_MOVE}. {LOST_MOVE_REMEDY}")))
                 } else {
-                    Ok(())
+                    Ok(true)
                 };
             }
             None => Change::add_empty(name, generation, seen),
@@ -85,7 +91,7 @@ impl TopicServer {
         if log.table.get(name).is_none() {
             keeper.refresh().await?;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Removes the dropped topics from the log, and lists again those that the registry has lost.
@@ -112,15 +118,17 @@ impl TopicServer {
         let mut outcome = Ok(());
         for label in with_fate(Fate::Unknown).0 {
             if log.table.get(&label.name).is_some() {
-                let listed = self.list_topic(&label.name, u32::MAX, false).await;
+                let listed = self
+                    .list_topic(&label.name, *log.group.id(), u32::MAX, false)
+                    .await;
                 outcome = outcome.and(listed.map(drop::<Replica>));
             }
         }
         outcome
     }
 
-    /// Reports the topics that have moved by the registry, but not by the log. `shown` has those
-    /// that were reported last time.
+    /// Reports the topics that have moved by the registry, but not by the log, and those that a recovered
+    /// registry has created again in another log. `shown` has the ones that were reported last time.
     async fn report_lost_moves(
         &self,
         log: &Log,
@@ -128,12 +136,18 @@ impl TopicServer {
     ) -> Result<(), Refusal> {
         let keeper = &self.node.keeper;
         let absent = || -> BTreeSet<GroupId> {
-            let state = keeper.state.borrow();
-            let moved = state.logs.homes.iter().filter(|(_, home)| home.is_moved);
-            moved
-                .map(|(id, _)| *id)
-                .filter(|id| log.table.by_key(&Key::Own(*id)).is_none())
-                .collect()
+            let labels: BTreeMap<_, _> = log.table.labels().into_iter().collect();
+            let (state, own) = (keeper.state.borrow(), log.group.id());
+            let homes = state.logs.homes.iter();
+            let lost = homes.filter(|(id, home)| match labels.get(*id) {
+                None => home.log == *own && state.has_moved(id),
+                Some(label) => {
+                    home.log != *own
+                        && state.fate(id, label.generation) == Fate::Unknown
+                        && log.table.by_key(&label.key).is_some()
+                }
+            });
+            lost.map(|(id, _)| *id).collect()
         };
         let mut lost = absent();
         if !lost.is_empty() {
@@ -166,24 +180,32 @@ impl TopicServer {
     /// changes. Only the log's leader changes either.
     pub(super) async fn follow_registry(&self) -> Infallible {
         let (keeper, changes) = (&self.node.keeper, self.node.groups.changes());
-        let (mut registry, mut compared, mut lost) = (keeper.state.clone(), None, BTreeSet::new());
+        let (mut registry, mut known) = (keeper.state.clone(), BTreeMap::<_, (_, _)>::new());
         loop {
             let (erase_upto, epoch) = {
                 let directory = &registry.borrow().directory;
                 (directory.erase_upto, directory.epoch)
             };
-            if let Some(log) = self.shared() {
-                changes.set_shared_topics(log.table.len());
+            let logs = self.shared_logs();
+            changes.set_shared_topics(logs.iter().map(|log| log.table.len()).sum());
+            known.retain(|id, _| logs.iter().any(|log| log.group.id() == id));
+            for log in logs {
+                let (compared, lost) = known.entry(*log.group.id()).or_default();
                 let leads = log.group.is_leader();
                 let inputs = Some((erase_upto, epoch, leads, log.table.revision()));
-                if inputs != compared && log.table.is_current() && keeper.serving().is_ok() {
+                let has_leader = log.group.leader().is_some();
+                if inputs != *compared
+                    && has_leader
+                    && log.table.is_current()
+                    && keeper.serving().is_ok()
+                {
                     let reconciled = if leads {
                         self.reconcile(&log).await
                     } else {
                         Ok(())
                     };
-                    match reconciled.and(self.report_lost_moves(&log, &mut lost).await) {
-                        Ok(()) => compared = inputs,
+                    match reconciled.and(self.report_lost_moves(&log, lost).await) {
+                        Ok(()) => *compared = inputs,
                         // The log, the registry and the erasure report what keeps failing.
                         Err(refusal) => tracing::debug!(
                             ?refusal,

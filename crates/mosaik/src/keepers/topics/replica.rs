@@ -23,7 +23,7 @@ use {
 };
 
 pub(super) fn has_ended() -> Refusal {
-    Refusal::offline("the topic is being dropped, or moved to a shared log")
+    Refusal::offline("the topic is being dropped, or moved to another log")
 }
 
 #[derive(Clone)]

@@ -1,9 +1,7 @@
 //! Answers the requests to a topic that `admission` has let through.
 
 use {
-    super::{
-        TopicServer, grants, log::Log, reading::PAGE_BYTES, replica::Replica, store::wall_clock,
-    },
+    super::{TopicServer, grants, reading::PAGE_BYTES, replica::Replica, store::wall_clock},
     crate::{
         compat::topics::encode_end,
         peer::PeerInfo,
@@ -15,9 +13,7 @@ use {
         util::progress::worker_label,
     },
     bytes::Bytes,
-    futures::future::try_join_all,
     mosaik_state::cluster::{Level, grants::Need},
-    std::collections::BTreeMap,
 };
 
 /// Returns whether a client may send this operation at all. The servers commit the others by
@@ -282,33 +278,5 @@ impl TopicServer {
             let (keeper, action) = (&self.node.keeper, grants::configured(declared));
             keeper.audit(client, format_args!("{action} the topic {topic:?}"));
         }
-    }
-
-    pub(super) async fn list(&self, client: &PeerInfo) -> Result<Answer, Refusal> {
-        let mut replicas = self.all().await?;
-        replicas.retain(|replica| {
-            self.node.keeper.exists(&replica.store.id)
-                && self
-                    .node
-                    .keeper
-                    .allows(client, Need::See, &replica.store.id)
-        });
-        let logs: BTreeMap<_, _> = replicas
-            .iter()
-            .map(|replica| (replica.store.log, &replica.log))
-            .collect();
-        try_join_all(logs.into_values().map(Log::refresh)).await?;
-        let reports = replicas.iter().map(async |replica| {
-            match self.require(replica, Need::See, client).await {
-                Ok(()) => Ok(Vec::from_iter(
-                    Some(replica.report()).filter(|report| report.exists),
-                )),
-                Err(refusal) if refusal.is_final() => Ok(Vec::new()),
-                Err(refusal) => Err(refusal),
-            }
-        });
-        Ok(Answer::Reports(
-            try_join_all(reports.collect::<Vec<_>>()).await?.concat(),
-        ))
     }
 }

@@ -1,8 +1,12 @@
 //! Checks a client's tickets against a topic's own access rules.
 
 use {
-    super::{TopicServer, replica::Replica},
+    super::{TopicServer, log::topic_id, replica::Replica},
     crate::{
+        keepers::{
+            admin,
+            errands::{Errand, Finding, unexpected},
+        },
         peer::PeerInfo,
         tickets::Policy,
         topics::{
@@ -79,34 +83,61 @@ impl TopicServer {
         }
     }
 
-    /// Returns the rules that `client` has met. There are none before the topic is first created.
+    /// Returns the rules that apply to a topic of this server. There are none before the topic is first
+    /// created.
+    pub(in crate::keepers) async fn own_rules(
+        &self,
+        topic: &str,
+    ) -> Result<Option<Rules>, Refusal> {
+        let owner = match self.get(root(topic)) {
+            Some(owner) => owner,
+            None => self.find(root(topic)).await?.ok_or(Error::NotFound)?,
+        };
+        owner.rules().await
+    }
+
+    /// Like [`Self::own_rules`], whichever servers hold the topic.
+    pub(super) async fn rules(&self, topic: &str) -> Result<Option<Rules>, Refusal> {
+        let is_open = self
+            .get(root(topic))
+            .is_some_and(|owner| owner.store.is_current());
+        let id = (!is_open).then(|| topic_id(root(topic)));
+        let Some(id) = id.filter(|id| !self.node.keeper.is_holder(id)) else {
+            return self.own_rules(topic).await;
+        };
+        match Box::pin(self.errands.run(&id, Errand::Rules(topic.to_owned()))).await {
+            Ok(Finding::Rules(rules)) => Ok(rules),
+            Ok(_) => Err(Refusal::offline(unexpected().to_string())),
+            Err(admin::Error::NotFound(_)) => Err(Error::NotFound.into()),
+            Err(why) => Err(Refusal::offline(why.to_string())),
+        }
+    }
+
+    /// Returns the rules that `client` has met.
     pub(super) async fn authorize(
         &self,
         topic: &str,
         need: Need,
         client: &PeerInfo,
     ) -> Result<Option<Rules>, Refusal> {
-        let owner = match self.get(root(topic)) {
-            Some(owner) => owner,
-            None => self.find(root(topic)).await?.ok_or(Error::NotFound)?,
-        };
-        self.authorize_by(&owner, need, client).await
+        let rules = self.rules(topic).await?;
+        if let Some(rules) = &rules {
+            self.check_client(rules, need, client).await?;
+        }
+        Ok(rules)
     }
 
-    /// Like [`Self::authorize`], by the topic that has the rules.
-    async fn authorize_by(
+    /// Like [`Self::check_rules`], but admits keepers regardless. They have the files anyway, and can then
+    /// replace rules that no client meets.
+    pub(super) async fn check_client(
         &self,
-        owner: &Replica,
+        rules: &Rules,
         need: Need,
         client: &PeerInfo,
-    ) -> Result<Option<Rules>, Refusal> {
-        owner.log.follow().await?;
-        let rules = owner.store.state.read().settings.rules.clone();
-        if let Some(rules) = rules.as_ref().filter(|rules| rules.all().next().is_some())
+    ) -> Result<(), Refusal> {
+        if rules.all().next().is_some()
             && let Err(refusal) = Box::pin(self.check_rules(rules, need, client)).await
         {
-            // Admit keepers regardless. They have the files anyway, and can then replace rules that
-            // no client meets.
             let keeper = &self.node.keeper;
             if !keeper.is_gated()
                 || admit_client(&self.node.discovery, &keeper.rule, client)
@@ -116,7 +147,7 @@ impl TopicServer {
                 return Err(refusal);
             }
         }
-        Ok(rules)
+        Ok(())
     }
 
     /// Refuses settings that are invalid, or whose rules this server cannot enforce.
@@ -176,11 +207,19 @@ impl TopicServer {
     ) -> Result<(), Refusal> {
         let name = &replica.store.name;
         let rules = if root(name) == name {
-            self.authorize_by(replica, need, client).await?
+            replica.rules().await?
         } else {
             replica.log.follow().await?;
-            Box::pin(self.authorize(name, need, client)).await?
+            Box::pin(self.rules(name)).await?
         };
-        rules.map(drop).ok_or(Error::NotFound.into())
+        self.check_client(&rules.ok_or(Error::NotFound)?, need, client)
+            .await
+    }
+}
+
+impl Replica {
+    async fn rules(&self) -> Result<Option<Rules>, Refusal> {
+        self.log.follow().await?;
+        Ok(self.store.state.read().settings.rules.clone())
     }
 }

@@ -134,7 +134,7 @@ pub(super) struct Store {
     snapshots: Mutex<Vec<Weak<OnceLock<Saved>>>>,
     /// See [`Table::is_current`](super::log::Table::is_current).
     is_current: Arc<AtomicBool>,
-    /// Whether the topic's own group has applied its last command.
+    /// Whether the topic has applied its last command in this log.
     pub(super) is_closed: AtomicBool,
     /// Whether the closed group is compacted, so that a restart writes none of its items again.
     pub(super) is_parked: AtomicBool,

@@ -63,7 +63,7 @@ impl Logs {
                 || listed == Some(generation)
                 || registry.fate(&id, generation) == registry::Fate::Unknown
         });
-        if topic.is_none() && registry.logs.is_moved(&id) {
+        if topic.is_none() && registry.has_moved(&id) {
             let why = format!(
                 "the topic {name:?} has moved to a shared log, but this copy of the log lacks it"
             );

@@ -49,7 +49,7 @@ const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::f
 const DETOUR: Duration = Duration::from_secs(1);
 
 /// Encodes a request for a version.
-pub(super) type Prepare = Box<dyn FnMut(&Types) -> Result<Request, Error> + Send>;
+pub(in crate::machines) type Prepare = Box<dyn FnMut(&Types) -> Result<Request, Error> + Send>;
 
 #[derive(Default)]
 struct Known {
@@ -85,7 +85,7 @@ pub(in crate::machines) struct Connection {
 }
 
 /// Returns the timeouts of a request that a member may hold for `waiting`.
-pub(super) fn timeouts(total: Duration, waiting: Duration) -> Timeouts {
+pub(in crate::machines) fn timeouts(total: Duration, waiting: Duration) -> Timeouts {
     Timeouts {
         total,
         is_strict: waiting.is_zero(),
@@ -127,7 +127,7 @@ impl Connection {
     }
 
     /// Returns a new connection to one of this machine's shards.
-    pub(super) fn to_shard(&self, shard: Shard) -> Arc<Self> {
+    pub(in crate::machines) fn to_shard(&self, shard: Shard) -> Arc<Self> {
         Arc::new(Self {
             name: self.name.clone(),
             shard: Some(shard),
@@ -142,6 +142,10 @@ impl Connection {
         })
     }
 
+    pub(in crate::machines) const fn is_on_server(&self) -> bool {
+        self.is_server
+    }
+
     /// Returns the number of shards, and asks a member if that is not known yet.
     #[mosaik_macros::precompiled]
     pub(super) async fn count(&self, timeout: Duration) -> Result<u32, Error> {
@@ -151,6 +155,11 @@ impl Connection {
                 .await?;
         }
         Ok(self.count.load(Relaxed))
+    }
+
+    /// Makes one handshake, which shows that a member serves.
+    pub(in crate::machines) async fn greet(&self) -> Result<(), Refusal> {
+        self.member(ATTEMPT).await.map(drop)
     }
 
     fn other_shards(&self, count: u32) -> Error {
@@ -166,7 +175,7 @@ impl Connection {
     }
 
     /// Returns the active version as of the latest reply.
-    pub(super) fn active(&self) -> Result<Types, Refusal> {
+    pub(in crate::machines) fn active(&self) -> Result<Types, Refusal> {
         let active = self.known.lock().active.clone();
         active.ok_or_else(|| Refusal::offline("the machine is starting"))
     }
@@ -347,7 +356,7 @@ impl Connection {
     /// If the request cannot be encoded, the version may be outdated, so
     /// the error is returned only once a member has confirmed the version.
     #[mosaik_macros::precompiled]
-    pub(super) async fn request(
+    pub(in crate::machines) async fn request(
         &self,
         timeouts: Timeouts,
         repeat: Repeat,

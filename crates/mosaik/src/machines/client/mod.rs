@@ -7,7 +7,7 @@ mod commands;
 mod connection;
 mod outputs;
 
-pub(super) use connection::Connection;
+pub(super) use connection::{Connection, timeouts};
 pub use outputs::Outputs;
 
 use {
@@ -19,7 +19,6 @@ use {
     crate::{dynamic::Value, network::Network, topics::state::hash, util::impl_debug},
     bytes::Bytes,
     commands::{Encode, Queue},
-    connection::timeouts,
     core::{marker::PhantomData, time::Duration},
     futures::future::{BoxFuture, join_all},
     mosaik_machines::{Codec, Shard},

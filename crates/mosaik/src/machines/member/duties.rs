@@ -7,11 +7,13 @@ use {
     },
     crate::{
         groups::{Consistency, Groups, sweep::Scope},
+        network::keepers::Keeper,
         util::inspection::problem_kind,
     },
     core::time::Duration,
     futures::future::join_all,
     mosaik_machines::{Timers, View},
+    std::sync::Weak,
     tokio::time::{Instant, sleep},
 };
 
@@ -22,7 +24,15 @@ const DISPUTE_PATIENCE: Duration = Duration::from_secs(3);
 
 /// `first` is the machine's first shard, whose id is the same for every number of shards.
 #[mosaik_macros::precompiled]
-pub(super) async fn propose(host: Host, first: Host, has_topic: bool) {
+pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>>) {
+    let has_topic = keeper.is_some();
+    let is_first_elsewhere = || {
+        let keeper = keeper
+            .as_ref()
+            .and_then(Weak::upgrade)
+            .filter(|_| first.group.shared().is_dormant());
+        keeper.is_some_and(|keeper| keeper.has_first_shard(first.group.id(), host.shard.count))
+    };
     let (started, mut timers) = (Instant::now(), Timers::default());
     let mut status = host.status.clone();
     let mut leadership = host.group.shared().leadership.subscribe();
@@ -34,7 +44,9 @@ pub(super) async fn propose(host: Host, first: Host, has_topic: bool) {
             leads: host.leads(),
             voters: host.voters(),
             has_topic,
-            may_found: host.shard.index == 0 || first.status.borrow().serving().is_ok(),
+            may_found: host.shard.index == 0
+                || first.status.borrow().serving().is_ok()
+                || is_first_elsewhere(),
         };
         // Ask even while offline, because that also lets the replica notice a finished digest.
         match host
@@ -54,7 +66,7 @@ pub(super) async fn propose(host: Host, first: Host, has_topic: bool) {
         tokio::select! {
             Ok(()) = leadership.changed() => {}
             Ok(()) = status.changed() => {}
-            () = sleep(INTERVAL), if is_busy => {}
+            () = sleep(INTERVAL), if is_busy && !host.group.shared().is_dormant() => {}
             else => return,
         }
     }

@@ -1,17 +1,16 @@
 //! The task with which a shard's leader applies other shards' messages, and the problems of messages
 //! that do not arrive (ADR 69).
-//!
-//! Every member has a replica of each shard, so the leader reads the others on its own node.
 
 use {
-    super::{
-        adapter::{Finding, Question},
-        host::Host,
-        leading::Task,
+    super::{adapter::Question, host::Host, leading::Task, neighbours::Neighbour},
+    crate::{
+        groups::Consistency,
+        machines::{Error, client::Connection},
+        util::inspection::problem_kind,
     },
-    crate::{groups::Consistency, machines::Error, util::inspection::problem_kind},
     core::time::Duration,
-    mosaik_machines::{Build, Entry, Link, MAX_COMMAND_BYTES, Pending, Reply},
+    futures::future::select_all,
+    mosaik_machines::{Build, Entry, Link, MAX_COMMAND_BYTES, Reply},
     std::{collections::BTreeMap, sync::Arc},
     tokio::{
         sync::Notify,
@@ -33,35 +32,31 @@ pub(super) struct Exchange {
     pub(super) hosts: Arc<[Host]>,
     pub(super) build: Build,
     pub(super) wakers: Arc<[Notify]>,
+    /// Reaches the shards that this node does not hold.
+    pub(super) machine: Arc<Connection>,
 }
 
 impl Host {
-    async fn pending(
-        &self,
-        to: u32,
-        received: Link,
-        consistency: Consistency,
-    ) -> Result<Pending, Error> {
-        match self
-            .ask(Question::Pending(to, received), consistency)
-            .await?
-        {
-            Finding::Pending(pending) => Ok(pending),
-            _ => unreachable!("the question is for messages"),
-        }
-    }
-
     /// Continues this shard's stopped pairs, and returns their number.
     #[mosaik_macros::precompiled]
-    pub(super) async fn accept_loss(&self, hosts: &[Self]) -> Result<u32, Error> {
+    pub(super) async fn accept_loss(
+        &self,
+        hosts: &[Self],
+        machine: &Connection,
+    ) -> Result<u32, Error> {
         self.ask(Question::Nothing, Consistency::Strong).await?;
         let (types, status) = (self.online()?.id(), self.status.borrow().clone());
         let mut deliveries = Vec::new();
         for sender in hosts {
             let pair = status.pair(sender.shard.index);
             if pair.is_stopped {
-                let pending = sender.pending(self.shard.index, pair.received, Consistency::Strong);
-                deliveries.push(pending.await?.resumption());
+                let sender = Neighbour::new(sender.clone(), machine);
+                deliveries.push(
+                    sender
+                        .read_strongly(self, pair.received)
+                        .await?
+                        .resumption(),
+                );
             }
         }
         let count = deliveries.len() as u32;
@@ -83,18 +78,23 @@ impl Exchange {
         Box::new(move |era| Box::pin(self.clone().run(era)))
     }
 
-    /// Returns `None` if the sender cannot tell now.
-    async fn read(&self, sender: &Host, received: Link) -> Option<Pending> {
-        let read = |consistency| sender.pending(self.host.shard.index, received, consistency);
-        match read(Consistency::Weak).await.ok()? {
-            // This node's replica of the sender may only be behind.
-            pending if pending.is_mismatch() => read(Consistency::Strong).await.ok(),
-            pending => Some(pending),
+    #[mosaik_macros::precompiled]
+    async fn run(self, era: u64) -> Result<(), String> {
+        let hosts = self.hosts.iter();
+        let senders: Vec<_> = hosts
+            .map(|host| Neighbour::new(host.clone(), &self.machine))
+            .collect();
+        let waker = &self.wakers[self.host.shard.index as usize];
+        let following = senders
+            .iter()
+            .map(|sender| Box::pin(sender.follow(&self.host, waker)));
+        tokio::select! {
+            outcome = self.deliver(era, &senders) => outcome,
+            (never, ..) = select_all(following.collect::<Vec<_>>()) => match never {},
         }
     }
 
-    #[mosaik_macros::precompiled]
-    async fn run(self, era: u64) -> Result<(), String> {
+    async fn deliver(&self, era: u64, senders: &[Neighbour]) -> Result<(), String> {
         let (own, count) = (self.host.shard.index, self.hosts.len());
         let (mut confirms_at, mut first) = (Instant::now(), 0);
         loop {
@@ -104,22 +104,22 @@ impl Exchange {
             let (mut bytes, mut is_unfinished, mut outcome) = (0, false, Ok(()));
             // Begin with another sender each time, so that a busy one leaves room for the others.
             first = (first + 1) % count;
-            for sender in self.hosts.iter().cycle().skip(first).take(count) {
-                let from = sender.shard.index;
-                let (pair, theirs) = (status.pair(from), sender.status.borrow().pair(own));
+            for at in (first..count).chain(0..first) {
+                let (sender, from) = (&senders[at], at as u32);
+                let (pair, (theirs, is_in_reach)) = (status.pair(from), sender.pair(&self.host));
                 let (confirmation, expects) = (pair.confirmation(&theirs), pair.expects(&theirs));
                 if confirmation.is_none() && !expects {
                     continue;
                 }
                 is_unfinished = true;
-                if sender.online().is_err() {
+                if !is_in_reach {
                     continue;
                 }
                 confirmations.extend(confirmation.map(|link| (from, link)));
                 if expects
                     && !status.is_outbox_full
                     && bytes < MAX_COMMAND_BYTES
-                    && let Some(pending) = self.read(sender, pair.received).await
+                    && let Some(pending) = sender.read(&self.host, pair.received).await
                 {
                     match pending.delivery(&self.build, active) {
                         Ok(Some(delivery)) => {

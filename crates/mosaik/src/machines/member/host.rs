@@ -51,8 +51,13 @@ impl Host {
 
     /// Returns the active version, if this member can execute commands.
     pub(super) fn online(&self) -> Result<Types, Error> {
-        let types = self.types()?;
         let shared = self.group.shared();
+        if shared.is_dormant() {
+            return Err(Error::Unavailable(
+                "other servers hold the machine's state".to_owned(),
+            ));
+        }
+        let types = self.types()?;
         if shared
             .peer_policy()
             .is_some_and(|policy| policy.is_suspended)

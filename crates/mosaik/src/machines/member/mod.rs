@@ -1,8 +1,8 @@
 //! [`Member`]: runs a machine's replica in a group, and serves its clients.
 //!
 //! Each shard has a group. The `adapter` is its state machine, and the `host` the handle through which
-//! everything else uses it. `service` answers clients. `duties`, `export` and `exchange` are the library's
-//! own tasks, and `leading` runs the last two and the program's tasks while this member leads. `joining`
+//! everything else uses it. `service` answers clients. `duties`, `export` and `exchange`, which reads the
+//! `neighbours`, are the library's own tasks, and `leading` runs the last two and the program's tasks while this member leads. `joining`
 //! and `running` start all of them. A `predecessor` is the plain state machine that a group had before
 //! it became a machine.
 
@@ -13,6 +13,7 @@ mod export;
 mod host;
 mod joining;
 mod leading;
+mod neighbours;
 mod predecessor;
 mod running;
 pub(super) mod service;
@@ -42,6 +43,7 @@ use {
 /// On a [server](crate::keepers::Role), the servers vote, and every server's program must open the
 /// machine. On a node without a role, the members vote as they appear. The replica is durable if the
 /// node has a data directory. A member of a machine with [shards](Config::with_shards) has a replica of each.
+/// With more servers than copies, only the servers that hold the machine or a shard have its replica.
 ///
 /// # Cancel safety
 /// `online`, `stopped` and `query_local` are cancel safe.
@@ -175,7 +177,8 @@ impl<M: Machine> Member<M> {
         &self.running.service.hosts
     }
 
-    /// Queries this member's replica, without asking the leader. The answer may be stale.
+    /// Queries this member's replica, without asking the leader. The answer may be stale. A server
+    /// that does not hold the machine asks one that does.
     ///
     /// # Errors
     /// Fails with [`Error::Unavailable`] until the member is [online](Self::online) for the first
@@ -185,12 +188,16 @@ impl<M: Machine> Member<M> {
             let why = "the machine has shards; query one through `shard`";
             return Err(Error::Invalid(why.to_owned()));
         };
+        if self.running.is_remote(host) {
+            return self.client.query(query).await;
+        }
         Term::<M>::new(self.running.leader(host), 0)
             .query(query)
             .await
     }
 
     /// Waits until this member has caught up, has matched the recorded digests, and has a leader, in every shard.
+    /// A shard that other servers hold must be serving there.
     ///
     /// # Errors
     /// Fails if the member [stops](Self::stopped) first.
@@ -205,10 +212,14 @@ impl<M: Machine> Member<M> {
     }
 
     /// Returns the active version as this member knows it, or `None` before the machine has started.
-    /// With shards, this is the lowest of their versions.
+    /// With shards, this is the lowest of their versions. Only the replicas on this node count.
     pub fn version(&self) -> Option<u32> {
         let active = |host: &Host| Some(host.status.borrow().versions.last()?.version());
-        self.hosts().iter().map(active).min().flatten()
+        let held = self
+            .hosts()
+            .iter()
+            .filter(|host| !host.group.shared().is_dormant());
+        held.map(active).min().flatten()
     }
 
     /// Returns this member's view of the machine's group, or of its first shard's.

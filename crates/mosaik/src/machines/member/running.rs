@@ -13,22 +13,25 @@ use {
     crate::{
         functions::Handler,
         groups::{GroupBuilder, Halted},
-        machines::{Config, Error, Stopped, raw::Raw, wire},
-        network::Network,
+        machines::{Config, Error, Stopped, client::Connection, raw::Raw, wire},
+        network::{Network, keepers::Keeper},
         tickets::Policy,
         topics::Topic,
         util::PeerId,
     },
+    core::time::Duration,
     futures::future::{join_all, select_all},
     mosaik_machines::{Build, Leader, Shard},
     mosaik_state::cluster::{Level, MachineDescription, grants::Target},
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock, Weak},
-    tokio::sync::Notify,
+    tokio::{sync::Notify, time::sleep},
     tokio_util::task::AbortOnDropHandle,
 };
 
 const MAX_CALLS: usize = 65_536;
+/// How often a starting member looks whether other servers hold a shard, and serve it.
+const DORMANCY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Running {
     pub(super) service: Arc<Service>,
@@ -74,7 +77,9 @@ impl Running {
         let shards = Shard::all(count).zip(groups);
         let hosts = shards.map(|(shard, group)| joining.join(shard, group, predecessor.take()));
         let hosts: Arc<[Host]> = hosts.collect::<Result<_, _>>()?;
+        let machine = Connection::new(network, name, config, Weak::new());
         let service = Arc::new(Service {
+            machine: Arc::clone(&machine),
             hosts: Arc::clone(&hosts),
             build: build.clone(),
             discovery: discovery.clone(),
@@ -98,7 +103,7 @@ impl Running {
             running.spawn(duties::propose(
                 host.clone(),
                 hosts[0].clone(),
-                keeper.is_some(),
+                keeper.map(Arc::downgrade),
             ));
             running.spawn(duties::compact(host.clone(), network.groups().clone()));
             running.spawn(duties::report_disputes(host.clone()));
@@ -107,6 +112,7 @@ impl Running {
                 hosts: Arc::clone(&hosts),
                 build: build.clone(),
                 wakers: Arc::clone(&wakers),
+                machine: Arc::clone(&machine),
             };
             running.lead(host, exchange.into_task());
             running.spawn(exchange::report(host.clone()));
@@ -133,6 +139,14 @@ impl Running {
             service: Arc::downgrade(&self.service),
             shard: host.shard.index as usize,
         })
+    }
+
+    /// Returns whether other servers hold a shard, or it is still moving here.
+    pub(super) fn is_remote(&self, host: &Host) -> bool {
+        let keeper = self.service.keeper.as_ref().and_then(Weak::upgrade);
+        let is_placed =
+            |keeper: Arc<Keeper>| keeper.state.borrow().placed(host.group.id()).is_some();
+        keeper.is_some_and(is_placed) && (host.group.shared().is_dormant() || host.types().is_err())
     }
 
     pub(super) fn lead(&self, host: &Host, task: leading::Task) {
@@ -186,14 +200,26 @@ impl Running {
     pub(super) async fn online(&self) -> Result<(), Halted> {
         let serving = self.service.hosts.iter().map(async |host| {
             let mut status = host.status.clone();
-            if status
-                .wait_for(|status| status.serving().is_ok())
-                .await
-                .is_err()
-            {
-                core::future::pending::<()>().await;
+            let online = async {
+                let serving = status.wait_for(|status| status.serving().is_ok());
+                if serving.await.is_err() {
+                    core::future::pending::<()>().await;
+                }
+                host.group.when().online().await;
+            };
+            let dormant = async {
+                while !host.group.shared().is_dormant() {
+                    sleep(DORMANCY_INTERVAL).await;
+                }
+                let shard = self.service.machine.to_shard(host.shard);
+                while shard.greet().await.is_err() {
+                    sleep(DORMANCY_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                () = online => {}
+                () = Box::pin(dormant), if self.service.keeper.is_some() => {}
             }
-            host.group.when().online().await;
         });
         let serving = join_all(serving.collect::<Vec<_>>());
         tokio::select! {

@@ -12,6 +12,7 @@ use {
         groups::Consistency,
         machines::{
             Error, Types,
+            client::Connection,
             wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
         },
         network::keepers::Keeper,
@@ -48,6 +49,8 @@ pub(in crate::machines) struct Service {
     pub(super) keeper: Option<Weak<Keeper>>,
     pub(super) target: Target,
     pub(super) clients: Policy,
+    /// Reaches the shards that this node does not hold.
+    pub(super) machine: Arc<Connection>,
 }
 
 /// Checks the current tickets of a client or a member.
@@ -120,7 +123,11 @@ impl request::Request for Incoming<'_> {
     }
 
     async fn check_tickets(&mut self) -> Result<(), Refusal> {
-        let Some(client) = self.client else {
+        // Only servers get an answer about a pair, and those have met the rules as members.
+        let Some(client) = self
+            .client
+            .filter(|_| !matches!(self.request, Some(Request::Pair(_))))
+        else {
             return Ok(());
         };
         let Service {
@@ -142,7 +149,7 @@ impl request::Request for Incoming<'_> {
         }
         if !self.has_shard {
             // A member that has yet to read its data may have the wrong number of shards.
-            self.host.online()?;
+            self.service.online(self.host)?;
             return Ok(Answer::OtherShards);
         }
         Ok(self
@@ -153,6 +160,17 @@ impl request::Request for Incoming<'_> {
 }
 
 impl Service {
+    /// Like [`Host::online`], but names the servers of a shard that this one does not hold.
+    fn online(&self, host: &Host) -> Result<Types, Error> {
+        host.online().map_err(|why| {
+            let keeper = self.keeper.as_ref().and_then(Weak::upgrade);
+            match keeper.and_then(|keeper| keeper.check_keeps(host.group.id()).err()) {
+                Some(elsewhere) => Error::Unavailable(elsewhere.to_string()),
+                None => why,
+            }
+        })
+    }
+
     /// Returns the shard that answers a call, and whether the call may run there.
     fn choose(&self, call: &Call) -> (&Host, bool) {
         let named = call.shard.and_then(|shard| {
@@ -227,8 +245,20 @@ impl Service {
         lineage: Option<Digest>,
         client: Option<&PeerInfo>,
     ) -> Result<Answer, Error> {
-        let active = host.online()?;
+        let active = self.online(host)?;
         Ok(match request {
+            Request::Pair(glance) => {
+                let keeper = self.keeper.as_ref().and_then(Weak::upgrade);
+                // The commands between shards are no client's to read.
+                if !keeper
+                    .is_some_and(|keeper| client.is_none_or(|client| keeper.is_server(client)))
+                {
+                    return Err(Error::Unavailable(
+                        "only connected servers may ask".to_owned(),
+                    ));
+                }
+                Box::pin(host.glance(glance, self.functions.closing())).await?
+            }
             Request::Hello => Answer::Done,
             Request::Version => {
                 host.ask(Question::Nothing, Consistency::Strong).await?;
@@ -259,7 +289,7 @@ impl Service {
                 Answer::Done
             }
             Request::AcceptLoss => {
-                let count = host.accept_loss(&self.hosts).await?;
+                let count = host.accept_loss(&self.hosts, &self.machine).await?;
                 if count > 0 {
                     self.audit(
                         host,

@@ -163,8 +163,10 @@ fn progress(plan: &Plan) -> [(&'static str, f64); 3] {
         plan.servers.iter().partition(|server| server.is_running);
     let spares = running
         .iter()
-        .filter(|server| !server.is_listed && !server.is_retired);
-    let missing = absent.iter().filter(|server| server.is_listed);
+        .filter(|server| !server.is_listed && !server.is_holder && !server.is_retired);
+    let missing = absent
+        .iter()
+        .filter(|server| server.is_listed || server.is_holder);
     let uncopied = running
         .iter()
         .map(|server| f64::from(server.groups.saturating_sub(server.copied)));

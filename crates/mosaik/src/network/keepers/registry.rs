@@ -57,6 +57,7 @@ fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
         Command::Describe { group, .. }
         | Command::Sketch { object: group, .. }
         | Command::Share { topic: group, .. }
+        | Command::Place { group, .. }
         | Command::Redescribe { group, .. }
         | Command::Found(group, _)
         | Command::Record { group, .. }
@@ -146,7 +147,7 @@ impl StateMachine for Registry {
     }
 }
 
-crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants, mosaik_state::cluster::logs::Logs);
+crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants, mosaik_state::cluster::logs::Logs, mosaik_state::cluster::placement::Placement);
 
 #[cfg(test)]
 mod tests {

@@ -41,7 +41,8 @@ pub(super) struct Request {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Reply {
-    /// Empty if the node that replies does not know the keepers.
+    /// The servers that are to vote in the group. Empty if the node that replies does not know them, or
+    /// does not hold the group.
     pub(crate) keepers: Vec<Digest>,
     /// Whether the group has been founded or adopted.
     pub(crate) exists: bool,
@@ -74,7 +75,7 @@ pub(crate) struct Reply {
 }
 
 /// What an administrator asks of the cluster as a whole.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
     Show,
     Raise,
@@ -84,6 +85,10 @@ pub(crate) enum Order {
     },
     Pause {
         duration_ms: u64,
+    },
+    RequireTag {
+        objects: String,
+        tag: Option<String>,
     },
 }
 

@@ -4,6 +4,7 @@ use {
     core::fmt,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
+    std::collections::BTreeMap,
 };
 
 /// What the servers are doing to keep all copies, as one of them sees it.
@@ -15,10 +16,12 @@ pub struct Plan {
     pub state: PlanState,
     /// The present step and its progress, or why there is none. The wording may change.
     pub summary: String,
-    /// The listed servers and the running spares. Empty unless the answering server has the role `server:N`.
+    /// The servers that vote or hold data, and the running spares. Empty unless the answering server has the role `server:N`.
     pub servers: Vec<PlannedServer>,
     /// The latest automatic steps, the oldest first.
     pub steps: Vec<PlannedStep>,
+    /// The tag that the servers of each name or prefix must have.
+    pub tags: BTreeMap<String, String>,
 }
 
 /// The state of a [`Plan`]. Serializes as its name in lower case.
@@ -49,7 +52,7 @@ pub struct PlannedServer {
     pub id: Digest,
     /// The node's name.
     pub name: String,
-    /// Whether the server is to vote. The others are spares.
+    /// Whether the server is to vote in the registry. The others are spares, unless they are holders.
     pub is_listed: bool,
     /// Whether an operator has retired the server.
     pub is_retired: bool,
@@ -57,12 +60,20 @@ pub struct PlannedServer {
     pub is_running: bool,
     /// Whether the server is not listed, and no group needs its vote or its items. Unless the server is retired, the plan must also be steady.
     pub may_stop: bool,
-    /// The number of groups in the cluster, including the registry. Zero if the server's progress is unknown.
+    /// The number of groups of which the server is to have a copy, including the registry. Zero if the server's progress is unknown.
     pub groups: u32,
     /// The number of groups of which the server has an up-to-date copy with all items.
     pub copied: u32,
     /// Why this spare can replace no server. Continues a sentence that begins with its name.
     pub note: Option<String>,
+    /// Whether there are more servers than copies, and this is one of those over which the objects spread.
+    pub is_holder: bool,
+    /// A holder's location, if it has one.
+    pub location: Option<String>,
+    /// The size of a holder's topics and collections, if it answers.
+    pub bytes: Option<u64>,
+    /// The number of groups that are moving away from the server.
+    pub leaving: u32,
 }
 
 /// A step that the servers have taken by themselves.

@@ -354,6 +354,11 @@ kinds! {
             meaning: "A server needs replacing and cannot be replaced yet, or the servers have the role `server:N` but do not repair themselves.",
             remedy: "Follow the message. `mosaik keeper list` shows the plan.",
         }
+        MISPLACED_DATA = "misplaced data" {
+            severity: "error",
+            meaning: "Objects lack a majority, or cannot get the servers that they need: too few have the room or the required tag, or a whole location is lost. Other objects keep working.",
+            remedy: "Follow the message; see [more servers](placement.md#problems).",
+        }
         FURTHER_KEEPER = "further keeper" {
             severity: "error",
             meaning: "The node has the role of a server, but the registry does not list it.",

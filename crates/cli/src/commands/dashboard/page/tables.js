@@ -13,7 +13,7 @@
  */
 
 import { h } from "./dom.js";
-import { NONE, count, duration, scaled, span } from "./format.js";
+import { NONE, count, duration, plural, scaled, span } from "./format.js";
 import { badge, expander, list, nodeButton, nodeList, section, severity } from "./widgets.js";
 
 /** How many rows a table shows until it is expanded. */
@@ -129,6 +129,11 @@ function servers(view) {
   /** @param {Server} server */
   const progress = ({ is_running, copied, groups }) =>
     is_running && groups > 0 ? `${count(copied)} of ${count(groups)}` : NONE;
+  /** @param {Server} server */
+  const data = ({ bytes, leaving }) => [
+    bytes === null ? NONE : scaled(bytes, "B"),
+    leaving > 0 ? small(`${plural(leaving, "group")} leaving`) : null,
+  ];
   return table(view, {
     title: "Servers",
     rows: plans.flatMap(({ network, servers }) => servers.map((row) => ({ network, ...row }))),
@@ -136,9 +141,10 @@ function servers(view) {
     nodes: (row) => [row.node],
     columns: [
       ["Server", (row) => [nodeButton(view, row.node), hasNetworks ? small(row.network) : null]],
-      ["Standing", (row) => row.standing],
+      ["Standing", (row) => [row.standing, row.location && small(row.location)]],
       ["State", (row) => [state(row), row.note && small(row.note)]],
       ["Groups copied", progress, "number"],
+      ["Data", data, "number"],
     ],
   });
 }

@@ -21,6 +21,7 @@ export interface Plan {
   summary: string;
   servers: Server[];
   steps: { at_ms: number; text: string }[];
+  tags: Record<string, string>;
 }
 
 export interface Server {
@@ -31,6 +32,9 @@ export interface Server {
   may_stop: boolean;
   groups: number;
   copied: number;
+  location: string | null;
+  bytes: number | null;
+  leaving: number;
   note: string | null;
 }
 

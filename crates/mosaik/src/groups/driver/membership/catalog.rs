@@ -155,11 +155,26 @@ impl Member {
         }
     }
 
+    /// Stops advertising a member that has become dormant, or starts again.
+    pub(super) fn review_dormancy(&mut self, io: &mut Io) {
+        let (group, is_dormant) = (*self.config.group_id(), self.shared.is_dormant());
+        if std::mem::replace(&mut self.membership.is_dormant, is_dormant) == is_dormant {
+            return;
+        }
+        if is_dormant {
+            io.unlist(group);
+        } else if self.leaving.is_none() {
+            io.list(group, self.membership.observes);
+        }
+        self.want_bonds(io);
+    }
+
     fn want_bonds(&mut self, io: &mut Io) {
-        let wanted = self
+        let mut wanted = self
             .membership
             .listed
             .wanted(peer_key(&io.local()), self.membership.observes);
+        wanted.retain(|_| !self.membership.is_dormant);
         let before = std::mem::replace(&mut self.membership.wanted, wanted);
         let new: Vec<_> = self
             .membership

@@ -36,6 +36,8 @@ pub(super) struct Membership {
     admission: Admission,
     /// Whether another member refuses to admit this node.
     is_refused: bool,
+    /// Whether the member has been withdrawn from discovery, because other servers hold its group.
+    is_dormant: bool,
     /// This group's key in the node's `Holdings`, while this member holds the group's state.
     holding: Option<usize>,
     /// The other nodes on this machine that hold the group's state, with their process ids.
@@ -63,6 +65,7 @@ impl Membership {
             bonds: BTreeMap::new(),
             admission,
             is_refused: false,
+            is_dormant: false,
             holding: None,
             local_holders: Vec::new(),
             asked: BTreeMap::new(),

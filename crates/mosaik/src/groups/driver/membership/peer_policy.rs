@@ -60,6 +60,7 @@ impl Member {
     }
 
     pub(crate) fn review_terms(&mut self, io: &mut Io) {
+        self.review_dormancy(io);
         if self.shared.grants().is_some() {
             self.publish_stall(io);
         }
@@ -75,7 +76,9 @@ impl Member {
             .map_or(Intent::Read, |peer_policy| peer_policy.allowed);
         for (key, side, is_up) in bonds {
             if !is_up {
-                self.send_hello(key, io);
+                if !self.membership.is_dormant {
+                    self.send_hello(key, io);
+                }
             } else if self.verdict(side, true) == Verdict::Bond {
                 if self.shared.grants().is_some() {
                     self.check_ticket(key, io);

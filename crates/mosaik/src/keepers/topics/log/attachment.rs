@@ -69,6 +69,10 @@ impl HeldTopics for Attachment {
         summaries.collect()
     }
 
+    fn topics(&self) -> Vec<GroupId> {
+        self.table.stores().iter().map(|store| store.id).collect()
+    }
+
     fn problems(&self) -> Vec<Problem> {
         self.table.problems.lock().values().cloned().collect()
     }

@@ -62,6 +62,10 @@ pub(in crate::keepers) enum Change {
         labels: Vec<Label>,
         seen: Generation,
     },
+    /// Makes these topics ignore all further commands, so that the log with this number can take over.
+    Seal(Vec<Key>, u16),
+    /// Removes the states of sealed topics. The log remembers where they went.
+    Depart(Vec<Key>),
 }
 
 impl Change {

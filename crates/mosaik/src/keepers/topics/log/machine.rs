@@ -33,7 +33,10 @@ impl Table {
     /// command is for a topic that continues in this log.
     pub(in crate::keepers::topics) fn apply(&self, command: Command, now: u64) -> Option<Outcome> {
         let entry = match (command, &self.own) {
-            (Command::For(key, entry), _) => return Some(self.by_key(&key)?.apply(entry, now)),
+            (Command::For(key, entry), _) => {
+                let store = self.by_key(&key)?;
+                return (!store.is_closed.load(Ordering::Acquire)).then(|| store.apply(entry, now));
+            }
             (Command::Own(operation), _) => Entry::Own(operation),
             (Command::Request(turn, operation), _) => Entry::Request(turn, operation),
             (Command::Import(step), _) => Entry::Import(step),

@@ -24,8 +24,8 @@ use {
     },
     attachment::Attachment,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::Generation,
-    std::sync::{Arc, LazyLock},
+    mosaik_state::cluster::{Generation, placement::MAX_LOGS, registry::State},
+    std::sync::{Arc, LazyLock, OnceLock},
     tokio::time::sleep,
 };
 pub(super) use {
@@ -37,11 +37,48 @@ pub(super) use {
 
 const SHARED_NAME: &str = "mosaik.topics";
 
-/// The shared log to which servers assign topics.
-pub(super) static SHARED: LazyLock<GroupId> = LazyLock::new(|| id_of(shared_key()));
+/// The first shared log. Further ones come from splits.
+pub(super) static SHARED: LazyLock<GroupId> = LazyLock::new(|| log_id(0));
 
-fn shared_key() -> GroupKey {
-    GroupKey::new(Digest::hash(b"mosaik shared log"))
+fn shared_key(number: u16) -> GroupKey {
+    let first = Digest::hash(b"mosaik shared log");
+    GroupKey::new(match number {
+        0 => first,
+        number => first.derive(number.to_le_bytes()),
+    })
+}
+
+/// Returns the id of a shared log. A server can thus open a stored log that its registry has lost.
+pub(super) fn log_id(number: u16) -> GroupId {
+    static IDS: [OnceLock<GroupId>; MAX_LOGS] = [const { OnceLock::new() }; MAX_LOGS];
+    let id = || id_of(shared_key(number));
+    IDS.get(usize::from(number))
+        .map_or_else(id, |known| *known.get_or_init(id))
+}
+
+fn is_known(state: &State, log: &GroupId) -> bool {
+    // A recovered registry may know a log only as a stored group.
+    state.logs.all.contains_key(log) || state.origins.contains_key(log)
+}
+
+/// Returns the numbers and ids of the shared logs that exist.
+pub(super) fn known_logs(state: &State) -> Vec<(u16, GroupId)> {
+    let (mut known, mut unseen) = (Vec::new(), state.logs.all.len());
+    for (number, id) in (0..MAX_LOGS as u16).map(|number| (number, log_id(number))) {
+        if is_known(state, &id) {
+            known.push((number, id));
+            unseen -= usize::from(state.logs.all.contains_key(&id));
+        } else if unseen == 0 {
+            break;
+        }
+    }
+    known
+}
+
+/// Returns the id for the next split. Topics only move to a log with a higher number.
+pub(in crate::keepers) fn free_log(state: &State) -> Option<GroupId> {
+    let next = known_logs(state).last()?.0 + 1;
+    (usize::from(next) < MAX_LOGS).then(|| log_id(next))
 }
 
 fn own_key(name: &str) -> GroupKey {
@@ -74,9 +111,13 @@ pub(super) struct Log {
 }
 
 impl Log {
-    pub(super) fn open_shared(local: &Node) -> Self {
-        let table = Table::shared(&local.site, *SHARED);
-        Self::open(local, shared_key(), (SHARED_NAME, "shared log"), table)
+    pub(super) fn open_shared(local: &Node, number: u16) -> Self {
+        let table = Table::numbered(&local.site, log_id(number), number);
+        let name = match number {
+            0 => SHARED_NAME.to_owned(),
+            number => format!("{SHARED_NAME}/{number}"),
+        };
+        Self::open(local, shared_key(number), (&name, "shared log"), table)
     }
 
     pub(super) fn open_own(local: &Node, name: &str, generation: Generation) -> Self {
@@ -90,8 +131,9 @@ impl Log {
             .with_key(key)
             .with_name(name)
             .with_kind(kind, Default::default())
-            // Servers of 0.6.0 find each other's topics only in their discovery entries.
-            .unlisted(local.keeper.state.borrow().is_upgraded())
+            // Servers of 0.6.0 find each other's topics only in their discovery entries. A further shared
+            // log is listed there too, because most servers do not have it.
+            .unlisted(local.keeper.state.borrow().is_upgraded() && table.number == 0)
             .with_consensus_config(consensus())
             .with_state_machine(Machine::new(Arc::clone(&table)))
             .join_gated(&local.keeper.rules);

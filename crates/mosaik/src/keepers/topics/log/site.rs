@@ -9,11 +9,14 @@ use {
     mosaik_state::cluster::Generation,
     parking_lot::Mutex,
     std::{
-        collections::BTreeMap,
+        collections::HashMap,
         path::PathBuf,
         sync::{Arc, Weak},
     },
 };
+
+/// A store, with the number of its log if that is shared.
+type Writer = (Weak<Store>, Option<u16>);
 
 #[derive(Default)]
 pub(in crate::keepers) struct Site {
@@ -21,9 +24,9 @@ pub(in crate::keepers) struct Site {
     pub(super) directory: PathBuf,
     /// `None` for a backup, whose files must not change.
     agenda: Option<Weak<Agenda>>,
-    /// The stores that write to the directories which own groups have begun. While a topic moves,
+    /// The store that writes to each directory. While a topic moves,
     /// two logs have a store for its directory.
-    writers: Mutex<BTreeMap<GroupId, Weak<Store>>>,
+    writers: Mutex<HashMap<Key, Writer>>,
 }
 
 /// Returns the topic and generation of a directory that a shared log has begun.
@@ -70,19 +73,21 @@ impl Site {
         files
     }
 
-    /// Decides which of two stores may write to a moving topic's directory: the one in the shared
-    /// log. Retires the other, and returns it. Waits for a running write.
-    pub(super) fn claim(&self, new: &Arc<Store>) -> Option<Arc<Store>> {
+    /// Decides which of two stores may write to a moving topic's directory: the one in the later `log`.
+    /// Retires the other, and returns it. Waits for a running write.
+    pub(super) fn claim(&self, key: Key, new: &Arc<Store>, log: Option<u16>) -> Option<Arc<Store>> {
         let mut writers = self.writers.lock();
-        if writers.len().is_power_of_two() {
-            writers.retain(|_, store| store.strong_count() > 0);
+        if writers.len().is_power_of_two() && !writers.contains_key(&key) {
+            writers.retain(|_, (store, _)| store.strong_count() > 0);
         }
-        let rival = writers.get(&new.id).and_then(Weak::upgrade);
-        let loser = match rival.filter(|rival| !rival.is_retired()) {
-            Some(rival) if rival.is_shared() && !new.is_shared() => Arc::clone(new),
+        let rival = writers
+            .get(&key)
+            .and_then(|(store, log)| Some((store.upgrade()?, *log)));
+        let loser = match rival.filter(|(rival, _)| !rival.is_retired()) {
+            Some((_, theirs)) if theirs > log => Arc::clone(new),
             rival => {
-                writers.insert(new.id, Arc::downgrade(new));
-                rival?
+                writers.insert(key, (Arc::downgrade(new), log));
+                rival?.0
             }
         };
         drop(writers);

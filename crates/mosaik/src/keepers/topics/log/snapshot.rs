@@ -2,7 +2,8 @@
 //!
 //! An own group saves its topic's state, after the byte `CLOSED` if it is closed. A shared log saves
 //! the byte `SHARED` and records, each after its length as a little-endian `u64`: the [`Head`], and
-//! for each topic its label with its unwritten records, and then its state.
+//! for each topic its label with its unwritten records, and then its state. After a split, the byte is
+//! `SPLIT`, and a record with the sealed topics follows the head.
 
 use {
     super::{
@@ -23,12 +24,15 @@ use {
 /// These differ from the first byte of every [`Saved`] state.
 const CLOSED: u8 = 0x80;
 const SHARED: u8 = 0x81;
+const SPLIT: u8 = 0x82;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Head {
     horizon: Generation,
     arriving: Vec<(Label, Vec<u8>)>,
     topics: u64,
+    #[serde(skip)]
+    leavers: Vec<(Label, u16)>,
 }
 
 pub(super) enum Snapshot {
@@ -76,8 +80,12 @@ impl Snapshot {
                 saved.write(out)
             }
             Self::Shared(head, topics) => {
-                out.write_all(&[SHARED])?;
+                let is_split = !head.leavers.is_empty();
+                out.write_all(&[if is_split { SPLIT } else { SHARED }])?;
                 write_value(out, head)?;
+                if is_split {
+                    write_value(out, &head.leavers)?;
+                }
                 let mut state = Vec::new();
                 for (label, topic) in topics {
                     let saved = topic.saved();
@@ -101,10 +109,13 @@ impl Table {
             };
         }
         let content = self.content.read();
+        let mut leavers: Vec<_> = content.leavers.values().cloned().collect();
+        leavers.sort_by_cached_key(|(label, _)| (label.name.clone(), label.generation.index));
         let head = Head {
             horizon: content.horizon,
             arriving: content.arriving.values().cloned().collect(),
             topics: content.topics.len() as u64,
+            leavers,
         };
         let topics = content.topics.values();
         let topics = topics.map(|store| (store.label.lock().clone(), store.freeze()));
@@ -128,12 +139,15 @@ impl Table {
         }
         let mut format = [0];
         from.read_exact(&mut format)?;
-        if format != [SHARED] {
+        if format != [SHARED] && format != [SPLIT] {
             return Err(io::Error::other(
                 "the shared log was saved by a later version of mosaik",
             ));
         }
-        let (head, mut topics) = (read_value::<Head>(from)?, Vec::new());
+        let (mut head, mut topics) = (read_value::<Head>(from)?, Vec::new());
+        if format == [SPLIT] {
+            head.leavers = read_value(from)?;
+        }
         for _ in 0..head.topics {
             let (label, tail) = read_value(from)?;
             topics.push((label, tail, Saved::read(&read_record(from)?)?));
@@ -168,6 +182,9 @@ impl Table {
                 Some(store) => {
                     remaining.remove(&label.name);
                     *store.label.lock() = label;
+                    // A move takes the state of a closed store for the final one.
+                    store.is_parked.store(false, Ordering::Release);
+                    store.is_closed.store(false, Ordering::Release);
                     store.replace(state, tail);
                     new.insert(store);
                 }
@@ -184,6 +201,12 @@ impl Table {
             let (store, _) = self.create(label);
             store.replace(state, tail);
             new.insert(store);
+        }
+        let leavers = head.leavers.into_iter();
+        new.leavers = leavers.map(|leaver| (leaver.0.key, leaver)).collect();
+        for store in new.topics.values() {
+            let is_sealed = new.leavers.contains_key(&store.label.lock().key);
+            store.is_closed.store(is_sealed, Ordering::Release);
         }
         let arriving = head.arriving.into_iter();
         new.arriving = arriving.map(|pair| (pair.0.name.clone(), pair)).collect();

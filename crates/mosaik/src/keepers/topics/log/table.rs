@@ -32,6 +32,8 @@ pub(super) struct Content {
     by_key: HashMap<Key, Arc<Store>>,
     /// The start of the saved state of each topic that is moving in.
     pub(super) arriving: BTreeMap<String, (Label, Vec<u8>)>,
+    /// The topics that have been sealed, each with the number of the log that takes it over.
+    pub(super) leavers: HashMap<Key, (Label, u16)>,
     /// The latest position of the registry by which a topic was removed. A server whose registry is
     /// older could take a dropped topic for a new one.
     pub(super) horizon: Generation,
@@ -73,6 +75,8 @@ impl Content {
 
 pub(in crate::keepers) struct Table {
     id: GroupId,
+    /// The number of a shared log.
+    pub(in crate::keepers::topics) number: u16,
     pub(super) site: Arc<Site>,
     /// The only topic, if the log is its own group.
     pub(in crate::keepers::topics) own: Option<Arc<Store>>,
@@ -92,6 +96,7 @@ impl Table {
     fn new(site: &Arc<Site>, id: GroupId) -> Self {
         Self {
             id,
+            number: 0,
             site: Arc::clone(site),
             own: None,
             content: RwLock::default(),
@@ -104,7 +109,14 @@ impl Table {
     }
 
     pub(in crate::keepers::topics) fn shared(site: &Arc<Site>, id: GroupId) -> Arc<Self> {
-        Arc::new(Self::new(site, id))
+        Self::numbered(site, id, 0)
+    }
+
+    pub(super) fn numbered(site: &Arc<Site>, id: GroupId, number: u16) -> Arc<Self> {
+        Arc::new(Self {
+            number,
+            ..Self::new(site, id)
+        })
     }
 
     pub(in crate::keepers::topics) fn own(
@@ -124,9 +136,11 @@ impl Table {
 
     /// Returns a new store, and the one that has written to its directory so far.
     pub(super) fn create(&self, label: Label) -> (Arc<Store>, Option<Arc<Store>>) {
-        let (id, has_moved) = (topic_id(&label.name), matches!(label.key, Key::Own(_)));
+        let (id, key) = (topic_id(&label.name), label.key);
         let store = Store::new(&self.site, (self.id, &self.is_current), id, label);
-        let rival = has_moved.then(|| self.site.claim(&store)).flatten();
+        let rival = self
+            .site
+            .claim(key, &store, store.is_shared().then_some(self.number));
         (store, rival)
     }
 
@@ -164,14 +178,37 @@ impl Table {
         content.topics.values().chain(&self.own).cloned().collect()
     }
 
-    /// Returns the labels of a shared log's topics, including those that are arriving.
+    /// Returns the labels of a shared log's topics, including those that are arriving or have left.
     pub(in crate::keepers::topics) fn labels(&self) -> Vec<(GroupId, Label)> {
         let content = self.content.read();
         let arriving = content.arriving.values();
         let arriving = arriving.map(|(label, _)| (topic_id(&label.name), label.clone()));
         let topics = content.topics.values();
         let topics = topics.map(|store| (store.id, store.label.lock().clone()));
-        topics.chain(arriving).collect()
+        let leavers = content.leavers.values();
+        let departed = leavers.filter(|(label, _)| !content.by_key.contains_key(&label.key));
+        let departed = departed.map(|(label, _)| (topic_id(&label.name), label.clone()));
+        topics.chain(arriving).chain(departed).collect()
+    }
+
+    /// Returns the sealed topics, each with the number of the log that takes it over.
+    pub(in crate::keepers::topics) fn leavers(&self) -> Vec<(Label, u16)> {
+        self.content.read().leavers.values().cloned().collect()
+    }
+
+    pub(in crate::keepers::topics) fn has_leavers(&self) -> bool {
+        !self.content.read().leavers.is_empty()
+    }
+
+    /// Returns whether this generation of a topic has been sealed, to continue in another log.
+    pub(in crate::keepers::topics) fn has_sealed(
+        &self,
+        name: &str,
+        generation: Generation,
+    ) -> bool {
+        let content = self.content.read();
+        let mut labels = content.leavers.values();
+        labels.any(|(label, _)| label.generation == generation && label.name == name)
     }
 
     pub(in crate::keepers::topics) fn get(&self, name: &str) -> Option<Arc<Store>> {
@@ -210,7 +247,11 @@ impl Table {
             } => {
                 let mut content = self.content.write();
                 let is_taken = content.topics.contains_key(&label.name)
-                    || content.by_key.contains_key(&label.key);
+                    || content.by_key.contains_key(&label.key)
+                    || content
+                        .leavers
+                        .get(&label.key)
+                        .is_some_and(|(left, _)| *left == label);
                 if is_taken || content.is_behind_horizon(seen) || check_name(&label.name).is_err() {
                     return;
                 }
@@ -234,19 +275,39 @@ impl Table {
                         known.generation = generation;
                     }
                 }
+                if let Some((left, _)) = content
+                    .leavers
+                    .get_mut(&label.key)
+                    .filter(|(left, _)| *left == label)
+                {
+                    left.generation = generation;
+                }
                 content.revision += 1;
             }
             Change::Remove { labels, seen } => self.remove(&labels, seen),
+            Change::Seal(keys, number) => {
+                let mut content = self.content.write();
+                content.revision += 1;
+                for key in keys {
+                    if let Some(store) = content.by_key.get(&key).cloned() {
+                        let label = store.label.lock().clone();
+                        content.leavers.entry(key).or_insert((label, number));
+                        store.is_closed.store(true, Ordering::Release);
+                        store.wake();
+                    }
+                }
+            }
+            Change::Depart(keys) => self.depart(&keys),
         }
     }
 
     fn add(&self, label: Label, mut state: State) {
-        // Start a new segment, so that a lagging own group never writes to a file with new items.
+        // Start a new segment, so that a lagging earlier log never writes to a file with new items.
         state.is_open &= !state.exists;
         let version = state.version;
         let (store, predecessor) = self.create(label);
         store.replace(state, Vec::new());
-        // Trust the files that the own group has synced and verified, so that the server stays ready.
+        // Trust the files that the earlier log has synced and verified, so that the server stays ready.
         if predecessor.is_some_and(|own| {
             own.is_parked.load(Ordering::Acquire)
                 && own.is_complete()
@@ -255,6 +316,24 @@ impl Table {
             store.unverified.lock().clear();
         }
         self.content.write().insert(store);
+    }
+
+    fn depart(&self, keys: &[Key]) {
+        let (mut content, mut stores) = (self.content.write(), Vec::new());
+        content.revision += 1;
+        for key in keys {
+            if content.leavers.contains_key(key)
+                && let Some(store) = content.by_key.remove(key)
+            {
+                content.topics.remove(&store.name);
+                stores.push(store);
+            }
+        }
+        drop(content);
+        for store in stores {
+            store.retire();
+            store.files.close();
+        }
     }
 
     fn remove(&self, labels: &[Label], seen: Generation) {
@@ -270,6 +349,13 @@ impl Table {
                 .is_some_and(|(other, _)| other == label)
             {
                 content.arriving.remove(&label.name);
+            }
+            if content
+                .leavers
+                .get(&label.key)
+                .is_some_and(|(left, _)| left == label)
+            {
+                content.leavers.remove(&label.key);
             }
             let store = content.topics.get(&label.name).cloned();
             if let Some(store) = store.filter(|store| *store.label.lock() == *label) {

@@ -146,7 +146,7 @@ impl<E: ObjectError + Send + Sync> Route for OrderRoute<'_, E> {
             }
             Order::Raise => Repeat::Idempotently,
             // A second server would refuse a change that the first has made, or undo a later one.
-            Order::Change { .. } | Order::Pause { .. } => Repeat::Never,
+            Order::Change { .. } | Order::Pause { .. } | Order::RequireTag { .. } => Repeat::Never,
         };
         Ok((server, repeat))
     }
@@ -157,10 +157,13 @@ impl<E: ObjectError + Send + Sync> Route for OrderRoute<'_, E> {
         }
         // Assume that the order may have run unless the refusal is final. The reply has no field
         // that would tell.
-        let outcome = self.ask(server, self.order).await.map_err(|refusal| {
-            let may_have_run = !refusal.is_final();
-            refusal.uncertain(may_have_run)
-        })?;
+        let outcome = self
+            .ask(server, self.order.clone())
+            .await
+            .map_err(|refusal| {
+                let may_have_run = !refusal.is_final();
+                refusal.uncertain(may_have_run)
+            })?;
         outcome.ok_or_else(|| Refusal::offline("the server has gone back to an earlier release"))
     }
 

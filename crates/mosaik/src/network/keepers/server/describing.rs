@@ -15,12 +15,7 @@ impl Keeper {
         description: Vec<u8>,
         limit: u32,
     ) -> Result<(), Refusal> {
-        let command = Command::Describe {
-            group,
-            description: description.clone(),
-            limit,
-        };
-        self.list(command, &group, &description, limit).await
+        self.describe_group(group, description, limit, false).await
     }
 
     /// Like [`Self::describe`], for a reader's collection. From the second level, the collection
@@ -31,15 +26,39 @@ impl Keeper {
         description: Vec<u8>,
         limit: u32,
     ) -> Result<(), Refusal> {
-        if self.level() < Level::SECOND {
-            return self.describe(group, description, limit).await;
-        }
-        let command = Command::Sketch {
-            object: group,
-            description: description.clone(),
-            limit,
+        let is_tentative = self.level() >= Level::SECOND;
+        self.describe_group(group, description, limit, is_tentative)
+            .await
+    }
+
+    async fn describe_group(
+        &self,
+        group: GroupId,
+        bytes: Vec<u8>,
+        limit: u32,
+        is_tentative: bool,
+    ) -> Result<(), Refusal> {
+        let description = bytes.clone();
+        let command = match self.choose_holders(&group, &bytes) {
+            Some(holders) => Command::Place {
+                group,
+                description,
+                limit,
+                is_tentative,
+                holders,
+            },
+            None if is_tentative => Command::Sketch {
+                object: group,
+                description,
+                limit,
+            },
+            None => Command::Describe {
+                group,
+                description,
+                limit,
+            },
         };
-        self.list(command, &group, &description, limit).await
+        self.list(command, &group, &bytes, limit).await
     }
 
     /// Like [`Self::describe`], for a topic. From the second level, the topic goes into the shared

@@ -40,7 +40,7 @@ const CONCURRENT: usize = 8;
 const MAX_COPYING: Duration = Duration::from_mins(10);
 const MAX_SET_ASIDE: usize = 16;
 
-fn remove_group(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
+pub(super) fn remove_group(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
     if store.load(group).map_err(io::Error::other)?.is_some() {
         match store
             .clone()
@@ -115,6 +115,10 @@ impl Keeper {
         }
     }
 
+    pub(super) fn show_disk_failure(&self, failure: Option<String>) {
+        self.show_failure(problem_kind::FAILING_DISK, failure);
+    }
+
     fn is_caught_up(&self) -> bool {
         !self.keepers().is_empty() && self.identity().is_some_and(|own| self.is_confirmed(&own))
     }
@@ -131,8 +135,7 @@ impl Keeper {
             }
             let failure = outcome.err();
             if core::mem::replace(&mut had_failed, failure.is_some()) || had_failed {
-                self.show_failure(
-                    problem_kind::FAILING_DISK,
+                self.show_disk_failure(
                     failure.map(|why| format!("objects cannot be created or erased: {why}")),
                 );
             }
@@ -372,7 +375,9 @@ impl Keeper {
                 .get(id)
                 .is_some_and(has_prefix);
             let is_log = self.state.borrow().logs.all.contains_key(id);
-            (is_wanted && self.is_listed(id) || is_log) && !self.node.groups.has_joined(id)
+            (is_wanted && self.is_listed(id) || is_log)
+                && !self.node.groups.has_joined(id)
+                && self.keeps(id)
         })
     }
 
@@ -385,6 +390,7 @@ impl Keeper {
             let state = self.state.borrow();
             behind.extend(state.descriptions.keys().map(|id| state.group_of(id)));
             behind.extend(state.logs.all.keys());
+            behind.retain(|id| self.keeps_by(&state, id));
         }
         for Overview { config, shared, .. } in kept(groups) {
             let is_complete = shared.incomplete_topic().is_none();

@@ -4,6 +4,7 @@ use {
     super::{
         ClusterId, CollectionHost, Copies, INTERVAL, Locator, Refusal, Role, Settings,
         conflicts::ClusterConflicts,
+        holding::Holdings,
         kept_of,
         objects::wall_clock,
         planning::Planning,
@@ -14,9 +15,11 @@ use {
         groups::{
             Consistency, Group, Halted, Overview, WAKING,
             keeping::{HostingMode, Signals},
+            peer_policy::PeerPolicy,
             sweep::{Scope, Sweep},
         },
         network::inspect::Inspector,
+        peer::PeerInfo,
         tickets::{Policy, TicketValidator},
         util::{GroupId, impl_debug, inspection::node},
     },
@@ -80,6 +83,9 @@ pub(crate) struct Keeper {
     pub(super) ready_at: Mutex<Option<Instant>>,
     pub(super) started_blank: bool,
     pub(super) planning: Planning,
+    pub(super) holdings: Holdings,
+    /// When this server last saw that the registry has a leader.
+    pub(super) led_at: Mutex<Option<Instant>>,
 }
 
 impl_debug! { Keeper { role, .. } }
@@ -144,6 +150,8 @@ impl Keeper {
             ready_at: Mutex::default(),
             started_blank,
             planning: Planning::new(settings),
+            holdings: Holdings::default(),
+            led_at: Mutex::default(),
         });
         local.discovery.links().probes().add(&keeper);
         let (this, handler) = (Arc::clone(&keeper), keeper.serve());
@@ -156,6 +164,7 @@ impl Keeper {
                 this.watch_conflicts(),
                 this.spread_leaders(leader_location),
                 this.repair(),
+                this.follow_placement(),
                 this.follow_grants(),
                 this.save_levels(&raised),
                 this.follow_objects(),
@@ -166,9 +175,18 @@ impl Keeper {
         keeper
     }
 
+    pub(super) fn is_current(&self) -> bool {
+        self.is_current.load(Ordering::Acquire)
+    }
+
+    /// Returns whether `peer` is another server that is connected in the registry.
+    pub(crate) fn is_server(&self, peer: &PeerInfo) -> bool {
+        !peer.is_guest() && self.registry.bonds().contains_peer(peer.id())
+    }
+
     /// Returns the keepers, or an empty list if they are not known yet.
     pub(super) fn keepers(&self) -> Vec<Digest> {
-        if self.is_current.load(Ordering::Acquire) {
+        if self.is_current() {
             self.state.borrow().keepers.clone()
         } else {
             Vec::new()
@@ -243,6 +261,7 @@ impl Keeper {
                 self.check_undisputed().is_ok(),
                 self.serving().is_ok(),
                 self.check_registry().is_ok(),
+                self.has_had_leader(),
             ];
             let grants = self.access().map(|access| access.version());
             (
@@ -262,7 +281,11 @@ impl Keeper {
             }
             sweep.again(*self.registry.id());
             let scope = sweep.next(&self.node.groups);
-            let (groups, keepers) = (kept_of(&self.node.groups, &scope), self.keepers());
+            let (mut groups, keepers) = (
+                self.node.groups.overview_with_dormant(&scope),
+                self.keepers(),
+            );
+            groups.retain(|group| group.shared.kept.is_some() && !*group.shared.ended.borrow());
             let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
                 if self.awaits_listing(group) {
@@ -278,9 +301,9 @@ impl Keeper {
                 {
                     grants.learn_name(|| self.target(group.config.group_id()));
                 }
-                group.set_peer_policy(self.peer_policy(group));
-                group.keep(&keepers, self.founding(group.config.group_id(), &keepers));
+                self.steer_one(group);
             }
+            groups.retain(|group| !group.shared.is_dormant());
             if scope == Scope::All {
                 self.planning.steered.lock().clone_from(&keepers);
             }
@@ -309,6 +332,25 @@ impl Keeper {
                 () = sleep(if keepers.is_empty() { INTERVAL / 10 } else { INTERVAL }) => {}
             }
         }
+    }
+
+    fn steer_one(&self, group: &Overview) {
+        let id = group.config.group_id();
+        let is_dormant = super::machines::description(group).is_some() && !self.keeps(id);
+        let holders = self.holders(id);
+        let founding = if is_dormant {
+            Founding::Forbidden
+        } else {
+            self.founding(id, &holders)
+        };
+        if is_dormant != group.shared.is_dormant() {
+            self.node.groups.changes().note([*id]);
+        }
+        group.set_peer_policy(PeerPolicy {
+            is_dormant,
+            ..self.peer_policy(group)
+        });
+        group.keep(&holders, founding);
     }
 
     /// Finds the stored collections that have the group's name and a compatible type, so that this

@@ -28,13 +28,14 @@ impl Keeper {
                 index: log.erase_upto,
             };
             let is_erased = self.copies.notes.lock().erased_logs.get(id) == Some(&latest);
-            let has_copy = is_server || self.copies.stored.lock().contains(id);
+            let has_copy =
+                is_server && self.keeps_by(&state, id) || self.copies.stored.lock().contains(id);
             (log.erase_upto > 0 && has_copy && !is_erased).then_some((*id, latest))
         });
         logs.collect()
     }
 
-    fn drops(&self) -> impl Fn(&GroupId, Generation) -> bool + Send + use<> {
+    pub(super) fn drops(&self) -> impl Fn(&GroupId, Generation) -> bool + Send + use<> {
         let state = self.state.clone();
         move |topic, generation| state.borrow().fate(topic, generation) == Fate::Dropped
     }

@@ -10,10 +10,11 @@ use {
         groups::{
             Overview,
             keeping::HostingMode,
+            naming::MACHINE_PREFIX,
             sweep::{Scope, Sweep},
         },
         util::{
-            GroupId,
+            FunctionId, GroupId,
             inspection::{node, problem_kind, report::GroupReport},
         },
     },
@@ -133,6 +134,13 @@ impl Keeper {
         Ok(())
     }
 
+    /// Returns whether the machine of this first shard has formed with this number of shards.
+    pub(crate) fn has_first_shard(&self, id: &GroupId, count: u32) -> bool {
+        let state = self.state.borrow();
+        let listed = state.descriptions.get(id).and_then(|bytes| shard(bytes));
+        listed.is_some_and(|first| first.count == count) && state.origins.contains_key(id)
+    }
+
     /// Returns a machine's active version, or `None` unless this node's member is up to date.
     pub(crate) async fn machine_version(&self, id: &GroupId) -> Option<u32> {
         let group = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()?;
@@ -148,17 +156,25 @@ impl Keeper {
         active_version(&group).filter(|_| is_current && is_sound)
     }
 
-    /// Names the running servers whose programs have the group open, if there are any.
-    pub(crate) async fn servers_with(&self, id: &GroupId) -> Option<String> {
+    /// Names the running servers whose programs have the group open, if there are any. A dormant member
+    /// shows only by the function of the machine `name`.
+    pub(crate) async fn servers_with(&self, id: &GroupId, name: &str) -> Option<String> {
+        let function = FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str());
+        let is_placed = self.state.borrow().placed(id).is_some();
         let discovery = &self.node.discovery;
         let peers = self.registry.bonds().all_peers();
         futures::future::join_all(peers.iter().map(|peer| discovery.refresh(*peer))).await;
         let others = peers.iter().filter(|peer| {
-            discovery
-                .entry(peer)
-                .is_none_or(|entry| entry.groups().contains(id))
+            discovery.entry(peer).is_none_or(|entry| {
+                entry.groups().contains(id) || is_placed && entry.functions().contains(&function)
+            })
         });
-        let own = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop();
+        let own = self
+            .node
+            .groups
+            .overview_with_dormant(&Scope::Only([*id].into()))
+            .pop();
+        let own = own.filter(|member| !*member.shared.ended.borrow());
         names(others.map(node).chain(own.map(|_| self.id)))
     }
 }

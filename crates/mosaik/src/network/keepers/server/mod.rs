@@ -5,6 +5,7 @@
 //! | the checks that admission calls | `cluster` (stamps), `grants`, `objects` (names), `quorums` |
 //! | the keepers' function | `requests`, `describing`, `orders`, `operator`, `level` |
 //! | repairs under `server:N` | `survey`, `planning`, `plan`, `readiness` |
+//! | placement | `holding`, `releasing` |
 //! | background tasks | `keeper`, `machines`, `erasing`, `logs`, `noting`, `recoveries`, `conflicts`, `spreading` |
 //! | reports | `problems`, `offsite` |
 
@@ -14,6 +15,7 @@ mod conflicts;
 mod describing;
 mod erasing;
 mod grants;
+mod holding;
 mod keeper;
 mod level;
 mod logs;
@@ -29,6 +31,7 @@ mod problems;
 mod quorums;
 mod readiness;
 mod recoveries;
+mod releasing;
 mod requests;
 mod spreading;
 mod survey;

@@ -168,6 +168,7 @@ impl Keeper {
                 .is_none_or(|home| home.is_moved && self.copies.stored.lock().contains(*id));
             has_group
                 && !is_open(id, bytes)
+                && self.keeps_by(&state, id)
                 && state.fate(id, self.copies.generation(id)) == Fate::Listed
         });
         closed.map(|(id, bytes)| (*id, bytes.clone())).collect()
@@ -182,9 +183,11 @@ impl Keeper {
         );
         loop {
             sleep(MIN_PACE).await;
-            let running = self.running().len();
-            let has_met =
-                |group: &Overview| group.shared.bonds.bonds::<NoOp>().len() + 1 >= running;
+            let running = self.running();
+            let has_met = |group: &Overview| {
+                let expected = self.running_copies(group.config.group_id(), &running);
+                group.shared.bonds.bonds::<NoOp>().len() + 1 >= expected
+            };
             // A few objects with problems of their own must not hold up all others.
             if groups.iter().filter(|group| !has_met(group)).count() <= groups.len() / 4
                 || Instant::now() >= deadline
@@ -192,6 +195,18 @@ impl Keeper {
                 return;
             }
         }
+    }
+
+    /// Returns how many of the `running` servers are to have a copy of `group`.
+    pub(crate) fn running_copies(
+        &self,
+        group: &GroupId,
+        running: &[mosaik_primitives::Digest],
+    ) -> usize {
+        let state = self.state.borrow();
+        state.placed(group).map_or(running.len(), |holders| {
+            holders.iter().filter(|id| running.contains(id)).count()
+        })
     }
 
     /// Returns the generation of this node's copy of `group`.

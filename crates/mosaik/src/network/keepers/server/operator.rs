@@ -59,20 +59,24 @@ impl Keeper {
                 },
             )
         };
-        let mut groups: BTreeMap<_, _> =
-            state.origins.keys().map(|id| unopened(*id, true)).collect();
+        let mut groups: BTreeMap<_, _> = state
+            .origins
+            .keys()
+            .filter(|id| state.assigns(&self.id, id))
+            .map(|id| unopened(*id, true))
+            .collect();
         for Overview { config, shared, .. } in open {
             let exists = shared.has_history() || groups.contains_key(config.group_id());
             let topics = shared.topic_summaries();
-            let status = shared.status.lock();
+            let (status, holders) = (shared.status.lock(), state.holders(config.group_id()));
             let is_settled = status.leader.is_some()
                 && status.is_membership_committed
                 && !status.is_joint
                 && status.lost_voters.is_empty()
-                && status.voters().count() == state.keepers.len()
+                && status.voters().count() == holders.len()
                 && status
                     .voters()
-                    .all(|voter| state.keepers.contains(&node(&voter.peer)));
+                    .all(|voter| holders.contains(&node(&voter.peer)));
             let has_leader = status.leader.is_some();
             let kind = match config.hosting_mode {
                 HostingMode::Machine(_) => MachineDescription::KIND,
@@ -114,7 +118,7 @@ impl Keeper {
         groups.extend(unknown.into_iter().map(|id| unopened(*id, false)));
         KeepersOverview {
             nodes: nodes
-                .filter(|node| node.is_listed || node.is_running)
+                .filter(|node| node.is_running || state.is_in_service(&node.node.id))
                 .collect(),
             groups: groups.into_values().collect(),
             is_refused: refusal.is_some(),
@@ -169,6 +173,38 @@ impl Keeper {
         Ok(())
     }
 
+    /// Makes the objects with a name or prefix require a tag of their servers, or none.
+    pub(super) async fn require_tag(
+        &self,
+        objects: String,
+        tag: Option<String>,
+        client: &PeerInfo,
+    ) -> Result<(), Refusal> {
+        if self.level() < Level::SECOND || !self.is_automatic() {
+            return Err(Refusal::rejected(
+                "only servers with the role server:N, at feature level 2, place objects",
+                "Restart each server with that role, and run `mosaik cluster upgrade`.",
+            ));
+        }
+        let checked = self.state.borrow().check_tag_rule(&objects, tag.as_deref());
+        checked.map_err(|why| Refusal::rejected(why, "Nothing was changed"))?;
+        let rule = Amendment::RequireTag(objects.clone(), tag.clone());
+        self.execute(Command::Roster(rule)).await?;
+        if self.state.borrow().placement.tags.get(&objects) != tag.as_ref() {
+            return Err(Refusal::temporary(
+                "another command has changed the rules meanwhile",
+            ));
+        }
+        match tag {
+            Some(tag) => self.audit(
+                client,
+                format_args!("required the tag {tag:?} for {objects:?}"),
+            ),
+            None => self.audit(client, format_args!("required no tag for {objects:?}")),
+        }
+        Ok(())
+    }
+
     pub(crate) async fn change(
         &self,
         added: Option<Digest>,
@@ -208,6 +244,11 @@ impl Keeper {
                 .get(id)
                 .map(|copies| *copies as usize)
         };
+        // A further holder needs no successor in the list, because the planner moves its groups.
+        let is_further = |id: &Digest| !from.contains(id) && self.state.borrow().is_in_service(id);
+        if let Some(old) = retired.filter(is_further) {
+            return self.execute(Command::Roster(Amendment::Retire(old))).await;
+        }
         if let Some(old) = retired
             .filter(|id| is_automatic && added.is_none() && self.state.borrow().is_enrolled(id))
             && (to == from || to.is_empty() || to.iter().any(|id| copies(id) > Some(to.len())))

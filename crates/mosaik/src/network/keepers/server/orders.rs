@@ -21,7 +21,7 @@ impl Keeper {
         self.permit(client, Need::Administer, &Target::nameless(&Digest::zero()))
             .await?;
         // Without enforced grants, only the rule for keepers tells an operator from any other node.
-        if matches!(order, Order::Change { .. } | Order::Pause { .. })
+        if !matches!(order, Order::Show | Order::Raise)
             && self.is_gated()
             && self.access().is_none_or(|access| !access.enforces())
             && !self.is_keeper(client).await
@@ -36,6 +36,7 @@ impl Keeper {
             Order::Show => {}
             Order::Raise => self.raise_level(client).await?,
             Order::Change { added, retired } => self.change(added, retired, Some(client)).await?,
+            Order::RequireTag { objects, tag } => self.require_tag(objects, tag, client).await?,
             Order::Pause { duration_ms } => {
                 self.pause(Duration::from_millis(duration_ms), Some(client))
                     .await?;

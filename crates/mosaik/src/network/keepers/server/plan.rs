@@ -75,9 +75,10 @@ impl Outlook {
                 state,
                 summary,
                 servers: servers
-                    .filter(|server| server.is_listed || server.is_running)
+                    .filter(|server| server.is_listed || server.is_holder || server.is_running)
                     .collect(),
                 steps: Vec::new(),
+                tags: view.state.placement.tags.clone(),
             },
             basis: Some(view.state.basis()),
             first_readiness,
@@ -101,7 +102,9 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
     let is_retired = view.state.roster.retired.contains(&id);
     // Show no progress without a leader, because no copy is then known to be up to date.
     let report = view.reports.get(&id).filter(|_| view.has_leader);
-    let groups = report.map_or(0, |_| view.groups());
+    let common = report.map_or(0, |_| view.groups());
+    let placed = report.map(|report| report.placed).unwrap_or_default();
+    let location = view.state.placement.servers.get(&id);
     PlannedServer {
         id,
         name: name.to_owned(),
@@ -109,8 +112,13 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
         is_retired,
         is_running: view.is_running(&id),
         may_stop: view.may_stop(&id) && (is_retired || is_steady),
-        groups,
-        copied: report.map_or(0, |report| report.copied.min(groups)),
+        groups: common + placed.groups,
+        copied: report.map_or(0, |report| report.copied.min(common))
+            + placed.groups.saturating_sub(placed.behind),
+        is_holder: location.is_some(),
+        location: location.filter(|location| !location.is_empty()).cloned(),
+        bytes: report.filter(|_| location.is_some()).map(|_| placed.bytes),
+        leaving: placed.surplus,
         note: view
             .check_fit(&id)
             .err()
@@ -167,6 +175,7 @@ impl Keeper {
             ),
             servers: Vec::new(),
             steps,
+            tags: BTreeMap::new(),
         }
     }
 
@@ -196,5 +205,18 @@ impl Keeper {
             .filter(|_| self.leads(registry))
             .map(|remedy| Refusal::unavailable(plan.summary, remedy));
         show(registry, problem_kind::REPAIR_WAITS, false, wait);
+        let problems = self
+            .planning
+            .placing
+            .lock()
+            .as_ref()
+            .map(|placing| placing.problems.join("; "));
+        let misplaced = problems.filter(|problems| !problems.is_empty()).map(|problems| {
+            Refusal::unavailable(
+                problems,
+                "Start the missing servers, or further ones with the room, tag or location. Retire those that are gone for good.",
+            )
+        });
+        show(registry, problem_kind::MISPLACED_DATA, true, misplaced);
     }
 }

@@ -3,20 +3,28 @@
 
 use {
     super::{
-        Keeper, Refusal, Role, Settings, objects::wall_clock, plan::Outlook, registry::Command,
+        Keeper, Refusal, Role, Settings,
+        holding::Question,
+        objects::wall_clock,
+        plan::Outlook,
+        registry::{Command, State},
         survey::Survey,
     },
     crate::{
         functions::Caller,
         groups::naming::SURVEY,
-        util::inspection::{millis, node, plan::PlanState},
+        util::{
+            GroupId,
+            inspection::{millis, node, plan::PlanState},
+        },
     },
     core::time::Duration,
     futures::future::join_all,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
-        Level,
-        planner::{Decision, REPLACE_AFTER, Report, Timers, View},
+        Level, MachineDescription,
+        grants::Target,
+        planner::{Decision, Inventory, Placing, REPLACE_AFTER, Report, Timers, View},
         registry::MAX_NODES,
         roster::Amendment,
     },
@@ -35,12 +43,18 @@ use {
 const CALM_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause that each placed unit adds between two inventories of all servers.
+const PAUSE_PER_UNIT: Duration = Duration::from_micros(200);
 /// Leaves time to close within the 30 s after which most platforms kill a process.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Planning {
     replace_after: u64,
-    survey: Mutex<Survey>,
+    pub(super) survey: Mutex<Survey>,
+    /// The latest round's reports.
+    reports: Mutex<Arc<BTreeMap<Digest, Report>>>,
+    /// The latest result of placement, while this server leads the registry.
+    pub(super) placing: Mutex<Option<Placing>>,
     /// The latest list of servers that all groups have been given. Reports name this one, because a
     /// group that still has an older list could return a stopping server's vote.
     pub(super) steered: Mutex<Vec<Digest>>,
@@ -58,11 +72,21 @@ impl Planning {
         Self {
             replace_after: settings.replace_after.map_or(REPLACE_AFTER, millis),
             survey: Mutex::default(),
+            reports: Mutex::default(),
+            placing: Mutex::default(),
             steered: Mutex::default(),
             space: Mutex::default(),
             outlook: watch::Sender::default(),
             stop_at: OnceLock::new(),
             hurry: Notify::new(),
+        }
+    }
+
+    pub(super) fn unplaced(&self) -> Option<(String, bool)> {
+        match self.placing.lock().as_ref()?.decision.clone() {
+            Decision::Take(_, why) | Decision::Moving(why) => Some((why, false)),
+            Decision::Waiting(why) => Some((why, true)),
+            Decision::Steady | Decision::Manual(_) | Decision::Paused(_) => None,
         }
     }
 }
@@ -142,12 +166,9 @@ impl Keeper {
         let weak = Arc::downgrade(self);
         let handler = self.node.functions.handler().with_function_id(SURVEY);
         let _handler = handler.serve(move |(): (), context| {
-            let keeper = weak.upgrade().filter(|keeper| {
-                keeper
-                    .registry
-                    .bonds()
-                    .contains_peer(context.caller_info().id())
-            });
+            let keeper = weak
+                .upgrade()
+                .filter(|keeper| keeper.is_server(context.caller_info()));
             core::future::ready(keeper.map(|keeper| keeper.own_report()).ok_or(()))
         });
         tokio::join!(self.measure_disk(), self.follow_plan());
@@ -212,10 +233,19 @@ impl Keeper {
         let caller = caller.online_when(|when| when.minimum_of(0)).build();
         let (mut timers, mut observed_at, mut logged) =
             (Timers::default(), Instant::now(), self.started_at);
+        let mut place_at = Instant::now();
         loop {
-            let reports = self.gather(&caller).await;
+            let reports = Arc::new(self.gather(&caller).await);
+            self.planning.reports.lock().clone_from(&reports);
             let elapsed = core::mem::replace(&mut observed_at, Instant::now()).elapsed();
-            let step = self.evaluate(&reports, &mut timers, elapsed);
+            let mut step = self.evaluate(&reports, &mut timers, elapsed);
+            if !self.leads_plan() {
+                *self.planning.placing.lock() = None;
+            } else if step.is_none() && place_at <= Instant::now() {
+                step = self.place(&reports, &timers).await;
+                let units = self.state.borrow().placement.units.len() as u32;
+                place_at = Instant::now() + PAUSE_PER_UNIT * units;
+            }
             // A failure or timeout is harmless: the next round plans again, and a late step is
             // refused for its outdated basis.
             if let Some(step) = step
@@ -245,17 +275,19 @@ impl Keeper {
         }
     }
 
-    /// Updates the outlook, and returns the step that this server is to commit.
-    fn evaluate(
+    /// Returns whether this server commits the steps. It takes none before it has looked for conflicting
+    /// clusters.
+    fn leads_plan(&self) -> bool {
+        self.registry.is_leader() && self.serving().is_ok()
+    }
+
+    fn with_view<T>(
         &self,
         reports: &BTreeMap<Digest, Report>,
-        timers: &mut Timers,
-        elapsed: Duration,
-    ) -> Option<Amendment> {
+        look: impl FnOnce(&View<'_>, &State) -> T,
+    ) -> T {
         let status = self.registry.status();
         let voters: Vec<_> = status.voters().map(|voter| node(&voter.peer)).collect();
-        // Take no step before this server has looked for conflicting clusters.
-        let leads = status.leader.as_ref().map(node) == Some(self.id) && self.serving().is_ok();
         let has_leader = self.check_registry().is_ok();
         let state = self.state.borrow();
         let view = View {
@@ -266,18 +298,69 @@ impl Keeper {
             now: wall_clock(),
             replace_after: self.planning.replace_after,
         };
-        timers.observe(&view, millis(elapsed));
-        let decision = view.decide(timers);
-        self.planning
-            .outlook
-            .send_replace(Outlook::new(&view, decision.clone(), &self.id));
-        match decision {
-            Decision::Take(step, reason) if leads => Some(Amendment::Planned {
-                basis: state.basis(),
-                step,
-                reason,
-            }),
-            _ => None,
+        look(&view, &state)
+    }
+
+    /// Returns the holders for a new collection or shard, if the cluster is spread.
+    pub(super) fn choose_holders(
+        &self,
+        group: &GroupId,
+        description: &[u8],
+    ) -> Option<Vec<Digest>> {
+        if !self.state.borrow().is_spread() {
+            return None;
         }
+        let reports = Arc::clone(&self.planning.reports.lock());
+        let target = Target::described(group, description);
+        let is_machine = MachineDescription::decode(description).is_some();
+        Some(self.with_view(&reports, |view, _| view.choose_holders(&target, is_machine)))
+    }
+
+    /// Returns the next step of placement.
+    async fn place(
+        &self,
+        reports: &BTreeMap<Digest, Report>,
+        timers: &Timers,
+    ) -> Option<Amendment> {
+        let is_spread = self.state.borrow().is_spread();
+        let (inventory, free_log) = if is_spread {
+            let inventory = self.ask_holdings(|_| Some(Question::Groups(None))).await;
+            (inventory, self.host().and_then(|host| host.free_log()))
+        } else {
+            (Inventory::new(), None)
+        };
+        let (placing, basis) = self.with_view(reports, |view, state| {
+            (view.place(timers, &inventory, free_log), state.basis())
+        });
+        *self.planning.placing.lock() = Some(placing.clone());
+        planned(placing.decision, basis)
+    }
+
+    /// Updates the outlook, and returns the step that this server is to commit.
+    fn evaluate(
+        &self,
+        reports: &BTreeMap<Digest, Report>,
+        timers: &mut Timers,
+        elapsed: Duration,
+    ) -> Option<Amendment> {
+        let leads = self.leads_plan();
+        self.with_view(reports, |view, state| {
+            timers.observe(view, millis(elapsed));
+            let decision = view.decide(timers);
+            let outlook = Outlook::new(view, decision.clone(), &self.id);
+            self.planning.outlook.send_replace(outlook);
+            planned(decision, state.basis()).filter(|_| leads)
+        })
+    }
+}
+
+fn planned(decision: Decision, basis: Digest) -> Option<Amendment> {
+    match decision {
+        Decision::Take(step, reason) => Some(Amendment::Planned {
+            basis,
+            step,
+            reason,
+        }),
+        _ => None,
     }
 }

@@ -112,7 +112,20 @@ impl Keeper {
             }
             // A keeper that is down is reported once, for the registry. The plan shows a new
             // server's progress.
-            let expected = keepers
+            // The plan also shows the holders that have yet to get their votes.
+            let placed = self
+                .state
+                .borrow()
+                .placed(group.config.group_id())
+                .map(<[_]>::to_vec);
+            let lacks_votes = |holders: &Vec<Digest>| {
+                self.leads(group) && self.live_voters(group).len() < holders.len()
+            };
+            let placed =
+                placed.map(|holders| Some(holders).filter(lacks_votes).unwrap_or_default());
+            let expected = placed
+                .as_deref()
+                .unwrap_or(keepers)
                 .iter()
                 .filter(|id| is_registry || !is_repairing && running.contains(id));
             show(
@@ -399,9 +412,12 @@ impl Keeper {
         ))
     }
 
-    /// Returns whether exactly the listed servers vote in `group`, and all are connected.
+    /// Returns whether exactly its holders vote in `group`, and all are connected.
     pub(crate) fn is_steady(&self, group: &Overview) -> bool {
-        let (listed, live) = (self.keepers(), self.live_voters(group));
+        let (listed, live) = (
+            self.holders(group.config.group_id()),
+            self.live_voters(group),
+        );
         let status = group.shared.status.lock();
         status.is_membership_committed
             && status.voters().count() == listed.len()

@@ -10,15 +10,18 @@ use {
     core::time::Duration,
     mosaik_primitives::Digest,
     std::collections::BTreeSet,
-    tokio::time::timeout,
+    tokio::time::{Instant, timeout},
 };
 
+/// How long groups keep serving without the registry's leader. An election there then pauses none.
+const GRACE: Duration = Duration::from_secs(3);
+
 /// Returns the time within which a server that is cut off from the registry's majority suspends its
-/// groups. The registry's leader steps down, its followers time out, and `steer` runs. One more
-/// round of that is the margin.
+/// groups. The registry's leader steps down, its followers time out, the grace ends, and `steer`
+/// runs. One more round of that is the margin.
 fn suspension_time() -> Duration {
     let consensus = registry::consensus();
-    2 * consensus.election_timeout + consensus.election_timeout_jitter + 3 * INTERVAL
+    2 * consensus.election_timeout + consensus.election_timeout_jitter + GRACE + 3 * INTERVAL
 }
 
 fn voters(status: &GroupStatus) -> BTreeSet<Digest> {
@@ -31,16 +34,24 @@ impl Keeper {
         own == voters(&self.registry.shared().status.lock())
     }
 
+    /// Returns whether the registry has a leader, or has had one within the grace.
+    pub(super) fn has_had_leader(&self) -> bool {
+        let (has_leader, now) = (
+            self.registry.shared().status.lock().leader.is_some(),
+            Instant::now(),
+        );
+        let mut led_at = self.led_at.lock();
+        *led_at = has_leader.then_some(now).or(*led_at);
+        led_at.is_some_and(|at| now < at + GRACE)
+    }
+
     /// Fails if the group could have a majority that knows nothing of a drop.
     pub(super) fn check_quorum(&self, group: &Overview) -> Result<(), Refusal> {
         let has_objects = || {
             let (id, state) = (group.config.group_id(), self.state.borrow());
             state.directory.objects.contains_key(id) || state.logs.all.contains_key(id)
         };
-        if self.registry.shared().status.lock().leader.is_some()
-            || !has_objects()
-            || self.has_registrys_voters(group)
-        {
+        if self.has_had_leader() || !has_objects() || self.has_registrys_voters(group) {
             return Ok(());
         }
         Err(Refusal::unavailable(
@@ -50,9 +61,16 @@ impl Keeper {
     }
 
     /// Returns the voters of the object's group, unless they are the registry's. The set is empty
-    /// for an object that this server lacks.
+    /// for an object that this server lacks. In a spread cluster, any server may still have a vote.
     pub(crate) fn other_voters(&self, object: &GroupId) -> Option<BTreeSet<Digest>> {
-        let group = self.state.borrow().group_of(object);
+        let (group, servers) = {
+            let state = self.state.borrow();
+            let servers: BTreeSet<_> = state.placement.servers.keys().copied().collect();
+            (state.group_of(object), servers)
+        };
+        if !servers.is_empty() {
+            return Some(servers);
+        }
         match kept_of(&self.node.groups, &Scope::Only([group].into())).first() {
             Some(group) if self.has_registrys_voters(group) => None,
             Some(group) => Some(voters(&group.shared.status.lock())),

@@ -15,7 +15,7 @@ use {
             inspection::{node, problem_kind},
         },
     },
-    core::{convert::Infallible, time::Duration},
+    core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::registry::Standing,
     parking_lot::Mutex,
@@ -33,7 +33,8 @@ const START_CHECKS: u32 = 10;
 const FOUNDING_MS: u64 = 10_000;
 /// The errors that a client or a stranger can cause on all servers at once, and that no restart
 /// changes.
-const NOT_THE_SERVERS: [&str; 14] = [
+const NOT_THE_SERVERS: [&str; 15] = [
+    problem_kind::MISPLACED_DATA,
     problem_kind::LOST_COMMANDS,
     problem_kind::INCOMPATIBLE_COMMANDS,
     problem_kind::UNFINISHED_MIGRATION,
@@ -235,6 +236,25 @@ impl Keeper {
         is_brought && state.origins.get(id) == Some(&None) && !self.adopts(id)
     }
 
+    /// Returns whether a group is moving to this server or away from it, so that this copy's state says
+    /// nothing about the server. First readiness waits for the arriving ones.
+    fn is_in_transit(&self, group: &Overview) -> bool {
+        let (shared, id) = (&group.shared, group.config.group_id());
+        let Some(kept) = shared
+            .kept
+            .as_ref()
+            .filter(|_| self.state.borrow().placed(id).is_some())
+        else {
+            return false;
+        };
+        let is_assigned = self.state.borrow().assigns(&self.id, id);
+        let is_complete = shared.leadership.borrow().online && shared.incomplete_topic().is_none();
+        if is_complete || !is_assigned {
+            kept.has_arrived.store(is_assigned, Relaxed);
+        }
+        !kept.has_arrived.load(Relaxed) && shared.status.lock().halted.is_none()
+    }
+
     fn causes_in(&self, group: &Overview) -> Vec<(String, String)> {
         let id = group.config.group_id();
         if group.config.is_programs()
@@ -267,6 +287,7 @@ impl Keeper {
             || !group.shared.has_history() && !self.exists(id)
             || group.shared.is_dropped()
             || self.is_obsolete(id)
+            || self.is_in_transit(group)
         {
             return Vec::new();
         }

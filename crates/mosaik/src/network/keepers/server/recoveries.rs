@@ -46,7 +46,7 @@ impl Keeper {
                     .is_some_and(|(keeper, then)| *keeper == self.id && count < *then);
                 let is_news = state.is_upgraded()
                     && state.origins.contains_key(&group)
-                    && state.keepers.contains(&self.id)
+                    && state.holders(&group).contains(&self.id)
                     && (count > state.recoveries(&group) || has_merged);
                 (is_news && state.fate(&group, self.copies.generation(&group)) != Fate::Dropped)
                     .then_some(Command::Recovered {

@@ -14,7 +14,7 @@ use {
     },
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Fate, Generation, registry::Standing},
+    mosaik_state::cluster::{Fate, Generation, placement::unit_of_store, registry::Standing},
     std::sync::Arc,
 };
 
@@ -41,6 +41,9 @@ pub(crate) trait CollectionHost: Send + Sync {
     ) -> BoxFuture<'a, Result<(), Refusal>>;
 
     fn look_up<'a>(&'a self, store: Digest, client: &'a PeerInfo) -> BoxFuture<'a, Vec<Named>>;
+
+    /// Returns an id that no shared log has.
+    fn free_log(&self) -> Option<GroupId>;
 
     /// Returns why a recorded collection is not open on this node, if there is such a collection.
     fn failure(&self) -> Option<Refusal>;
@@ -76,13 +79,16 @@ impl Keeper {
             keepers: self.keepers(),
             ..Reply::default()
         };
-        if let Some(order) = request.order {
+        if let Some(order) = request.order.take() {
             reply.outcome = Some(Box::new(self.execute_order(order, client).await?));
             return Ok(reply);
         }
         if let Some((store, host)) = request.lookup.zip(self.host()) {
             self.refresh().await?;
             reply.named = host.look_up(store, client).await;
+            if let Err(refusal) = self.check_keeps_unit(&unit_of_store(&store)) {
+                return Ok(reply.deferring(refusal));
+            }
         }
         // Under grants, only servers say which groups exist, and none takes its content from a
         // client.
@@ -105,6 +111,9 @@ impl Keeper {
                 });
             }
             Err(refusal) => return Err(refusal),
+        }
+        if let Err(refusal) = self.check_keeps_described(&id, &request.description) {
+            return Ok(reply.deferring(refusal));
         }
         let used = request.stamp.and_then(|stamp| stamp.generation);
         let copy = used.or(request
@@ -168,6 +177,11 @@ impl Keeper {
         reply.room = self
             .access()
             .and_then(|access| access.room(&self.target(&id)));
+        // A new collection may have been placed on other servers.
+        if let Err(refusal) = self.check_keeps(&id) {
+            return Ok(reply.deferring(refusal));
+        }
+        reply.keepers = self.holders(&id);
         let is_open = self.node.groups.has_joined(&id);
         let state = self.state.borrow();
         let (directory, object) = (&state.directory, state.directory.objects.get(&id));
@@ -258,6 +272,19 @@ impl Keeper {
             format!("the keepers' registry has reached its limit of {MAX_GROUPS} groups"),
             "Use another network for further groups.",
         ))
+    }
+}
+
+impl Reply {
+    /// Leaves the answer to an object's holders. Clients of all releases go on to the next server after a
+    /// reply without keepers, and use what it has `named` only if no holder answers.
+    fn deferring(self, refusal: Refusal) -> Self {
+        Self {
+            stamp: self.stamp,
+            named: self.named,
+            refusal: Some(refusal),
+            ..Self::default()
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use {
     },
     core::time::Duration,
     futures::future::try_join_all,
-    mosaik_primitives::{ShortFmtExt, time},
+    mosaik_primitives::{Digest, ShortFmtExt, time},
     mosaik_state::cluster::{
         Level,
         spreading::{Activity, Handover, Report, decide},
@@ -117,6 +117,14 @@ impl Spreader {
         kept_of(&self.keeper.node.groups, &Scope::Only([id].into())).pop()
     }
 
+    /// Returns the listed servers, and in a spread cluster the others that hold any group.
+    fn servers(&self) -> BTreeSet<Digest> {
+        let mut servers = BTreeSet::from_iter(self.keeper.keepers());
+        let units = &self.keeper.state.borrow().placement.units;
+        servers.extend(units.values().flat_map(|unit| &unit.holders));
+        servers
+    }
+
     /// Brings `load` up to date with the groups that have changed.
     fn measure(&self) {
         let (groups, load) = (&self.keeper.node.groups, &mut *self.load.lock());
@@ -178,7 +186,8 @@ impl Spreader {
             let (id, shared) = (group.config.group_id(), &group.shared);
             let leading = shared.with_leading(|leading| *leading);
             let applied = shared.progress.borrow().committed.as_u64();
-            if !leading.is_reluctant && !group.is_observer && applied >= offer[id] {
+            let is_holder = keeper.holders(id).contains(&keeper.id);
+            if is_holder && !leading.is_reluctant && !group.is_observer && applied >= offer[id] {
                 report.declined.remove(id);
             }
             report.pinned.extend(leading.is_pinned.then_some(*id));
@@ -187,7 +196,7 @@ impl Spreader {
     }
 
     async fn answer(&self, offer: &Offer, asker: &PeerId) -> Result<Report, ()> {
-        if offer.len() > MAX_OFFERED || !self.keeper.keepers().contains(&node(asker)) {
+        if offer.len() > MAX_OFFERED || !self.servers().contains(&node(asker)) {
             return Err(());
         }
         if !offer.is_empty() {
@@ -199,7 +208,7 @@ impl Spreader {
     /// Returns `None` unless all other listed servers answer. A silent one may be taking a backup,
     /// as may one of 0.7.0.
     async fn ask(&self, offer: &Offer) -> Option<BTreeMap<PeerId, Report>> {
-        let (listed, mut peers) = (self.keeper.keepers(), self.keeper.connected());
+        let (listed, mut peers) = (self.servers(), self.keeper.connected());
         let serving = Arc::clone(&self.caller.candidates().borrow());
         peers.retain(|peer| listed.contains(&node(peer)) && serving.contains_key(peer));
         if peers.len() + 1 != listed.len() || !listed.contains(&self.keeper.id) {

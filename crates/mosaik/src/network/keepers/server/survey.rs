@@ -3,7 +3,10 @@
 use {
     super::Keeper,
     crate::{
-        groups::{Halted, Overview, sweep::Sweep},
+        groups::{
+            Halted, Overview,
+            sweep::{Scope, Sweep},
+        },
         util::{
             GroupId, blocking,
             inspection::{node, problem_kind},
@@ -12,8 +15,11 @@ use {
     },
     core::time::Duration,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::planner::Report,
-    std::collections::BTreeMap,
+    mosaik_state::cluster::{
+        placement::are_same,
+        planner::{Holding, Placed, Report, fingerprint},
+    },
+    std::collections::{BTreeMap, BTreeSet},
     tokio::time::sleep,
 };
 
@@ -38,6 +44,10 @@ struct Facts {
     awaited: Vec<Digest>,
     /// Whether the facts may change although the group does not.
     is_passing: bool,
+    /// Set for a group that only some servers hold. Its size is added when it is asked for.
+    holding: Option<Holding>,
+    /// Whether other servers are to hold the group.
+    is_surplus: bool,
 }
 
 #[derive(Default)]
@@ -45,6 +55,9 @@ pub(super) struct Survey {
     sweep: Sweep,
     keepers: Vec<Digest>,
     groups: BTreeMap<GroupId, Facts>,
+    /// The placed groups that this server is to hold, and the machines of which it is a dormant member.
+    assigned: BTreeSet<GroupId>,
+    dormant: BTreeSet<GroupId>,
 }
 
 impl Survey {
@@ -54,8 +67,11 @@ impl Survey {
             self.sweep.restart();
         }
         let scope = self.sweep.next(&keeper.node.groups);
+        self.update_assigned(keeper, &scope);
+        self.dormant
+            .retain(|id| matches!(&scope, Scope::Only(ids) if !ids.contains(id)));
         let mut news = Vec::new();
-        for group in keeper.node.groups.overview_of(&scope) {
+        for group in keeper.node.groups.overview_with_dormant(&scope) {
             // Skip a group that the program has closed. One that has halted still needs a copy.
             let has_ended = *group.shared.ended.borrow();
             if group.shared.kept.is_none()
@@ -64,7 +80,18 @@ impl Survey {
                 continue;
             }
             let id = *group.config.group_id();
-            let facts = keeper.facts(&group, &self.keepers, self.groups.get(&id));
+            if group.shared.is_dormant() && !has_ended {
+                self.dormant.insert(id);
+                continue;
+            }
+            let (before, placed) = (
+                self.groups.get(&id),
+                keeper.state.borrow().placed(&id).map(<[_]>::to_vec),
+            );
+            let facts = match placed {
+                Some(holders) => keeper.placed_facts(&group, &holders, before),
+                None => keeper.facts(&group, &self.keepers, before),
+            };
             if facts.is_passing {
                 self.sweep.again(id);
             }
@@ -74,14 +101,105 @@ impl Survey {
         self.groups.extend(news);
     }
 
-    fn count(&self, holds: fn(&Facts) -> bool) -> u32 {
+    fn update_assigned(&mut self, keeper: &Keeper, scope: &Scope) {
+        let state = keeper.state.borrow();
+        let Scope::Only(ids) = scope else {
+            let units = state.placement.units.values();
+            let own = units.filter(|unit| unit.holders.contains(&keeper.id));
+            self.assigned = own.flat_map(|unit| unit.groups.iter().copied()).collect();
+            return;
+        };
+        for group in ids.iter().map(|id| state.group_of(id)) {
+            if state
+                .placed(&group)
+                .is_some_and(|holders| holders.contains(&keeper.id))
+            {
+                self.assigned.insert(group);
+            } else {
+                self.assigned.remove(&group);
+            }
+        }
+    }
+
+    fn count(&self, holds: impl Fn(&Facts) -> bool) -> u32 {
         self.groups.values().filter(|facts| holds(facts)).count() as u32
+    }
+
+    /// Counts the groups that all servers have.
+    fn count_common(&self, holds: fn(&Facts) -> bool) -> u32 {
+        self.count(|facts| facts.holding.is_none() && holds(facts))
+    }
+
+    fn placed(&self, keeper: &Keeper) -> Placed {
+        let (state, sizes) = (keeper.state.borrow(), keeper.holdings.sizes.lock());
+        let held = |holds: fn(&Facts) -> bool| {
+            self.count(|facts| facts.holding.is_some() && !facts.is_surplus && holds(facts))
+        };
+        let unopened = self.assigned.iter().filter(|id| {
+            !self.groups.contains_key(*id)
+                && state.origins.contains_key(*id)
+                && !keeper.is_new(&state, id)
+        });
+        // A released copy is closed, and may yet be needed again.
+        let stored = keeper.copies.stored.lock();
+        let closed = stored
+            .iter()
+            .filter(|id| !self.groups.contains_key(*id) && !state.assigns(&keeper.id, id));
+        let bytes = self.assigned.iter().filter_map(|id| sizes.groups.get(id));
+        Placed {
+            groups: self.assigned.len() as u32,
+            bytes: bytes.map(|(bytes, _)| bytes).sum(),
+            behind: held(|facts| facts.is_behind) + unopened.count() as u32,
+            moving: held(|facts| facts.is_moving),
+            weak: self.count(|facts| facts.holding.is_some() && facts.is_weak),
+            surplus: self.count(|facts| facts.is_surplus) + closed.count() as u32,
+        }
+    }
+
+    /// Returns this server's copies of the placed groups in `scope`.
+    pub(super) fn holdings(
+        &mut self,
+        keeper: &Keeper,
+        scope: &Scope,
+    ) -> BTreeMap<GroupId, Holding> {
+        self.update(keeper);
+        let sizes = keeper.holdings.sizes.lock();
+        let copies = scope.of(&self.groups).filter_map(|(id, facts)| {
+            let (bytes, largest) = sizes.groups.get(id).copied().unwrap_or_default();
+            let holding = Holding {
+                bytes,
+                is_divisible: bytes - largest > bytes / 8,
+                ..facts.holding.clone()?
+            };
+            Some((*id, holding))
+        });
+        copies.collect()
+    }
+
+    /// Returns this server's copies of the groups that others are to hold.
+    pub(super) fn surplus(&mut self, keeper: &Keeper) -> BTreeMap<GroupId, Holding> {
+        self.update(keeper);
+        let surplus = self.groups.iter().filter(|(_, facts)| facts.is_surplus);
+        surplus
+            .filter_map(|(id, facts)| Some((*id, facts.holding.clone()?)))
+            .collect()
+    }
+
+    pub(super) fn is_moving(&self, group: &GroupId) -> bool {
+        let facts = self
+            .groups
+            .get(group)
+            .filter(|facts| facts.holding.is_some());
+        facts.is_some_and(|facts| facts.is_moving || facts.is_surplus)
     }
 
     /// Returns whether the latest report has found a fault that no other server's failure explains.
     pub(super) fn has_own_fault(&self) -> bool {
         self.count(|facts| {
-            facts.is_broken || facts.is_full || facts.lacks_items || facts.halt.is_some()
+            facts.is_broken
+                || facts.is_full
+                || facts.lacks_items && facts.holding.is_none()
+                || facts.halt.is_some()
         }) > 0
     }
 
@@ -99,13 +217,23 @@ impl Survey {
                     |facts| !facts.has_recovery,
                 )
             };
-            state.directory.recoveries.keys().filter(lacks).count() as u32
+            let common = state
+                .directory
+                .recoveries
+                .keys()
+                .filter(|id| state.placed(id).is_none());
+            common.filter(lacks).count() as u32
         };
         let (used_bytes, free_bytes) = *keeper.planning.space.lock();
+        let own = keeper.node.discovery.my_info();
         Report {
             keepers: self.keepers.clone(),
             reaches: keeper.running(),
-            programs: programs.map(|(id, _)| *id).collect(),
+            programs: programs
+                .map(|(id, _)| id)
+                .chain(&self.dormant)
+                .copied()
+                .collect(),
             keeps_objects: keeper.host().is_some(),
             objection: keeper
                 .check_rule()
@@ -120,22 +248,59 @@ impl Survey {
             is_full: self.count(|facts| facts.is_full) > 0,
             used_bytes,
             free_bytes,
-            copied: self.count(|facts| facts.is_copied),
-            behind: self.count(|facts| facts.is_behind) + u32::from(unopened.is_some()),
-            moving: self.count(|facts| facts.is_moving),
-            voting: self.count(|facts| facts.is_voting),
-            weak: self.count(|facts| facts.is_weak),
+            copied: self.count_common(|facts| facts.is_copied),
+            behind: self.count_common(|facts| facts.is_behind) + u32::from(unopened.is_some()),
+            moving: self.count_common(|facts| facts.is_moving),
+            voting: self.count_common(|facts| facts.is_voting),
+            weak: self.count_common(|facts| facts.is_weak),
             unrecovered,
             awaited: self
                 .groups
                 .values()
+                .filter(|facts| facts.holding.is_none())
                 .flat_map(|facts| facts.awaited.iter().copied())
                 .collect(),
+            location: own
+                .location()
+                .map(|location| location.to_string())
+                .unwrap_or_default(),
+            tags: own.tags().iter().copied().collect(),
+            placed: self.placed(keeper),
+            unplaced: keeper.planning.unplaced(),
         }
     }
 }
 
 impl Keeper {
+    /// Like [`Self::facts`], for a group that these servers hold.
+    fn placed_facts(&self, group: &Overview, holders: &[Digest], before: Option<&Facts>) -> Facts {
+        let (id, shared) = (group.config.group_id(), &group.shared);
+        let mut facts = self.facts(group, holders, before);
+        // A member that has not been given these holders could still return a vote to an earlier one.
+        let is_steered = are_same(&shared.listed_keepers(), holders);
+        let is_settled = is_steered
+            && facts.is_copied
+            && facts.is_voting
+            && !facts.is_moving
+            && !facts.is_broken
+            && shared.leadership.borrow().online;
+        let root = shared
+            .root()
+            .map(|root| *root.as_bytes().first_chunk().expect("32 bytes"));
+        facts.holding = Some(Holding {
+            leads: self.leads(group) && facts.has_recovery,
+            settled_on: is_settled.then(|| fingerprint(holders)),
+            root: root.map_or(0, u64::from_le_bytes),
+            term: shared.status.lock().term.as_u64(),
+            ..Holding::default()
+        });
+        let is_released = self.holdings.releases.lock().is_erasing(id).is_some();
+        facts.is_surplus = !holders.contains(&self.id) && !is_released && !self.is_obsolete(id);
+        facts.is_weak |= facts.is_voting && facts.is_behind;
+        facts.is_passing |= !is_steered || facts.is_surplus;
+        facts
+    }
+
     fn facts(&self, group: &Overview, keepers: &[Digest], before: Option<&Facts>) -> Facts {
         let (id, shared) = (group.config.group_id(), &group.shared);
         let status = shared.status.lock().clone();

@@ -1,0 +1,101 @@
+//! The busiest server's processor time for each command of a machine with shards, on three servers and on nine.
+
+use {
+    super::servers::Servers,
+    crate::{end::job::Result, servers::has_spread},
+    core::time::Duration,
+    futures::future::try_join_all,
+    mosaik::{
+        Network,
+        keepers::Cluster,
+        machines::{ClientOf, Context, Machine},
+    },
+    serde::{Deserialize, Serialize},
+    tokio::time::{interval, sleep},
+};
+
+pub(super) const PROGRAM: &str = "shards";
+const SERVERS: usize = 9;
+/// The load is the same in both cases, and leaves two cores time for nine servers.
+const COMMAND_INTERVAL: Duration = Duration::from_millis(20);
+/// The leaders spread within this time.
+const WARM_UP: Duration = Duration::from_secs(30);
+const WINDOW: Duration = Duration::from_secs(20);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sum(u64);
+
+impl Machine for Sum {
+    type Command = u64;
+    type Outcome = u64;
+    type Query = ();
+    type Answer = ();
+    type Output = ();
+
+    fn apply(&mut self, amount: u64, _: &mut Context<'_, Self>) -> u64 {
+        self.0 += amount;
+        self.0
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+mosaik::machine!(Sums = Sum, "sums", shards: 16);
+
+pub(super) async fn member(network: &Network) -> Result<()> {
+    Err(Sums::member(network)?.stopped().await.into())
+}
+
+/// Gives each shard a steady load for `time`, and returns the number of commands.
+async fn load(shards: &[ClientOf<Sum>], time: Duration) -> Result<u32> {
+    let count = time.div_duration_f64(COMMAND_INTERVAL) as u32;
+    let loads = shards.iter().map(async |shard| {
+        let mut ticks = interval(COMMAND_INTERVAL);
+        for _ in 0..count {
+            ticks.tick().await;
+            shard.execute(1).await?;
+        }
+        Ok::<_, mosaik::machines::Error>(count)
+    });
+    Ok(try_join_all(loads).await?.into_iter().sum())
+}
+
+/// Returns the processor time of each server's threads so far. Needs Linux.
+fn times(servers: &Servers) -> Result<Vec<Duration>> {
+    let time = |process: u32| -> Result<Duration> {
+        let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
+        let fields = stat.rsplit_once(") ").ok_or("no status")?.1.split(' ');
+        let ticks = fields.skip(11).take(2).map(str::parse::<u64>);
+        Ok(Duration::from_millis(10 * ticks.sum::<Result<u64, _>>()?))
+    };
+    servers
+        .running
+        .iter()
+        .map(|(process, _)| time(process.id()))
+        .collect()
+}
+
+async fn busiest(servers: &Servers, shards: &[ClientOf<Sum>]) -> Result<Duration> {
+    load(shards, WARM_UP).await?;
+    let (before, commands) = (times(servers)?, load(shards, WINDOW).await?);
+    let spent = times(servers)?.into_iter().zip(before);
+    let each: Vec<_> = spent
+        .map(|(after, before)| after.saturating_sub(before) / commands)
+        .collect();
+    println!("{} servers, for each command: {each:.0?}", each.len());
+    Ok(each.into_iter().max().ok_or("no server")?)
+}
+
+pub(super) async fn measure() -> Result<()> {
+    let mut servers = Servers::start(PROGRAM).await?;
+    let shards = Sums::client(&servers.client).shards().await?;
+    let on_three = busiest(&servers, &shards).await?;
+    servers.grow(PROGRAM, SERVERS)?;
+    let cluster = Cluster::new(&servers.client);
+    while !has_spread(&cluster.plan().await?, SERVERS) {
+        sleep(Duration::from_millis(200)).await;
+    }
+    let ratio = busiest(&servers, &shards).await?.div_duration_f64(on_three);
+    println!("ratio of the busiest servers: {ratio:.2} (goal: at most 0.45)");
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! [`Errands`]: what a server asks of an object's holders on behalf of an administrator (ADR 70).
+//!
+//! Clients of all releases send a listing, a drop or an import to any one server. That server checks the
+//! client's rights, and then asks a holder in its own name. Reads and writes of objects are never
+//! forwarded.
+
+use {
+    super::admin::{
+        Error, Object, failed,
+        wire::{Call, ObjectRef, Piece},
+    },
+    crate::{
+        functions::{CallError, Caller, Functions},
+        groups::naming::{ERRANDS, RELAYED_EXPORT},
+        network::keepers::Keeper,
+        topics::state::Rules,
+        util::{GroupId, PeerId, inspection::report::TopicReport},
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    futures::{Stream, StreamExt},
+    serde::{Deserialize, Serialize},
+    std::sync::Arc,
+    tokio::time::timeout,
+};
+
+/// How long one holder may take to read, and to import.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(45);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Errand {
+    Describe(GroupId),
+    /// Asks whether a collection may be dropped now, and for a bound on its fencing tokens.
+    CheckDrop(GroupId),
+    IsBlank(GroupId),
+    /// Prepares a listed object for an import.
+    Begin(GroupId),
+    Import(ObjectRef, Vec<Bytes>),
+    Rules(String),
+    /// Asks for the reports of these topics of one log, each with the rules that apply to it.
+    Topics(Vec<String>),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Finding {
+    Done,
+    Object(Box<Object>),
+    Token(u64),
+    IsBlank(bool),
+    Rules(Option<Rules>),
+    Topics(Vec<(TopicReport, Rules)>),
+}
+
+pub(super) struct Errands {
+    keeper: Arc<Keeper>,
+    requests: Caller<Call<Errand>, Finding, Error>,
+    exports: Caller<Call<ObjectRef>, Piece, Error>,
+}
+
+pub(super) fn unexpected() -> Error {
+    Error::Unavailable("another server has sent a malformed answer".to_owned())
+}
+
+/// Describes the failure of a call that has changed nothing.
+pub(super) fn interrupted(error: CallError<Error>) -> Error {
+    match failed(error) {
+        Error::Unknown(why) => Error::Unavailable(why),
+        error => error,
+    }
+}
+
+impl Errands {
+    pub(super) fn new(keeper: &Arc<Keeper>, functions: &Functions) -> Self {
+        let requests = functions.caller().with_function_id(ERRANDS);
+        let exports = functions.caller().with_function_id(RELAYED_EXPORT);
+        Self {
+            keeper: Arc::clone(keeper),
+            requests: requests
+                .with_call_timeout(WRITE_TIMEOUT)
+                .online_when(|when| when.minimum_of(0))
+                .build(),
+            exports: exports
+                .with_call_timeout(WRITE_TIMEOUT)
+                .online_when(|when| when.minimum_of(0))
+                .build(),
+        }
+    }
+
+    /// Adds this server's stamp, so that a holder in another epoch refuses.
+    fn call<T>(&self, body: T) -> Result<Call<T>, Error> {
+        Ok(Call {
+            history: self.keeper.stamp(None, None, false)?,
+            proof: None,
+            body,
+        })
+    }
+
+    /// Tries the holders of `object` in turn, for as long as they are unavailable.
+    async fn with_holders<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        object: &GroupId,
+        attempt: impl Fn(PeerId) -> F,
+    ) -> Result<T, Error> {
+        let names = self.keeper.holder_names(object).join(", ");
+        let mut failure = Error::Unavailable(format!("none of its servers is connected: {names}"));
+        for holder in self.keeper.connected_holders(object) {
+            match attempt(holder).await {
+                Err(error @ Error::Unavailable(_)) => failure = error,
+                outcome => return outcome,
+            }
+        }
+        Err(failure)
+    }
+
+    pub(super) async fn run(&self, object: &GroupId, errand: Errand) -> Result<Finding, Error> {
+        let is_write = matches!(errand, Errand::Begin(_) | Errand::Import(..));
+        let call = &self.call(errand)?;
+        let attempt = |holder| async move {
+            let answer = Box::pin(self.requests.call_peer(&holder, call.clone()));
+            if is_write {
+                return answer.await.map_err(failed);
+            }
+            match timeout(READ_TIMEOUT, answer).await {
+                Ok(answer) => answer.map_err(interrupted),
+                Err(_) => Err(Error::Unavailable("its server does not answer".to_owned())),
+            }
+        };
+        self.with_holders(object, attempt).await
+    }
+
+    /// Returns the pieces of an export that follow the object's description.
+    pub(super) async fn export(
+        &self,
+        target: ObjectRef,
+    ) -> Result<impl Stream<Item = Result<Piece, CallError<Error>>> + Unpin + use<>, Error> {
+        let call = &self.call(target)?;
+        let attempt = |holder| async move {
+            let pieces = self.exports.stream_peer(&holder, call.clone()).await;
+            let mut pieces = Box::pin(pieces.map_err(interrupted)?);
+            let first = pieces.next().await.unwrap_or(Err(CallError::Unavailable));
+            first.map(|_| pieces).map_err(interrupted)
+        };
+        self.with_holders(&target.0, attempt).await
+    }
+}
+
+crate::util::pinned::shapes!("errands between servers": Call<Errand>, Finding);

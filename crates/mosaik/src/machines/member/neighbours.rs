@@ -1,0 +1,216 @@
+//! [`Neighbour`]: another shard, as the leader of one shard reads it (ADR 70).
+//!
+//! A replica on the leader's own node is read directly. Otherwise one of the shard's holders answers a
+//! request whenever its side of the pair has changed.
+
+use {
+    super::{
+        adapter::{Finding, Question},
+        host::Host,
+    },
+    crate::{
+        groups::Consistency,
+        machines::{
+            Error, Types,
+            client::{Connection, timeouts},
+            wire::{Answer, Glance, Request},
+        },
+    },
+    core::{convert::Infallible, time::Duration},
+    mosaik_machines::{Link, Pair, Pending},
+    mosaik_state::request::Repeat,
+    parking_lot::Mutex,
+    std::sync::Arc,
+    tokio::{
+        sync::Notify,
+        time::{sleep, timeout},
+    },
+};
+
+/// How long a holder waits for a change. A holder that dies is noticed sooner, by its connection.
+const POLL: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a leader looks whether a shard has moved to its node or away, or answers again.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Neighbour {
+    pub(super) host: Host,
+    connection: Arc<Connection>,
+    /// The latest answer of a holder, with the messages that the leader has not taken yet.
+    latest: Mutex<Option<(Pair, Option<Pending>)>>,
+}
+
+impl Host {
+    async fn pending(
+        &self,
+        to: u32,
+        received: Link,
+        consistency: Consistency,
+    ) -> Result<Pending, Error> {
+        match self
+            .ask(Question::Pending(to, received), consistency)
+            .await?
+        {
+            Finding::Pending(pending) => Ok(pending),
+            _ => unreachable!("the question is for messages"),
+        }
+    }
+
+    /// Returns the messages after `received`. A mismatch counts only after a strong read, because this
+    /// replica may merely be behind.
+    async fn messages(&self, to: u32, received: Link) -> Result<Pending, Error> {
+        match self.pending(to, received, Consistency::Weak).await? {
+            pending if pending.is_mismatch() => {
+                self.pending(to, received, Consistency::Strong).await
+            }
+            pending => Ok(pending),
+        }
+    }
+
+    /// Answers the leader of another shard.
+    pub(super) async fn glance(
+        &self,
+        glance: Glance,
+        closing: impl Future,
+    ) -> Result<Answer, Error> {
+        let Glance {
+            from,
+            received,
+            known,
+            is_strong,
+        } = glance;
+        let mut status = self.status.clone();
+        let changed = async {
+            drop(
+                status
+                    .wait_for(|status| Some(status.pair(from)) != known)
+                    .await,
+            );
+        };
+        tokio::select! {
+            _ = timeout(POLL, changed) => {}
+            () = self.group.when().offline() => {}
+            _ = closing => {}
+        }
+        self.online()?;
+        let pair = self.status.borrow().pair(from);
+        let pending = if is_strong {
+            Some(self.pending(from, received, Consistency::Strong).await?)
+        } else if pair.sent != received {
+            Some(self.messages(from, received).await?)
+        } else {
+            None
+        };
+        Ok(Answer::Pair(pair, pending))
+    }
+}
+
+impl Neighbour {
+    pub(super) fn new(host: Host, machine: &Connection) -> Self {
+        Self {
+            connection: machine.to_shard(host.shard),
+            host,
+            latest: Mutex::default(),
+        }
+    }
+
+    /// Returns whether this node's replica is of use. It is not while the shard moves here, or is elsewhere.
+    fn is_local(&self) -> bool {
+        !self.connection.is_on_server() || self.host.online().is_ok()
+    }
+
+    async fn ask(&self, glance: Glance) -> Result<(Pair, Option<Pending>), Error> {
+        let waiting = if glance.known.is_some() {
+            POLL
+        } else {
+            Duration::ZERO
+        };
+        let request = Box::new(move |_: &Types| Ok(Request::Pair(glance)));
+        let asked = self
+            .connection
+            .request(timeouts(TIMEOUT, waiting), Repeat::Freely, request);
+        match asked.await? {
+            (_, Answer::Pair(pair, pending)) => Ok((pair, pending)),
+            _ => Err(Error::Unavailable(
+                "the shard's answer is malformed".to_owned(),
+            )),
+        }
+    }
+
+    /// Returns the neighbour's side of its pair with `own`, and whether the neighbour is in reach.
+    pub(super) fn pair(&self, own: &Host) -> (Pair, bool) {
+        match &*self.latest.lock() {
+            Some((pair, _)) if !self.is_local() => (*pair, true),
+            _ => (
+                self.host.status.borrow().pair(own.shard.index),
+                self.host.online().is_ok(),
+            ),
+        }
+    }
+
+    /// Returns the messages after `received`, or `None` if the neighbour cannot tell now.
+    pub(super) async fn read(&self, own: &Host, received: Link) -> Option<Pending> {
+        let from = own.shard.index;
+        if self.is_local() {
+            return self.host.messages(from, received).await.ok();
+        }
+        let sent = self.latest.lock().as_mut()?.1.take();
+        if let Some(pending) = sent.filter(|pending| pending.follows(received)) {
+            return Some(pending);
+        }
+        // A slow neighbour must not hold up the messages of the others.
+        let glance = Glance {
+            from,
+            received,
+            known: None,
+            is_strong: false,
+        };
+        timeout(INTERVAL, self.ask(glance)).await.ok()?.ok()?.1
+    }
+
+    /// Like [`Self::read`], with every command that the neighbour has acknowledged.
+    pub(super) async fn read_strongly(&self, own: &Host, received: Link) -> Result<Pending, Error> {
+        let from = own.shard.index;
+        if self.is_local() {
+            return self.host.pending(from, received, Consistency::Strong).await;
+        }
+        let glance = Glance {
+            from,
+            received,
+            known: None,
+            is_strong: true,
+        };
+        let unanswered = || Error::Unavailable("the sending shard does not answer".to_owned());
+        self.ask(glance).await?.1.ok_or_else(unanswered)
+    }
+
+    /// Keeps the neighbour's side up to date while it is on other nodes, and wakes the leader of `own`.
+    pub(super) async fn follow(&self, own: &Host, leader: &Notify) -> Infallible {
+        let (from, sender) = (own.shard.index, self.host.shard.index);
+        let mut leadership = self.host.group.shared().leadership.subscribe();
+        loop {
+            leadership.mark_unchanged();
+            if self.is_local() {
+                // The group keeps the channel open.
+                drop(timeout(POLL, leadership.changed()).await);
+                continue;
+            }
+            let received = own.status.borrow().pair(sender).received;
+            let known = self.latest.lock().as_ref().map(|(pair, _)| *pair);
+            let answer = self
+                .ask(Glance {
+                    from,
+                    received,
+                    known,
+                    is_strong: false,
+                })
+                .await;
+            let has_failed = answer.is_err();
+            *self.latest.lock() = answer.ok();
+            leader.notify_one();
+            if has_failed {
+                sleep(INTERVAL).await;
+            }
+        }
+    }
+}

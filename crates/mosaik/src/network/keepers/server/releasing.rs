@@ -1,0 +1,252 @@
+//! Erases this server's copies of the groups that have moved to other servers (ADR 70).
+//!
+//! Once a group's holders confirm their copies, the server *releases* its own: whatever has opened the
+//! group closes it, or a machine's member becomes dormant. The holders then confirm again, because an
+//! open member could have regained its vote, and only then is the copy erased.
+
+use {
+    super::{INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of},
+    crate::{
+        groups::{Overview, keeping::HeldTopics, sweep::Scope},
+        util::{GroupId, remove_directory},
+    },
+    mosaik_primitives::Digest,
+    mosaik_state::cluster::planner::Holding,
+    mosaik_storage::segments,
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        fs, io,
+        path::Path,
+        sync::Arc,
+    },
+    tokio::time::sleep,
+};
+
+/// The most groups in one round.
+const BATCH: usize = 256;
+
+struct Release {
+    member: Arc<Overview>,
+    /// The copy as it was when it was released.
+    own: Holding,
+    is_erasing: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Releases(BTreeMap<GroupId, Release>);
+
+impl Releases {
+    /// Returns `None` unless the group is released.
+    pub(super) fn is_erasing(&self, group: &GroupId) -> Option<bool> {
+        Some(self.0.get(group)?.is_erasing)
+    }
+}
+
+/// Removes the directories of the topics that are `unwanted`. Their names begin with the topic's id.
+fn remove_topics(directory: &Path, unwanted: impl Fn(&GroupId) -> bool) -> io::Result<()> {
+    let entries = match fs::read_dir(directory.join(segments::DIRECTORY)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let name = entry.file_name();
+        let id = name
+            .to_str()
+            .and_then(|name| Digest::from_hex(name.split('-').next()?));
+        if id.is_some_and(|id| unwanted(&id)) {
+            remove_directory(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+impl Keeper {
+    /// Returns those of the copies that their holders no longer need.
+    async fn surplus(&self, copies: &BTreeMap<GroupId, Holding>) -> BTreeSet<GroupId> {
+        let holders: BTreeMap<_, _> = copies.keys().map(|id| (*id, self.holders(id))).collect();
+        let question = |server: &Digest| {
+            let held = holders
+                .iter()
+                .filter(|(_, holders)| holders.contains(server));
+            let groups: BTreeSet<_> = held.map(|(id, _)| *id).collect();
+            (!groups.is_empty()).then_some(Question::Groups(Some(groups)))
+        };
+        let inventory = self.ask_holdings(question).await;
+        let surplus = copies.iter().filter(|(id, own)| {
+            let holders = &holders[*id];
+            !holders.is_empty()
+                && !holders.contains(&self.id)
+                && own.is_surplus(&inventory, id, holders)
+        });
+        surplus.map(|(id, _)| *id).collect()
+    }
+
+    fn announce_releases(&self, groups: impl IntoIterator<Item = GroupId>) {
+        self.node.groups.changes().note(groups);
+        self.changed.send_replace(());
+    }
+
+    async fn release(&self) {
+        let mut copies = self.planning.survey.lock().surplus(self);
+        copies.retain(|id, _| self.holdings.releases.lock().is_erasing(id).is_none());
+        if copies.is_empty() {
+            return;
+        }
+        let surplus = self
+            .surplus(&copies)
+            .await
+            .into_iter()
+            .take(BATCH)
+            .collect();
+        for member in kept_of(&self.node.groups, &Scope::Only(surplus)) {
+            let id = *member.config.group_id();
+            let release = Release {
+                member: Arc::new(member),
+                own: copies[&id].clone(),
+                is_erasing: false,
+            };
+            self.holdings.releases.lock().0.insert(id, release);
+            // The copy stays on disk while the member is closed, and must be found again.
+            self.copies.stored.lock().insert(id);
+            self.announce_releases([id]);
+        }
+    }
+
+    /// Returns the released copies whose members have stopped. A program's own handle keeps its replica.
+    fn closed(&self) -> BTreeMap<GroupId, Holding> {
+        let (state, mut releases) = (self.state.borrow(), self.holdings.releases.lock());
+        releases.0.retain(|id, _| !state.assigns(&self.id, id));
+        let closed = releases.0.iter().filter(|(id, release)| {
+            let shared = &release.member.shared;
+            shared.is_dormant() || *shared.ended.borrow() && !self.node.groups.has_joined(id)
+        });
+        closed
+            .map(|(id, release)| (*id, release.own.clone()))
+            .collect()
+    }
+
+    /// Removes the files of the topics in these released logs, and of any others that have left this
+    /// server. After a split, another log may have taken some of them over. Blocks.
+    fn remove_items(&self, directory: &Path, released: &[&dyn HeldTopics]) -> io::Result<()> {
+        let open = self.node.groups.overview();
+        let open = open.iter().filter(|log| !*log.shared.ended.borrow());
+        let logs = open.filter_map(|log| log.shared.topics.get());
+        let used: BTreeSet<_> = logs.flat_map(|log| log.topics()).collect();
+        let own: BTreeSet<_> = released.iter().flat_map(|log| log.topics()).collect();
+        released
+            .iter()
+            .try_for_each(|log| log.erase_files(&self.drops()))?;
+        remove_topics(directory, |topic| {
+            let state = self.state.borrow();
+            let has_left = if state.descriptions.contains_key(topic) {
+                !self.keeps_by(&state, topic)
+            } else {
+                own.contains(topic)
+            };
+            has_left && !used.contains(topic)
+        })
+    }
+
+    async fn erase_copies(self: &Arc<Self>, members: Vec<Arc<Overview>>) -> io::Result<()> {
+        let groups = &self.node.groups;
+        for member in members.iter().filter(|member| member.shared.is_dormant()) {
+            let id = *member.config.group_id();
+            while !*member.shared.ended.borrow()
+                && (member.shared.status.lock().lineage.is_some() || groups.has_stored(id).await)
+            {
+                member.forget();
+                sleep(INTERVAL / 10).await;
+            }
+        }
+        let (keeper, ids): (_, Vec<_>) = (
+            Arc::clone(self),
+            members
+                .iter()
+                .map(|member| *member.config.group_id())
+                .collect(),
+        );
+        let erased = groups.with_store(move |store| {
+            // The files go first, because only the group leads to them after a crash.
+            let logs: Vec<_> = members
+                .iter()
+                .filter_map(|member| member.shared.shared_log())
+                .collect();
+            if !logs.is_empty() {
+                keeper.remove_items(store.directory(), &logs)?;
+            }
+            let mut closed = members
+                .iter()
+                .filter(|member| *member.shared.ended.borrow());
+            closed.try_for_each(|member| remove_group(store, *member.config.group_id()))
+        });
+        erased.await?;
+        self.copies.stored.lock().retain(|id| !ids.contains(id));
+        self.copies
+            .edit(groups, |notes| notes.needs_scrub = true)
+            .await
+    }
+
+    async fn erase_released(self: &Arc<Self>) -> io::Result<()> {
+        let closed = self.closed();
+        if closed.is_empty() {
+            return Ok(());
+        }
+        let members = |ids: &BTreeSet<GroupId>| -> Vec<_> {
+            let releases = self.holdings.releases.lock();
+            let found = ids.iter().filter_map(|id| releases.0.get(id));
+            found.map(|release| Arc::clone(&release.member)).collect()
+        };
+        let all = members(&closed.keys().copied().collect());
+        crate::util::blocking(move || {
+            let logs = all.iter().filter_map(|member| member.shared.topics.get());
+            logs.for_each(|log| log.close_files());
+        })
+        .await;
+        // A log that is not open yet could have topics in the same directories.
+        let is_certain = self.barrier().await.is_ok() && self.unopened(b"").is_none();
+        let mut surplus = if is_certain {
+            self.surplus(&closed).await
+        } else {
+            BTreeSet::new()
+        };
+        let _lifecycle = self.lifecycle.lock().await;
+        let no_backup = self.item_files.try_read().ok();
+        {
+            // While the state is borrowed, the registry cannot assign a group to this server again.
+            let (state, mut releases) = (self.state.borrow(), self.holdings.releases.lock());
+            surplus.retain(|id| no_backup.is_some() && !state.assigns(&self.id, id));
+            for (id, release) in &mut releases.0 {
+                release.is_erasing = surplus.contains(id);
+            }
+        }
+        let erased = match members(&surplus) {
+            none if none.is_empty() => Ok(()),
+            members => self.erase_copies(members).await,
+        };
+        // Any copy that remains is opened again.
+        let mut releases = self.holdings.releases.lock();
+        releases.0.retain(|id, _| !closed.contains_key(id));
+        drop(releases);
+        self.node.groups.changes().note_all();
+        self.changed.send_replace(());
+        erased
+    }
+
+    pub(super) async fn release_copies(self: &Arc<Self>) {
+        let mut had_failed = false;
+        loop {
+            sleep(INTERVAL + self.node.groups.pause_after_pass()).await;
+            let failure = self.erase_released().await.err();
+            if core::mem::replace(&mut had_failed, failure.is_some()) || had_failed {
+                self.show_disk_failure(
+                    failure.map(|why| format!("a moved group cannot be erased: {why}")),
+                );
+            }
+            let may_release = self.state.borrow().is_spread() && self.item_files.try_read().is_ok();
+            if may_release && self.serving().is_ok() {
+                self.release().await;
+            }
+        }
+    }
+}
