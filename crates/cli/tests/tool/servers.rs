@@ -10,6 +10,8 @@ mod objects;
 mod offsite;
 mod one_truth;
 mod oversight;
+#[cfg(unix)]
+mod placement;
 mod steering;
 mod surroundings;
 

@@ -19,7 +19,6 @@ use {
     mosaik::{
         Digest, Network,
         collections::{Lock, Map},
-        discovery,
         futures::{TryStreamExt, future::join_all},
         keepers::{Cluster, Object, ObjectState, Plan, PlanState, Role, Selection},
         machines::{ClientOf, Config, Member},
@@ -404,16 +403,10 @@ async fn every_request_works_although_no_server_has_every_object() {
     have_heard(&fleet.machine(), [4; 4]).await;
 }
 
-/// Gives the servers `a` and `b` one location and tag, and each other server a location of its own.
+/// Puts the servers `a` and `b` into one location, and each other server into its own.
 fn situated(name: &str, builder: NetworkBuilder) -> NetworkBuilder {
-    let (location, tag) = match name {
-        "a" | "b" => ("west", "ssd"),
-        other => (other, "disk"),
-    };
-    let discovery = discovery::Config::builder().with_tags(tag);
-    builder
-        .with_location(location.parse().unwrap())
-        .with_discovery(discovery)
+    let location = if name.len() == 1 { "west" } else { name };
+    builder.with_location(location.parse().unwrap())
 }
 
 // Guarantees: R10
@@ -444,13 +437,24 @@ async fn tags_move_objects_and_what_cannot_be_placed_is_named_while_the_rest_wor
     }
     fleet.start_with(&["b", "east"], situated).await;
     fleet.settles_on(3).await;
-    for object in fleet.objects().await {
-        let is_east = object.servers == ["east"];
-        match &*object.name {
-            "hot.1" | "hot.2" | "log1" => assert!(is_east, "{object:?}"),
-            name => assert!(!name.starts_with("log") || !is_east, "{object:?}"),
-        }
+    fleet.reports(&["the tag \"ssd\"", "\"log0\""]).await;
+    for (name, (server, _)) in &fleet.servers {
+        server
+            .node
+            .discovery()
+            .add_tags(if name == "east" { "disk" } else { "ssd" });
     }
+    let is_tagged = |object: &Object| match &*object.name {
+        "hot.1" | "hot.2" | "log1" => object.servers == ["east"],
+        name => !name.starts_with("log") || object.servers != ["east"],
+    };
+    within("the objects have moved to their tags", async {
+        while !fleet.objects().await.iter().all(is_tagged) {
+            sleep(Duration::from_millis(200)).await;
+        }
+    })
+    .await;
+    fleet.settles_on(3).await;
     fleet.reports(&["the tag \"gpu\"", "\"cold\""]).await;
     assert!(succeeds("a read", map("cold").get(&0)).await.is_some());
     succeeds("no rule", cluster.require_tag("cold", None)).await;

@@ -12,7 +12,11 @@ use {
 
 pub(super) async fn planned(cluster: &Cluster, what: &str, holds: impl Fn(&Plan) -> bool) {
     within(what, async {
-        while !holds(&cluster.plan().await.unwrap()) {
+        let mut last = None;
+        while let Some(plan) = Some(cluster.plan().await.unwrap()).filter(|plan| !holds(plan)) {
+            if last.replace(plan.summary.clone()).as_ref() != Some(&plan.summary) {
+                eprintln!("waiting until {what}: {}", plan.summary);
+            }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })

@@ -79,7 +79,10 @@ impl Overview {
     /// Replaces the commands that are committed now by a snapshot. Does not return if the state cannot be saved.
     pub(crate) async fn compact(&self) {
         let upto = self.shared.status.lock().commit_index;
-        while self.shared.status.lock().base_index < upto && !*self.shared.ended.borrow() {
+        while self.shared.status.lock().base_index < upto
+            && !*self.shared.ended.borrow()
+            && !self.shared.is_dormant()
+        {
             self.act(Action::Compact(upto));
             sleep(POLL_INTERVAL).await;
         }

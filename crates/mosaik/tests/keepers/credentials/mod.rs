@@ -3,6 +3,7 @@
 mod files;
 mod machines;
 mod names;
+mod placement;
 mod rights;
 mod tenants;
 

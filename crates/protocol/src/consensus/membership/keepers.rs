@@ -6,7 +6,7 @@
 use {
     crate::consensus::{
         config::limits,
-        core::Core,
+        core::{Core, Role},
         ids::{Member, PeerKey},
         membership::{Membership, Preference, Standing},
         mutants::mutant,
@@ -77,6 +77,15 @@ impl Core {
             listed => listed as u32,
         };
         self.config.max_voters = limits::VOTERS;
+        // A blank member that has just been given the group needs time to meet the others.
+        let me = self.me();
+        let was_unlisted = self.keeping.as_ref().is_some_and(|old| old.may_drop(&me));
+        if let Role::Fresh(fresh) = &mut self.role
+            && was_unlisted
+            && keeping.lists(&me)
+        {
+            fresh.since = self.now;
+        }
         self.keeping = Some(Box::new(keeping));
         if self.must_observe() {
             self.config.preference = Preference::Observer;

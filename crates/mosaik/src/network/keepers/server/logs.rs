@@ -40,9 +40,10 @@ impl Keeper {
         move |topic, generation| state.borrow().fate(topic, generation) == Fate::Dropped
     }
 
-    /// Waits until this server has applied the commands that remove the log's dropped topics.
-    async fn await_removals(&self, id: GroupId) -> Overview {
-        loop {
+    /// Waits until this server has applied the commands that remove the log's dropped topics. Returns
+    /// `None` once the log has moved away, and this server has erased its copy.
+    async fn await_removals(&self, id: GroupId) -> Option<Overview> {
+        while self.keeps(&id) || self.copies.stored.lock().contains(&id) {
             // The status shows the commit index of the first read only after the second.
             if let Some(group) = kept_of(&self.node.groups, &Scope::Only([id].into())).pop()
                 && group.catch_up().await
@@ -54,11 +55,12 @@ impl Keeper {
                 drop(progress.wait_for(|now| now.committed >= committed).await);
                 let log = group.shared.shared_log();
                 if log.is_some_and(|log| !log.has_dropped(&self.drops())) {
-                    return group;
+                    return Some(group);
                 }
             }
             sleep(POLL_INTERVAL).await;
         }
+        None
     }
 
     /// Replaces the dropped topics' commands by a snapshot without them, and removes their files.
@@ -67,6 +69,7 @@ impl Keeper {
             let about = |why| format!("the shared log {} {why}", id.short());
             let group = timeout(REMOVAL_TIMEOUT, self.await_removals(id)).await;
             let group = group.map_err(|_| unavailable(about("is not open, or has no majority")))?;
+            let Some(group) = group else { continue };
             let compacted = timeout(COMPACT_TIMEOUT, group.compact()).await;
             let (_no_backup, drops) = (self.item_files.read().await, self.drops());
             let erased = self.node.groups.with_store(move |_| {

@@ -1,0 +1,103 @@
+//! An operator grows a cluster, sees where its objects are, and shrinks it with the script in `deploy/`.
+
+use {
+    super::CLIENT,
+    crate::{
+        map::{Shell, says},
+        tool::{Place, with_program},
+    },
+    serde_json::Value,
+    std::{fs, os::unix::fs::PermissionsExt},
+    testkit::{Process, seconds, until},
+};
+
+/// Stands in for `kubectl`: runs commands beside the servers, and notes the other requests.
+const KUBECTL: &str = r#"#!/bin/sh
+case $1 in
+get) echo 3 ;;
+exec) shift 4 && exec "$TOOL" "$@" ;;
+*) echo "$*: $("$TOOL" ls -n shop | grep -c "server-[12]")" ;;
+esac
+"#;
+
+// Guarantees: R9, R10
+#[test]
+fn every_view_shows_where_objects_are_and_scaling_down_moves_them_first() {
+    let shell = Shell(Place::new());
+    let start = |name: &str, tag: &str| {
+        shell.start(&format!(
+            "server -n shop --role server:1 --data-dir {name} --node-name {name} --tag {tag}"
+        ))
+    };
+    let json = |command| serde_json::from_str::<Value>(&shell.output(command)[0]).unwrap();
+    let first = start("server-0", "disk");
+    says(&first, "the server is ready");
+    for name in ["a", "b", "c"] {
+        shell.output(&format!("map set {CLIENT} {name} tea 1"));
+    }
+    assert!(!shell.output("ls -n shop").concat().contains("SERVERS"));
+    shell.fails("cluster place -n shop a", 2, "--tag");
+    shell.fails("cluster place -n shop a*b --tag ssd", 2, "only at its end");
+    shell.output("cluster place -n shop a --tag ssd");
+    until("the missing tag is a problem", || {
+        shell.output("inspect").concat().contains("must hold \"a\"")
+    });
+
+    let _others = [start("server-1", "disk"), start("server-2", "ssd")];
+    says(&first, "data spreads to");
+    until("each server has one map", || {
+        let listing = json("ls -n shop --json");
+        let objects = listing["objects"].as_array().unwrap().iter();
+        let mut servers: Vec<_> = objects
+            .map(|object| object["servers"][0].to_string())
+            .collect();
+        let is_tagged = servers[0].contains("server-2");
+        servers.sort();
+        servers.dedup();
+        is_tagged && servers.len() == 3 && json("keeper list --json")["plan"]["state"] == "steady"
+    });
+    says(&first, "because they require a tag");
+    for (command, text) in [
+        ("ls -n shop", "SERVERS"),
+        ("keeper list", "\"a\" requires the tag \"ssd\""),
+        ("keeper list", "server-1: holds"),
+        ("inspect servers", "holder"),
+    ] {
+        let output = shell.output(command).join("\n");
+        assert!(output.contains(text), "{command}: {output}");
+    }
+    until("nothing is amiss", || {
+        shell
+            .start("inspect --check --strict")
+            .wait(seconds(60))
+            .success()
+    });
+
+    shell.output("cluster place -n shop a --anywhere");
+    let (kubectl, tool) = (shell.0.file("kubectl"), shell.command("1"));
+    fs::write(&kubectl, KUBECTL).unwrap();
+    fs::set_permissions(&kubectl, fs::Permissions::from_mode(0o700)).unwrap();
+    let mut scale = with_program(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/scale"),
+        &tool,
+    );
+    let path = format!(
+        "{}:{}",
+        shell.0.file("").display(),
+        std::env::var("PATH").unwrap()
+    );
+    let mut scale = Process::start(scale.env("PATH", path).env("TOOL", tool.get_program()));
+    scale.succeed(seconds(60));
+    // Each line ends with the number of objects that are still on the surplus servers.
+    assert_eq!(
+        scale.lines()[2..],
+        [
+            "scale statefulset/server --replicas 1: 0",
+            "delete persistentvolumeclaim/data-server-1: 0",
+            "scale statefulset/server --replicas 1: 0",
+        ]
+    );
+    for name in ["a", "b", "c"] {
+        assert_eq!(shell.output(&format!("map get {CLIENT} {name} tea")), ["1"]);
+    }
+}
