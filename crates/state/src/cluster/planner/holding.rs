@@ -2,7 +2,7 @@
 
 use {
     crate::collections::planted::planted,
-    mosaik_primitives::Digest,
+    mosaik_primitives::{Digest, prng::Prng},
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };
@@ -29,8 +29,11 @@ pub type Inventory = BTreeMap<Digest, BTreeMap<Digest, Holding>>;
 
 /// Identifies a set of servers.
 pub fn fingerprint(servers: &[Digest]) -> u64 {
-    let part =
-        |server: &Digest| u64::from_le_bytes(*server.as_bytes().first_chunk().expect("32 bytes"));
+    // A plain sum would be the same for different sets of regular ids.
+    let part = |server: &Digest| {
+        let start = server.as_bytes().first_chunk().expect("32 bytes");
+        Prng::new(u64::from_le_bytes(*start)).next()
+    };
     servers.iter().map(part).fold(0, u64::wrapping_add)
 }
 
