@@ -297,8 +297,9 @@ impl State {
         }
         all.extend(servers.iter().cloned());
         let was_spread = self.is_spread();
-        let unlisted = all.keys().filter(|id| !self.keepers.contains(id));
-        if unlisted.count() + self.keepers.len() > MAX_SERVERS.max(self.placement.servers.len())
+        // A listed server is always admitted, because a spare may replace one in a full cluster.
+        let is_growing = servers.iter().any(|(id, _)| !self.is_in_service(id));
+        if is_growing && all.len() > MAX_SERVERS
             || !servers.iter().all(|(id, _)| self.is_enrolled(id))
             || !was_spread && self.has_own_groups()
         {

@@ -84,7 +84,8 @@ impl View<'_> {
 
     fn admission(&self, timers: &Timers) -> Option<Decision> {
         let (state, known) = (self.state, &self.state.placement.servers);
-        let room = MAX_SERVERS.saturating_sub(known.len().max(state.keepers.len()));
+        let unknown = state.keepers.iter().filter(|id| !known.contains_key(*id));
+        let room = MAX_SERVERS.saturating_sub(known.len() + unknown.count());
         let new: Vec<_> = self.applicants().take(room).collect();
         if !state.is_spread() {
             let has_waited = new.len() > 1 || timers.spare_for() >= SPARE_TIME;
