@@ -86,6 +86,7 @@ impl View<'_> {
             _ if self.state.roster.retired.contains(server) => Condition::Retired,
             (Some(Trouble::Full), true) => Condition::Full,
             (Some(_), true) => Condition::Missing,
+            (Some(Trouble::Unreachable), false) => Condition::Silent,
             _ if report.is_none_or(|report| report.is_broken) => Condition::Silent,
             _ if report.is_some_and(|report| report.is_stopping) => Condition::Stopping,
             _ if self.check_holder(server).is_err() => Condition::Unfit,

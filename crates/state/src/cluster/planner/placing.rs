@@ -86,7 +86,9 @@ impl View<'_> {
         let (state, known) = (self.state, &self.state.placement.servers);
         let unknown = state.keepers.iter().filter(|id| !known.contains_key(*id));
         let room = MAX_SERVERS.saturating_sub(known.len() + unknown.count());
-        let new: Vec<_> = self.applicants().take(room).collect();
+        // A server that answers the leader can still be missing, and would be dismissed again.
+        let new = self.applicants().filter(|id| timers.of(id).is_none());
+        let new: Vec<_> = new.take(room).collect();
         if !state.is_spread() {
             let has_waited = new.len() > 1 || timers.spare_for() >= SPARE_TIME;
             let has_units = !state.descriptions.is_empty() && !state.has_own_groups();
