@@ -186,6 +186,10 @@ impl State {
                 .iter()
                 .all(|id| self.placement.servers.contains_key(id));
         let holders = if is_free { wanted } else { &self.keepers };
+        // A replacement is listed before it is admitted. A holder must not be forgotten.
+        for holder in holders {
+            self.placement.servers.entry(*holder).or_default();
+        }
         let unit = self.placement.units.entry(unit).or_insert_with(|| Unit {
             holders: holders.to_vec(),
             groups: Vec::new(),

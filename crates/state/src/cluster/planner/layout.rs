@@ -98,18 +98,14 @@ impl View<'_> {
 impl<'a> Layout<'a> {
     pub(super) fn new(view: &View<'a>, timers: &Timers, inventory: &'a Inventory) -> Self {
         let (state, placement) = (view.state, &view.state.placement);
-        // A replacement is listed before it is admitted, and may hold new units already.
-        let holders = placement.units.values().flat_map(|unit| &unit.holders);
-        let ids: BTreeSet<_> = placement.servers.keys().chain(holders).collect();
-        let servers = ids.into_iter().map(|id| {
-            let (report, location) = (view.reports.get(id), placement.servers.get(id));
+        let servers = placement.servers.iter().map(|(id, location)| {
+            let report = view.reports.get(id);
             let condition = view.condition(id, timers);
-            let is_known = location.is_some() && inventory.contains_key(id);
             Server {
                 id: *id,
-                location: location.map_or("", String::as_str),
+                location,
                 condition: match condition {
-                    Condition::Sound if !is_known => Condition::Unfit,
+                    Condition::Sound if !inventory.contains_key(id) => Condition::Unfit,
                     condition => condition,
                 },
                 tags: report.map(|report| &report.tags),

@@ -282,7 +282,6 @@ impl View<'_> {
             is_gone
                 && server.counts == [0; 2]
                 && !state.keepers.contains(&server.id)
-                && placement.servers.contains_key(&server.id)
                 && (is_settled
                     || own.is_some_and(|own| !own.keepers.is_empty() && own.placed.surplus == 0)
                     || planted("dismisses-early"))
