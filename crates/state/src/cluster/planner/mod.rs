@@ -237,11 +237,10 @@ impl View<'_> {
 
     /// Returns whether no group needs the vote or the items of `server`.
     pub fn may_stop(&self, server: &Digest) -> bool {
-        let has_surplus = self
-            .reports
-            .get(server)
-            .is_some_and(|own| own.placed.surplus > 0);
-        self.is_relieved(server) && !self.state.is_in_service(server) && !has_surplus
+        let own = self.reports.get(server);
+        self.is_relieved(server)
+            && !self.state.is_in_service(server)
+            && own.is_none_or(|own| own.placed.is_empty())
     }
 
     /// Like [`Self::may_stop`], apart from the placed groups.

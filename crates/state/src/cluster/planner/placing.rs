@@ -283,7 +283,7 @@ impl View<'_> {
                 && server.counts == [0; 2]
                 && !state.keepers.contains(&server.id)
                 && (is_settled
-                    || own.is_some_and(|own| !own.keepers.is_empty() && own.placed.surplus == 0)
+                    || own.is_some_and(|own| !own.keepers.is_empty() && own.placed.is_empty())
                     || planted("dismisses-early"))
         });
         if let Some(server) = unneeded {

@@ -73,6 +73,13 @@ pub struct Placed {
     pub surplus: u32,
 }
 
+impl Placed {
+    /// Returns whether the server has no copy. Until it learns of a move, it counts that copy in `groups`.
+    pub const fn is_empty(&self) -> bool {
+        self.groups == 0 && self.surplus == 0
+    }
+}
+
 impl Report {
     pub const fn is_complete(&self) -> bool {
         !self.keepers.is_empty() && self.behind == 0
