@@ -95,6 +95,30 @@ pub fn are_same(one: &[Digest], other: &[Digest]) -> bool {
     one.len() == other.len() && one.iter().all(|server| other.contains(server))
 }
 
+impl Placement {
+    /// Returns whether `log` is the new log of a split. It moves only with the old log, whose holders
+    /// have the topics' files.
+    pub(super) fn is_offshoot(&self, log: &Digest) -> bool {
+        self.splits.values().any(|new| new == log)
+    }
+
+    fn assign(&mut self, Move { unit, from, to }: &Move) {
+        let is_current = |unit: &Unit| unit.holders == *from || planted("moves-from-anywhere");
+        if !self.units.get(unit).is_some_and(is_current)
+            || self.is_offshoot(unit)
+            || to.is_empty()
+            || !to.iter().all(|id| self.servers.contains_key(id))
+        {
+            return;
+        }
+        for key in [Some(unit), self.splits.get(unit)].into_iter().flatten() {
+            if let Some(unit) = self.units.get_mut(key) {
+                unit.holders.clone_from(to);
+            }
+        }
+    }
+}
+
 impl State {
     pub fn is_spread(&self) -> bool {
         !self.placement.servers.is_empty()
@@ -325,29 +349,13 @@ impl State {
         let placement = &mut self.placement;
         match change {
             Change::Admit(servers) => self.admit(servers, now)?,
-            Change::Assign(moves) => {
-                for Move { unit, from, to } in moves {
-                    let is_known = |id| from.contains(id) || placement.servers.contains_key(id);
-                    let is_valid = placement.units.get(unit).is_some_and(|unit| {
-                        (unit.holders == *from || planted("moves-from-anywhere"))
-                            && !to.is_empty()
-                            && to.iter().all(is_known)
-                    });
-                    // Both parts of a split move together, because one server must have both to finish it.
-                    let mut splits = placement.splits.iter().map(|(log, new)| [*log, *new]);
-                    let parts = splits.find(|parts| parts.contains(unit));
-                    for part in parts.unwrap_or([*unit; 2]).iter().filter(|_| is_valid) {
-                        if let Some(unit) = placement.units.get_mut(part) {
-                            unit.holders.clone_from(to);
-                        }
-                    }
-                }
-            }
+            Change::Assign(moves) => moves.iter().for_each(|step| placement.assign(step)),
             Change::Split { log, new } => {
                 let is_free = self.logs.all.contains_key(log)
                     && !self.logs.all.contains_key(new)
                     && !self.origins.contains_key(new)
-                    && !placement.splits.contains_key(log);
+                    && !placement.splits.contains_key(log)
+                    && !placement.is_offshoot(log);
                 is_free.then(|| placement.splits.insert(*log, *new))?;
                 self.list_beside(log, *new, now);
             }

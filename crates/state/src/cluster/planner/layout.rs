@@ -50,6 +50,8 @@ pub(super) struct Server<'a> {
 pub(super) struct Item<'a> {
     pub(super) key: Digest,
     pub(super) unit: &'a Unit,
+    /// The new log, while the unit is being split.
+    pub(super) offshoot: Option<&'a Digest>,
     /// Positions in [`Layout::servers`].
     pub(super) holders: Vec<usize>,
     pub(super) bytes: u64,
@@ -132,25 +134,28 @@ impl<'a> Layout<'a> {
         }
         let mut items = Vec::new();
         for (key, unit) in &placement.units {
+            if placement.is_offshoot(key) {
+                continue;
+            }
+            let offshoot = placement.splits.get(key);
+            let groups = || unit.groups.iter().chain(offshoot);
             let of = |group| copies.get(group).into_iter().flatten();
             let position = |id| servers.binary_search_by_key(id, |server| server.id).ok();
-            let sizes = unit
-                .groups
-                .iter()
-                .map(|group| of(group).map(|copy| copy.bytes).max());
-            let tags = unit.groups.iter().filter_map(|group| tags.get(group));
+            let sizes = groups().map(|group| of(group).map(|copy| copy.bytes).max());
+            let tags = groups().filter_map(|group| tags.get(group));
             let tags: BTreeSet<_> = tags.flatten().copied().collect();
             let item = Item {
                 key: *key,
                 unit,
+                offshoot,
                 holders: unit.holders.iter().filter_map(position).collect(),
                 bytes: sizes.flatten().fold(0, u64::saturating_add),
                 is_machine: state.is_machine(key),
                 is_divisible: of(key).any(|copy| copy.leads && copy.is_divisible),
-                is_led: unit.groups.iter().all(|group| {
+                is_led: groups().all(|group| {
                     of(group).any(|copy| copy.leads) || !state.origins.contains_key(group)
                 }),
-                is_settled: (unit.groups.iter())
+                is_settled: groups()
                     .all(|group| confirmations(inventory, group, &unit.holders).is_some()),
                 required: tags
                     .iter()
@@ -293,6 +298,10 @@ impl Server<'_> {
 }
 
 impl Item<'_> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = &Digest> {
+        self.unit.groups.iter().chain(self.offshoot)
+    }
+
     /// Returns whether the unit only counts by number, if each server's share has this many bytes.
     pub(super) fn is_small(&self, share: u64) -> bool {
         self.bytes <= (share / 1_000).max(16 << 10)

@@ -34,7 +34,7 @@ impl View<'_> {
 
     /// Names the objects in these units.
     fn objects_in(&self, items: &[&Item<'_>]) -> String {
-        let groups: BTreeSet<_> = items.iter().flat_map(|item| &item.unit.groups).collect();
+        let groups: BTreeSet<_> = items.iter().flat_map(|item| item.groups()).collect();
         let objects = self.state.descriptions.keys();
         match self.labels(objects.filter(|id| groups.contains(&self.state.group_of(id)))) {
             none if none.is_empty() => "an empty shared log".to_owned(),

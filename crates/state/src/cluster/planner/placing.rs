@@ -204,7 +204,7 @@ impl View<'_> {
             none if none.is_empty() => "fewer servers".to_owned(),
             targets => targets,
         };
-        let groups: usize = items.iter().map(|item| item.unit.groups.len()).sum();
+        let groups: usize = items.iter().map(|item| item.groups().count()).sum();
         let bytes = items
             .iter()
             .map(|item| item.bytes)
@@ -328,15 +328,13 @@ impl View<'_> {
         let unsettled = layout.items.iter().filter(|item| !item.is_settled).count();
         for at in 0..layout.items.len() {
             let item = &layout.items[at];
-            let is_splitting = splits
-                .iter()
-                .any(|(log, new)| [log, new].contains(&&item.key));
+            let is_splitting = item.offshoot.is_some();
             let split = self.cause_of_split(&layout, item).zip(free_log);
             if let Some((cause, new)) = split.filter(|_| item.is_settled && !is_splitting) {
                 let reason = format!("a shared log of topics is split, because {cause}");
                 return take(Change::Split { log: item.key, new }, reason);
             }
-            // Both parts of a split need the same holders, which have the topics' files.
+            // The sizes of the two parts are not known yet.
             layout.items[at].is_settled &= !is_splitting;
         }
         if !splits.is_empty() && layout.items.iter().all(|item| item.is_led) {
