@@ -37,21 +37,12 @@ pub fn fingerprint(servers: &[Digest]) -> u64 {
     servers.iter().map(part).fold(0, u64::wrapping_add)
 }
 
-/// Returns the holders' copies if each confirms that the group has finished moving to them.
-pub(super) fn confirmations<'a>(
-    inventory: &'a Inventory,
-    group: &Digest,
-    holders: &[Digest],
-) -> Option<Vec<&'a Holding>> {
-    let expected = Some(fingerprint(holders));
-    let confirmed = holders.iter().map(|holder| {
-        let theirs = inventory.get(holder)?.get(group)?;
-        (theirs.settled_on == expected || planted("trusts-any-holder")).then_some(theirs)
-    });
-    confirmed.collect()
-}
-
 impl Holding {
+    /// Returns whether the group has finished moving to these holders, as far as this copy can tell.
+    pub(super) fn confirms(&self, holders: &[Digest]) -> bool {
+        self.settled_on == Some(fingerprint(holders)) || planted("trusts-any-holder")
+    }
+
     /// Returns whether a server that is no holder may erase this copy. The registry's word is not
     /// enough, because a recovery can take it back to earlier holders. A copy of another founding, or
     /// with a later term, may have writes that the holders lack.
@@ -59,10 +50,12 @@ impl Holding {
     /// Close the member first, and gather `inventory` afterwards. An open member could regain its
     /// vote before it is erased.
     pub fn is_surplus(&self, inventory: &Inventory, group: &Digest, holders: &[Digest]) -> bool {
-        let continues = |theirs: &&Holding| {
-            self.root == 0 || theirs.root == self.root && theirs.term >= self.term
-        };
-        planted("erases-unconfirmed")
-            || confirmations(inventory, group, holders).is_some_and(|all| all.iter().all(continues))
+        let continues =
+            |theirs: &Self| self.root == 0 || theirs.root == self.root && theirs.term >= self.term;
+        let is_confirmed = holders.iter().all(|holder| {
+            let theirs = inventory.get(holder).and_then(|all| all.get(group));
+            theirs.is_some_and(|theirs| theirs.confirms(holders) && continues(theirs))
+        });
+        is_confirmed || planted("erases-unconfirmed")
     }
 }

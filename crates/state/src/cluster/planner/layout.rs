@@ -3,11 +3,14 @@
 use {
     super::{
         Timers, View,
-        holding::{Holding, Inventory, confirmations},
+        holding::{Holding, Inventory},
         timers::Trouble,
     },
     crate::{
-        cluster::placement::{Move, Unit},
+        cluster::{
+            placement::{Move, Unit},
+            registry::State,
+        },
         collections::planted::planted,
     },
     mosaik_primitives::Digest,
@@ -44,6 +47,8 @@ pub(super) struct Server<'a> {
     pub(super) counts: [u32; 2],
     /// The number and the bytes of the units that are on their way.
     pub(super) arriving: (u32, u64),
+    /// Whether the server still stores a unit that it has handed over.
+    pub(super) is_shedding: bool,
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -55,6 +60,8 @@ pub(super) struct Item<'a> {
     /// Positions in [`Layout::servers`].
     pub(super) holders: Vec<usize>,
     pub(super) bytes: u64,
+    /// The server and the size of each copy of the unit's groups.
+    stored: Vec<(usize, u64)>,
     pub(super) is_machine: bool,
     pub(super) is_divisible: bool,
     /// Whether each group has a leader, or has never been founded.
@@ -69,9 +76,49 @@ pub(super) struct Layout<'a> {
     pub(super) servers: Vec<Server<'a>>,
     /// The largest first.
     pub(super) items: Vec<Item<'a>>,
-    inventory: &'a Inventory,
     /// How many leading parts the locations of two servers have in common.
     shared: Vec<Vec<u32>>,
+}
+
+/// An entry of the [`Inventory`].
+struct Entry<'a> {
+    group: &'a Digest,
+    /// A position in [`Layout::servers`], unless the server is out of service.
+    server: Option<usize>,
+    holding: &'a Holding,
+}
+
+impl<'a> Entry<'a> {
+    /// Returns all entries, ordered by group.
+    fn all(servers: &[Server<'_>], inventory: &'a Inventory) -> Vec<Self> {
+        let mut all = Vec::new();
+        for (id, holdings) in inventory {
+            let server = servers.binary_search_by_key(id, |server| server.id).ok();
+            all.extend(holdings.iter().map(|(group, holding)| Self {
+                group,
+                server,
+                holding,
+            }));
+        }
+        all.sort_by_key(|copy| copy.group);
+        all
+    }
+
+    fn of<'s>(all: &'s [Self], group: &Digest) -> &'s [Self] {
+        let rest = &all[all.partition_point(|copy| copy.group < group)..];
+        &rest[..rest.iter().take_while(|copy| copy.group == group).count()]
+    }
+}
+
+fn tags_by_group(state: &State) -> BTreeMap<Digest, BTreeSet<Option<&str>>> {
+    let mut tags = BTreeMap::<_, BTreeSet<_>>::new();
+    if !state.placement.tags.is_empty() {
+        for object in state.descriptions.keys() {
+            let of_group = tags.entry(state.group_of(object)).or_default();
+            of_group.insert(state.tag_of(object));
+        }
+    }
+    tags
 }
 
 /// Returns how likely two locations are to fail together.
@@ -117,60 +164,60 @@ impl<'a> Layout<'a> {
                 bytes: 0,
                 counts: [0; 2],
                 arriving: (0, 0),
+                is_shedding: false,
             }
         });
         let mut servers: Vec<_> = servers.collect();
-        let mut copies = BTreeMap::<_, Vec<&Holding>>::new();
-        for (group, holding) in inventory.values().flatten() {
-            copies.entry(group).or_default().push(holding);
-        }
-        let mut tags = BTreeMap::<_, BTreeSet<_>>::new();
-        for object in state.descriptions.keys() {
-            if placement.tags.is_empty() {
-                break;
-            }
-            let of_group = tags.entry(state.group_of(object)).or_default();
-            of_group.insert(state.tag_of(object));
-        }
-        let mut items = Vec::new();
+        let (copies, tags) = (Entry::all(&servers, inventory), tags_by_group(state));
+        let mut items = Vec::with_capacity(placement.units.len());
         for (key, unit) in &placement.units {
             if placement.is_offshoot(key) {
                 continue;
             }
-            let offshoot = placement.splits.get(key);
-            let groups = || unit.groups.iter().chain(offshoot);
-            let of = |group| copies.get(group).into_iter().flatten();
             let position = |id| servers.binary_search_by_key(id, |server| server.id).ok();
-            let sizes = groups().map(|group| of(group).map(|copy| copy.bytes).max());
-            let tags = groups().filter_map(|group| tags.get(group));
-            let tags: BTreeSet<_> = tags.flatten().copied().collect();
-            let item = Item {
+            let mut item = Item {
                 key: *key,
                 unit,
-                offshoot,
+                offshoot: placement.splits.get(key),
                 holders: unit.holders.iter().filter_map(position).collect(),
-                bytes: sizes.flatten().fold(0, u64::saturating_add),
-                is_machine: state.is_machine(key),
-                is_divisible: of(key).any(|copy| copy.leads && copy.is_divisible),
-                is_led: groups().all(|group| {
-                    of(group).any(|copy| copy.leads) || !state.origins.contains_key(group)
-                }),
-                is_settled: groups()
-                    .all(|group| confirmations(inventory, group, &unit.holders).is_some()),
-                required: tags
-                    .iter()
-                    .flatten()
-                    .map(|tag| Digest::from(*tag))
-                    .collect(),
-                tags,
+                bytes: 0,
+                stored: Vec::new(),
+                is_machine: unit.groups[0] == *key && state.is_machine(key),
+                is_divisible: false,
+                is_led: true,
+                is_settled: true,
+                tags: BTreeSet::new(),
+                required: Vec::new(),
             };
+            let mut confirmed = Vec::new();
+            for group in unit.groups.iter().chain(item.offshoot) {
+                let all = Entry::of(&copies, group);
+                item.bytes = (item.bytes)
+                    .saturating_add(all.iter().map(|copy| copy.holding.bytes).max().unwrap_or(0));
+                let leader = all.iter().find(|copy| copy.holding.leads);
+                item.is_led &= leader.is_some() || !state.origins.contains_key(group);
+                item.is_divisible |= leader.is_some_and(|copy| copy.holding.is_divisible);
+                item.tags.extend(tags.get(group).into_iter().flatten());
+                for Entry {
+                    server, holding, ..
+                } in all
+                {
+                    if let Some(at) = *server {
+                        item.stored.push((at, holding.bytes));
+                        confirmed.extend(holding.confirms(&unit.holders).then_some(at));
+                    }
+                }
+            }
+            item.required
+                .extend(item.tags.iter().flatten().map(|tag| Digest::from(*tag)));
+            let groups = item.groups().count();
             for at in &item.holders {
-                let server = &mut servers[*at];
-                let own = inventory
-                    .get(&server.id)
-                    .and_then(|all| all.get(&unit.groups[0]));
-                let is_arriving = own.is_none_or(|own| own.settled_on.is_none());
-                server.add(&item, is_arriving);
+                let has_arrived = confirmed.iter().filter(|other| *other == at).count() == groups;
+                item.is_settled &= has_arrived;
+                servers[*at].add(&item, (!has_arrived).then(|| item.lacking(*at)));
+            }
+            for (at, _) in &item.stored {
+                servers[*at].is_shedding |= !item.holders.contains(at);
             }
             items.push(item);
         }
@@ -185,7 +232,6 @@ impl<'a> Layout<'a> {
             shared: servers.iter().map(row).collect(),
             servers,
             items,
-            inventory,
         }
     }
 
@@ -215,13 +261,12 @@ impl<'a> Layout<'a> {
         item: &'s Item<'_>,
         is_optional: bool,
     ) -> impl Iterator<Item = (usize, &'s Server<'a>)> {
-        let needed = item
-            .bytes
-            .saturating_add(item.bytes / 4 + HEADROOM * u64::from(is_optional));
+        let margin = item.bytes / 4 + HEADROOM * u64::from(is_optional);
         self.sound().filter(move |(at, server)| {
             !item.holders.contains(at)
                 && server.has_tags(item)
-                && (server.room >= needed || planted("ignores-room"))
+                && (server.room >= item.lacking(*at).saturating_add(margin)
+                    || planted("ignores-room"))
         })
     }
 
@@ -233,7 +278,7 @@ impl<'a> Layout<'a> {
         is_optional: bool,
     ) -> Option<usize> {
         let best = self.targets(item, is_optional).min_by_key(|(at, server)| {
-            let has_copy = self.inventory[&server.id].contains_key(&item.unit.groups[0]);
+            let has_copy = item.stored.iter().any(|(other, _)| other == at);
             let count = server.counts[usize::from(item.is_machine)];
             let bytes = if item.is_small(0) { 0 } else { server.bytes };
             (self.crowding(item, leaving, *at), !has_copy, bytes, count)
@@ -249,10 +294,11 @@ impl<'a> Layout<'a> {
             let server = &mut self.servers[from];
             server.bytes = server.bytes.saturating_sub(item.bytes);
             server.counts[usize::from(item.is_machine)] -= 1;
+            server.is_shedding = true;
         }
         if let Some(to) = to {
             item.holders.push(to);
-            self.servers[to].add(item, true);
+            self.servers[to].add(item, Some(item.lacking(to)));
         }
         item.is_settled = false;
     }
@@ -278,15 +324,13 @@ impl<'a> Layout<'a> {
 }
 
 impl Server<'_> {
-    fn add(&mut self, item: &Item<'_>, is_arriving: bool) {
+    /// Counts a unit. If that has not settled here, the server has `lacking` bytes left to copy.
+    fn add(&mut self, item: &Item<'_>, lacking: Option<u64>) {
         self.bytes = self.bytes.saturating_add(item.bytes);
         self.counts[usize::from(item.is_machine)] += 1;
-        if is_arriving {
-            self.arriving = (
-                self.arriving.0 + 1,
-                self.arriving.1.saturating_add(item.bytes),
-            );
-            self.room = self.room.saturating_sub(item.bytes);
+        if let Some(bytes) = lacking {
+            self.arriving = (self.arriving.0 + 1, self.arriving.1.saturating_add(bytes));
+            self.room = self.room.saturating_sub(bytes);
         }
     }
 
@@ -300,6 +344,12 @@ impl Server<'_> {
 impl Item<'_> {
     pub(super) fn groups(&self) -> impl Iterator<Item = &Digest> {
         self.unit.groups.iter().chain(self.offshoot)
+    }
+
+    /// Returns the bytes that a server has yet to copy.
+    fn lacking(&self, server: usize) -> u64 {
+        let own = self.stored.iter().filter(|(at, _)| *at == server);
+        own.fold(self.bytes, |left, (_, bytes)| left.saturating_sub(*bytes))
     }
 
     /// Returns whether the unit only counts by number, if each server's share has this many bytes.
