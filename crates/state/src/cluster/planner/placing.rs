@@ -146,11 +146,12 @@ impl View<'_> {
             }
             let mut leavers = Self::leavers(layout, &layout.items[at]);
             let item = &layout.items[at];
-            let is_full = |at: &usize| layout.servers[*at].condition == Condition::Full;
-            let full = item.holders.iter().copied().find(is_full);
             // A full server hands over one unit at a time, until it has room again.
-            let is_calm = || layout.servers.iter().all(|server| server.arriving.0 == 0);
-            leavers.extend(full.filter(|_| !item.is_small(0) && is_calm()));
+            let full = item.holders.iter().copied().find(|at| {
+                let server = &layout.servers[*at];
+                server.condition == Condition::Full && !server.is_shedding && !item.is_small(0)
+            });
+            leavers.extend(full);
             for from in leavers {
                 let (item, is_optional) = (&layout.items[at], Some(from) == full);
                 let to = layout.successor(item, Some(from), is_optional);
