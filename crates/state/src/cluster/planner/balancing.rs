@@ -36,7 +36,7 @@ type Swap = Option<(usize, usize)>;
 
 impl Layout<'_> {
     /// Takes the swap that `find` proposes for each of these items, unless the item or the target is busy.
-    /// Returns whether there was any to propose.
+    /// Returns whether there was any to propose. A less important move could otherwise be undone.
     fn improve(
         &mut self,
         items: impl Iterator<Item = usize>,
@@ -45,9 +45,9 @@ impl Layout<'_> {
         let mut is_due = false;
         for at in items {
             let item = &self.items[at];
-            if let Some((from, to)) = item.is_settled.then(|| find(self, item)).flatten() {
+            if let Some((from, to)) = item.is_led.then(|| find(self, item)).flatten() {
                 is_due = true;
-                if !is_busy(&self.servers[to]) {
+                if item.is_settled && !is_busy(&self.servers[to]) {
                     self.swap(at, Some(from), Some(to));
                 }
             }
@@ -70,18 +70,79 @@ impl Layout<'_> {
             .map(|(at, _)| at)
     }
 
-    /// Returns the first swap that `is_better`, from the most loaded holder on.
+    /// Returns the first swap that `is_better`, from the most loaded holder on. Holders with less than
+    /// the load `least` are left alone.
     fn relieve(
         &self,
         item: &Item<'_>,
+        least: u64,
         load: impl Fn(&Server<'_>) -> u64,
         is_better: impl Fn(&Server<'_>, &Server<'_>) -> bool,
     ) -> Swap {
-        let mut holders = item.holders.clone();
+        let holders = item.holders.iter().copied();
+        let mut holders: Vec<_> = holders
+            .filter(|at| load(&self.servers[*at]) >= least)
+            .collect();
         holders.sort_by_key(|at| core::cmp::Reverse(load(&self.servers[*at])));
         holders.into_iter().find_map(|from| {
             let to = self.lightest(item, from, &load)?;
             is_better(&self.servers[from], &self.servers[to]).then_some((from, to))
+        })
+    }
+
+    fn least(&self, load: impl Fn(&Server<'_>) -> u64) -> u64 {
+        self.sound()
+            .map(|(_, server)| load(server))
+            .min()
+            .unwrap_or(0)
+    }
+
+    fn level_bytes(&mut self, tolerance: Tolerance) -> bool {
+        let (share, least) = (self.share(), self.least(|server| server.bytes));
+        // The keys are hashes, so the units that move have all sizes, and the numbers even out too.
+        let mut items: Vec<_> = (0..self.items.len())
+            .filter(|at| !self.items[*at].is_small())
+            .collect();
+        items.sort_by_key(|at| &self.items[*at].key);
+        // While a server has more than its share, the others would only pass on what they have received.
+        [share, 0].into_iter().any(|floor| {
+            self.improve(items.iter().copied(), |layout, item| {
+                let gap = item.bytes.saturating_add(tolerance.of(share).max(1));
+                let least = least.saturating_add(gap).max(floor);
+                layout.relieve(
+                    item,
+                    least,
+                    |server| server.bytes,
+                    |from, to| from.bytes.saturating_sub(to.bytes) >= gap,
+                )
+            })
+        })
+    }
+
+    fn level_counts(&mut self, tolerance: Tolerance) -> bool {
+        let (share, servers) = (self.share(), self.sound().count().max(1) as u64);
+        // No two servers in this band differ enough to move bytes back.
+        let slack = Tolerance::Moving.of(share) / 2;
+        let band = share - slack..=share.saturating_add(slack);
+        let limits = [0, 1].map(|class| {
+            let count = |server: &Server<'_>| u64::from(server.counts[class]);
+            let total: u64 = self.servers.iter().map(count).sum();
+            (self.least(count), 2 + tolerance.of(total / servers))
+        });
+        self.improve((0..self.items.len()).rev(), |layout, item| {
+            let class = usize::from(item.is_machine);
+            let (least, gap) = limits[class];
+            let count = |server: &Server<'_>| u64::from(server.counts[class]);
+            layout.relieve(item, least + gap, count, |from, to| {
+                let (left, reached) = (
+                    from.bytes.saturating_sub(item.weight()),
+                    to.bytes.saturating_add(item.weight()),
+                );
+                count(from) >= count(to) + gap
+                    && (item.is_small()
+                        || reached <= from.bytes
+                        || left >= *band.start() && reached <= *band.end())
+            })
         })
     }
 
@@ -105,39 +166,20 @@ impl Layout<'_> {
     /// Makes the most important kind of moves that is due, and returns its reason. There may be no
     /// move yet, if the targets are busy.
     pub(super) fn balance(&mut self, tolerance: Tolerance) -> Option<&'static str> {
-        let (all, share) = (0..self.items.len(), self.share());
+        let all = 0..self.items.len();
         if self.improve(all.clone(), Self::to_tags) {
             return Some("they require a tag");
         }
         let first = self.servers.first()?.location;
         if self.servers.iter().any(|server| server.location != first)
-            && self.improve(all.clone(), Self::to_locations)
+            && self.improve(all, Self::to_locations)
         {
             return Some("their copies share a location");
         }
-        let by_bytes = |layout: &Self, item: &Item<'_>| {
-            let gap = item.bytes.saturating_add(tolerance.of(share).max(1));
-            let is_better =
-                |from: &Server<'_>, to: &Server<'_>| from.bytes.saturating_sub(to.bytes) >= gap;
-            (!item.is_small(share))
-                .then(|| layout.relieve(item, |server| server.bytes, is_better))?
-        };
-        if self.improve(all.clone(), by_bytes) {
+        if self.level_bytes(tolerance) {
             return Some("the servers hold unequal amounts of data");
         }
-        let gaps = [0, 1].map(|class| {
-            let total: u32 = self.servers.iter().map(|server| server.counts[class]).sum();
-            2 + tolerance.of(u64::from(total) / self.sound().count().max(1) as u64)
-        });
-        let by_count = |layout: &Self, item: &Item<'_>| {
-            let class = usize::from(item.is_machine);
-            let count = |server: &Server<'_>| u64::from(server.counts[class]);
-            layout.relieve(item, count, |from, to| {
-                count(from) >= count(to) + gaps[class]
-                    && (item.is_small(share) || to.bytes.saturating_add(item.bytes) <= from.bytes)
-            })
-        };
-        self.improve(all.rev(), by_count)
+        self.level_counts(tolerance)
             .then_some("the servers hold unequal numbers of groups")
     }
 }

@@ -42,6 +42,7 @@ pub(super) struct Server<'a> {
     tags: Option<&'a BTreeSet<Digest>>,
     /// The free bytes of the disk, less those of the units that are on their way.
     room: u64,
+    /// The [weight](Item::weight) of the server's units.
     pub(super) bytes: u64,
     /// The number of other units, and that of machines' shards, which cost processor time rather than space.
     pub(super) counts: [u32; 2],
@@ -280,7 +281,7 @@ impl<'a> Layout<'a> {
         let best = self.targets(item, is_optional).min_by_key(|(at, server)| {
             let has_copy = item.stored.iter().any(|(other, _)| other == at);
             let count = server.counts[usize::from(item.is_machine)];
-            let bytes = if item.is_small(0) { 0 } else { server.bytes };
+            let bytes = if item.is_small() { 0 } else { server.bytes };
             (self.crowding(item, leaving, *at), !has_copy, bytes, count)
         });
         best.map(|(at, _)| at)
@@ -292,7 +293,7 @@ impl<'a> Layout<'a> {
         if let Some(from) = from {
             item.holders.retain(|at| *at != from);
             let server = &mut self.servers[from];
-            server.bytes = server.bytes.saturating_sub(item.bytes);
+            server.bytes = server.bytes.saturating_sub(item.weight());
             server.counts[usize::from(item.is_machine)] -= 1;
             server.is_shedding = true;
         }
@@ -326,7 +327,7 @@ impl<'a> Layout<'a> {
 impl Server<'_> {
     /// Counts a unit. If that has not settled here, the server has `lacking` bytes left to copy.
     fn add(&mut self, item: &Item<'_>, lacking: Option<u64>) {
-        self.bytes = self.bytes.saturating_add(item.bytes);
+        self.bytes = self.bytes.saturating_add(item.weight());
         self.counts[usize::from(item.is_machine)] += 1;
         if let Some(bytes) = lacking {
             self.arriving = (self.arriving.0 + 1, self.arriving.1.saturating_add(bytes));
@@ -352,8 +353,13 @@ impl Item<'_> {
         own.fold(self.bytes, |left, (_, bytes)| left.saturating_sub(*bytes))
     }
 
-    /// Returns whether the unit only counts by number, if each server's share has this many bytes.
-    pub(super) fn is_small(&self, share: u64) -> bool {
-        self.bytes <= (share / 1_000).max(16 << 10)
+    /// Returns whether the unit only counts by number.
+    pub(super) const fn is_small(&self) -> bool {
+        self.bytes <= 16 << 10
+    }
+
+    /// Returns the bytes with which the unit counts in the balance.
+    pub(super) const fn weight(&self) -> u64 {
+        if self.is_small() { 0 } else { self.bytes }
     }
 }

@@ -149,7 +149,7 @@ impl View<'_> {
             // A full server hands over one unit at a time, until it has room again.
             let full = item.holders.iter().copied().find(|at| {
                 let server = &layout.servers[*at];
-                server.condition == Condition::Full && !server.is_shedding && !item.is_small(0)
+                server.condition == Condition::Full && !server.is_shedding && !item.is_small()
             });
             leavers.extend(full);
             for from in leavers {
