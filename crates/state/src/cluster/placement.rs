@@ -177,13 +177,19 @@ impl State {
         Some(self.logs.homes.get(&topic)?.log)
     }
 
+    /// Returns the logs of the other listed topics that have the same root as `name`.
+    fn logs_of_relatives(&self, name: &str) -> impl Iterator<Item = Digest> {
+        let own = (name.len() - root(name).len()) / DEAD.len();
+        // Look past missing generations, which would join two logs when they are created.
+        let depths = (0..=own + 3).filter(move |depth| *depth != own);
+        depths
+            .filter_map(move |depth| self.log_of_name(&[root(name), &DEAD.repeat(depth)].concat()))
+    }
+
     /// Returns the log that a topic must share: that of its dead letters, or of the topic whose dead
     /// letters it has.
     pub fn log_of_relative(&self, name: &str) -> Option<Digest> {
-        let parent = name.strip_suffix(DEAD);
-        let relatives = [Some(root(name)), parent, Some(&format!("{name}{DEAD}"))];
-        let mut relatives = relatives.into_iter().flatten();
-        relatives.find_map(|relative| self.log_of_name(relative).filter(|_| relative != name))
+        self.logs_of_relatives(name).next()
     }
 
     pub fn topic_name(&self, topic: &Digest) -> Option<&str> {
@@ -192,8 +198,8 @@ impl State {
 
     /// Returns whether a topic of the log `from` has a relative in the log `to`.
     pub fn is_parted(&self, topic: &Digest, from: &Digest, to: &Digest) -> bool {
-        let relative = || self.log_of_relative(self.topic_name(topic)?);
-        self.group_of(topic) == *from && relative() == Some(*to)
+        let has_left = |name| self.logs_of_relatives(name).any(|log| log == *to);
+        self.group_of(topic) == *from && self.topic_name(topic).is_some_and(has_left)
     }
 
     /// Adds a newly listed group to its unit. A new unit gets the `wanted` holders, unless the group
@@ -263,7 +269,13 @@ impl State {
         now: u64,
     ) {
         // A recovery may have lost the beginning of the split.
-        self.list_beside(&from, to, now);
+        if !self.logs.all.contains_key(&to) {
+            self.list_beside(&from, to, now);
+            self.place(to, &[]);
+            if self.logs.all.contains_key(&from) && !self.placement.is_offshoot(&from) {
+                self.placement.splits.entry(from).or_insert(to);
+            }
+        }
         for (topic, generation) in topics {
             let listed = self.directory.objects.get(&topic);
             let home = self.logs.homes.get_mut(&topic);
