@@ -72,12 +72,26 @@ impl View<'_> {
                 .filter(|names| !names.is_empty())
         };
         if !item.is_led {
-            let absent = with(&[Condition::Silent, Condition::Missing, Condition::Retired])?;
-            return Some(format!("there is no majority without {absent}"));
+            // An election, or one answer that is late, is no problem.
+            let absent: Vec<_> = holders()
+                .filter(|server| self.reports.get(&server.id).is_none_or(|own| own.is_broken))
+                .collect();
+            let is_lasting = 2 * absent.len() >= item.holders.len()
+                || absent
+                    .iter()
+                    .any(|server| server.condition != Condition::Silent);
+            let absent = some_of(absent.iter().map(|server| self.name(&server.id)));
+            return is_lasting.then(|| format!("there is no majority without {absent}"));
         }
-        let leaving = with(&[Condition::Missing, Condition::Retired, Condition::Full])?;
-        let is_full = holders().any(|server| server.condition == Condition::Full);
-        if layout.targets(item, is_full).next().is_some() {
+        let copies = self.state.keepers.len();
+        let purpose = match with(&[Condition::Missing, Condition::Retired, Condition::Full]) {
+            Some(leaving) => format!("take the place of {leaving}"),
+            None if item.holders.len() < copies => format!("make {copies} copies"),
+            None => return None,
+        };
+        let is_optional = with(&[Condition::Missing, Condition::Retired]).is_none()
+            && item.holders.len() >= copies;
+        if layout.targets(item, is_optional).next().is_some() {
             return None;
         }
         let mut others = layout.sound().filter(|(at, _)| !item.holders.contains(at));
@@ -88,9 +102,7 @@ impl View<'_> {
             }
             Some(_) => "has the required tag",
         };
-        Some(format!(
-            "no further server {lack} to take the place of {leaving}"
-        ))
+        Some(format!("no further server {lack} to {purpose}"))
     }
 
     pub(super) fn problems(&self, layout: &Layout<'_>) -> Vec<String> {

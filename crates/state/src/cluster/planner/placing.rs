@@ -351,7 +351,24 @@ impl View<'_> {
         match reason.and_then(|reason| self.assignment(&layout, reason)) {
             Some(step) => step,
             None if reason.is_some() => Decision::Moving(format!("{unsettled} groups are moving")),
-            None => Decision::Steady,
+            None => self.standstill(&layout),
+        }
+    }
+
+    /// Returns what is left undone when no move is possible.
+    fn standstill(&self, layout: &Layout<'_>) -> Decision {
+        let copies = self.state.keepers.len();
+        let stuck = layout.servers.iter().filter(|server| {
+            server.counts != [0; 2]
+                && matches!(server.condition, Condition::Retired | Condition::Full)
+        });
+        let stuck = self.names(stuck.map(|server| &server.id));
+        if !stuck.is_empty() {
+            Decision::Waiting(format!("some groups cannot leave {stuck} yet"))
+        } else if layout.items.iter().any(|item| item.holders.len() < copies) {
+            Decision::Waiting(format!("some groups have fewer than {copies} holders"))
+        } else {
+            Decision::Steady
         }
     }
 
