@@ -246,7 +246,7 @@ impl View<'_> {
                 .map(|other| Some(nearness(locations.get(other)?, locations.get(id)?)))
                 .sum()
         };
-        self.check_moved().ok()?;
+        self.check_whole().ok()?;
         let pairs = listed
             .iter()
             .flat_map(|old| locations.keys().map(move |new| (*old, *new)));
