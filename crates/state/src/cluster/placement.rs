@@ -5,6 +5,9 @@
 //! is a shared log, a machine's shard, or the collections of one name. The registry, and the groups
 //! that programs join directly, stay on all servers.
 
+#[cfg(all(test, feature = "planted"))]
+mod tests;
+
 use {
     super::{
         Generation, MachineDescription,

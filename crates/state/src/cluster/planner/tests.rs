@@ -1,6 +1,10 @@
 //! One situation for each rule that no plot of the simulator isolates. Each is judged wrongly with
 //! its planted fault.
 
+mod balance;
+mod fleet;
+mod placing;
+
 use {
     super::{Decision, FORGET_AFTER, REPLACE_AFTER, Report, Timers, View},
     crate::{
