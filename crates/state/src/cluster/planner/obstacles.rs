@@ -94,13 +94,14 @@ impl View<'_> {
         if layout.targets(item, is_optional).next().is_some() {
             return None;
         }
-        let mut others = layout.sound().filter(|(at, _)| !item.holders.contains(at));
-        let lack = match others.next() {
+        let others = layout.servers.iter().enumerate().filter(|(at, server)| {
+            let is_full = self.reports.get(&server.id).is_some_and(|own| own.is_full);
+            !item.holders.contains(at) && (server.condition == Condition::Sound || is_full)
+        });
+        let lack = match others.map(|(_, other)| other.has_tags(item)).max() {
             None => "is running",
-            Some(first) if others.chain([first]).any(|(_, other)| other.has_tags(item)) => {
-                "has the room"
-            }
-            Some(_) => "has the required tag",
+            Some(false) => "has the required tag",
+            Some(true) => "has the room",
         };
         Some(format!("no further server {lack} to {purpose}"))
     }

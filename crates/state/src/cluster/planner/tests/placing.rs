@@ -158,6 +158,17 @@ fn a_unit_moves_only_to_a_server_with_room() {
 }
 
 #[test]
+fn full_servers_are_not_said_to_be_absent() {
+    let mut fleet = spread(6);
+    for report in fleet.reports.values_mut() {
+        report.is_full = true;
+    }
+    fleet.wait(MISSED);
+    let problems = fleet.plan().problems;
+    assert!(!problems.is_empty() && problems.iter().all(|text| text.contains("has the room")));
+}
+
+#[test]
 fn the_copies_that_a_server_has_take_none_of_its_room() {
     let mut fleet = spread(4);
     fleet.kill(&id(3));
