@@ -85,13 +85,14 @@ impl Timers {
             .filter_map(|(id, _)| Some((*id, next(id)?)))
             .collect();
         let stepped_at = view.state.roster.steps.back().map_or(0, |(at, _)| *at);
-        let has_spare = core::mem::replace(&mut self.stepped_at, stepped_at) == stepped_at
-            && view.applicants().any(|id| !view.reports[id].is_newcomer);
-        self.spare_for = if has_spare {
-            self.spare_for + counted
-        } else {
-            0
-        };
+        let is_calm = core::mem::replace(&mut self.stepped_at, stepped_at) == stepped_at;
+        // A busy spare is often late with an answer, and the count would never reach its end.
+        let is_late = |id: &Digest| !view.reports.contains_key(id) && !view.state.is_in_service(id);
+        if is_calm && view.applicants().any(|id| !view.reports[id].is_newcomer) {
+            self.spare_for += counted;
+        } else if !is_calm || !view.spares().any(is_late) {
+            self.spare_for = 0;
+        }
     }
 
     pub(super) const fn spare_for(&self) -> u64 {
