@@ -63,11 +63,17 @@ impl Layout<'_> {
         load: impl Fn(&Server<'_>) -> u64,
     ) -> Option<usize> {
         let crowding = self.crowding(item, Some(from), from);
-        let targets = self.targets(item, true);
-        let targets = targets.filter(|(at, _)| self.crowding(item, Some(from), *at) <= crowding);
-        targets
-            .min_by_key(|(_, server)| load(server))
-            .map(|(at, _)| at)
+        let (mut best, mut least) = (None, load(&self.servers[from]));
+        // The load is the cheapest test, and rules out most servers.
+        for (at, server) in self.servers.iter().enumerate() {
+            if load(server) < least
+                && self.crowding(item, Some(from), at) <= crowding
+                && self.accepts(at, item, true)
+            {
+                (best, least) = (Some(at), load(server));
+            }
+        }
+        best
     }
 
     /// Returns the first swap that `is_better`, from the most loaded holder on. Holders with less than
@@ -157,8 +163,9 @@ impl Layout<'_> {
         holders.sort_by_key(|at| core::cmp::Reverse(self.servers[*at].bytes));
         holders.into_iter().find_map(|from| {
             let crowding = |at| self.crowding(item, Some(from), at);
-            let mut targets = self.targets(item, true);
-            targets.find(|(at, _)| crowding(*at) < crowding(from))?;
+            let own = crowding(from);
+            (0..self.servers.len())
+                .find(|at| crowding(*at) < own && self.accepts(*at, item, true))?;
             Some((from, self.successor(item, Some(from), true)?))
         })
     }

@@ -256,19 +256,25 @@ impl<'a> Layout<'a> {
         others.map(|other| self.shared[server][*other]).sum()
     }
 
-    /// Returns the servers that could become a further holder of `item`.
+    /// Returns whether a server could become a further holder of `item`.
+    pub(super) fn accepts(&self, at: usize, item: &Item<'_>, is_optional: bool) -> bool {
+        let (server, margin) = (
+            &self.servers[at],
+            item.bytes / 4 + HEADROOM * u64::from(is_optional),
+        );
+        server.condition == Condition::Sound
+            && !item.holders.contains(&at)
+            && server.has_tags(item)
+            && (server.room >= item.lacking(at).saturating_add(margin) || planted("ignores-room"))
+    }
+
     pub(super) fn targets<'s>(
         &'s self,
         item: &'s Item<'_>,
         is_optional: bool,
     ) -> impl Iterator<Item = (usize, &'s Server<'a>)> {
-        let margin = item.bytes / 4 + HEADROOM * u64::from(is_optional);
-        self.sound().filter(move |(at, server)| {
-            !item.holders.contains(at)
-                && server.has_tags(item)
-                && (server.room >= item.lacking(*at).saturating_add(margin)
-                    || planted("ignores-room"))
-        })
+        let servers = self.servers.iter().enumerate();
+        servers.filter(move |(at, _)| self.accepts(*at, item, is_optional))
     }
 
     /// Returns the best server to take the place of `leaving`. One that still has a copy needs no other.
