@@ -37,6 +37,9 @@ pub use {
 pub const REPLACE_AFTER: u64 = 60_000;
 pub const BESIDE_NEWCOMER: u64 = 10_000;
 const FORGET_AFTER: u64 = 60_000;
+/// How long after a step an answer may still precede it. A new holder that answers just before it hears
+/// of a move, and a leader that answers just after, would both report nothing missing.
+const STEP_SEEN: u64 = 3_000;
 
 /// What one server knows at one time.
 #[derive(Clone, Copy, Debug)]
@@ -191,7 +194,7 @@ impl View<'_> {
     }
 
     /// Fails unless every holder answers and stores, and no placed group lacks a vote or has a `fault`.
-    fn check_placed(&self, fault: impl Fn(&Digest, &Placed) -> u32) -> Result<(), String> {
+    fn check_placed(&self, fault: impl Fn(&Placed) -> u32) -> Result<(), String> {
         let placement = &self.state.placement;
         for id in placement.servers.keys() {
             let holds = || {
@@ -202,7 +205,7 @@ impl View<'_> {
             };
             let why = match self.reports.get(id) {
                 Some(own) if !own.is_broken && !own.is_stopping && !own.keepers.is_empty() => {
-                    match (own.placed.weak, fault(id, &own.placed)) {
+                    match (own.placed.weak, fault(&own.placed)) {
                         (0, 0) => continue,
                         (0, groups) => format!("takes part in moving {groups} groups"),
                         (groups, _) => format!("waits for a copy or a vote in {groups} groups"),
@@ -228,10 +231,13 @@ impl View<'_> {
         {
             return Err("this server is copying the data".to_owned());
         }
-        // Moves among the other servers do not count, because each keeps its group's copies.
-        let own_copies = |id: &Digest, placed: &Placed| placed.behind * u32::from(id == server);
+        let stepped_at = self.state.roster.steps.back().map_or(0, |(at, _)| *at);
+        if self.state.is_spread() && self.now.abs_diff(stepped_at) < STEP_SEEN {
+            return Err("the servers are taking a step".to_owned());
+        }
+        // A leader cannot tell that a voter has lost its disk, or lacks items, so each holder's word counts.
         self.check_whole()
-            .and_then(|()| self.check_placed(own_copies))
+            .and_then(|()| self.check_placed(|placed| placed.behind))
             .map_err(|why| format!("the cluster lacks a copy or a vote: {why}"))
     }
 
@@ -365,8 +371,7 @@ impl View<'_> {
                 Decision::Moving(why)
             };
         }
-        let moves =
-            |_: &Digest, placed: &Placed| placed.behind.max(placed.moving).max(placed.surplus);
+        let moves = |placed: &Placed| placed.behind.max(placed.moving).max(placed.surplus);
         self.check_whole()
             .and_then(|()| self.check_placed(moves))
             .map_or_else(Decision::Moving, |()| self.forget(timers))

@@ -253,9 +253,38 @@ fn a_stopping_server_waits_only_if_a_group_would_lose_its_majority() {
 fn no_new_server_is_ready_while_an_unlisted_holder_is_silent() {
     check("ready-before-missed", |mut fleet| {
         fleet.start(6);
+        fleet.wait(4_000);
+        assert_eq!(fleet.view().check_first_readiness(&id(6)), Ok(()));
         fleet.kill(&id(5));
         fleet.view().check_first_readiness(&id(6)).is_err()
     });
+}
+
+#[test]
+fn no_new_server_is_ready_just_after_a_step_or_while_any_holder_is_behind() {
+    let mut fleet = spread(6);
+    fleet.start(6);
+    fleet.take(Step::Place(fleet.change().unwrap()));
+    let is_ready = |fleet: &Fleet| fleet.view().check_first_readiness(&id(6)).is_ok();
+    assert!(!is_ready(&fleet));
+    fleet.wait(4_000);
+    assert!(is_ready(&fleet));
+    fleet.report(&id(5)).placed.behind = 1;
+    assert!(!is_ready(&fleet));
+}
+
+#[test]
+fn a_single_spare_is_admitted_although_some_of_its_answers_are_lost() {
+    let mut fleet = Fleet::of(4);
+    fleet.add_collection("c", MIB);
+    for _ in 0..4 {
+        let report = fleet.reports.remove(&id(3)).unwrap();
+        fleet.wait(1);
+        fleet.reports.insert(id(3), report);
+        assert_eq!(fleet.change(), None);
+        fleet.wait(16_000);
+    }
+    assert!(matches!(fleet.change(), Some(Change::Admit(_))));
 }
 
 #[test]
