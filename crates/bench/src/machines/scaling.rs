@@ -66,7 +66,9 @@ fn times(servers: &Servers) -> Result<Vec<Duration>> {
         let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
         let fields = stat.rsplit_once(") ").ok_or("no status")?.1.split(' ');
         let ticks = fields.skip(11).take(2).map(str::parse::<u64>);
-        Ok(Duration::from_millis(10 * ticks.sum::<Result<u64, _>>()?))
+        Ok(Duration::from_millis(
+            10 * ticks.sum::<core::result::Result<u64, _>>()?,
+        ))
     };
     servers
         .running
