@@ -32,9 +32,9 @@ use {
 
 /// Servers of the role `server:N`, whose program also runs a machine with shards.
 pub(super) struct Fleet {
-    pub(super) site: Site,
     pub(super) client: Network,
     pub(super) servers: BTreeMap<String, (Running, Member<Greeter>)>,
+    pub(super) site: Site,
     copies: u32,
 }
 
@@ -512,7 +512,8 @@ async fn tags_move_objects_and_what_cannot_be_placed_is_named_while_the_rest_wor
         lost.publish((1, String::new())).into_future(),
     )
     .await;
-    fails("the list would lack", topics::list(&client)).await;
+    let nameless = Topic::<()>::new(&client, "").with_timeout(Duration::from_secs(1));
+    fails("the list would lack", nameless.list_all()).await;
     assert_eq!(
         log(&client, 2)
             .publisher()

@@ -61,6 +61,11 @@ impl Overview {
         self.act(Action::Transfer(Some(peer)));
     }
 
+    /// Asks for the removal of a member that has stopped.
+    pub(crate) fn remove(&self, peer: PeerId) {
+        self.act(Action::Remove(peer));
+    }
+
     /// Empties this member, which stays open.
     pub(crate) fn forget(&self) {
         self.act(Action::Forget);

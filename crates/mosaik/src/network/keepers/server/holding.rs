@@ -13,6 +13,7 @@ use {
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::{
         cluster::{
+            Generation,
             placement::unit_of_description,
             planner::{Holding, Inventory},
         },
@@ -36,6 +37,9 @@ const PAUSE_PER_OBJECT: Duration = Duration::from_micros(500);
 pub(super) enum Question {
     /// Asks for the server's copies of these placed groups, or of all.
     Groups(Option<BTreeSet<GroupId>>),
+    /// Like `Groups`, from a server that has closed its members. A group is left out until their removal
+    /// has committed.
+    Departed(BTreeSet<GroupId>),
     /// Asks for the sizes of the server's objects that a limit covers.
     Usage,
 }
@@ -45,8 +49,31 @@ type Answer = BTreeMap<GroupId, Holding>;
 #[derive(Default)]
 pub(super) struct Sizes {
     objects: BTreeMap<GroupId, u64>,
-    /// The size of each group, and of the largest part that a split could not divide.
-    pub(super) groups: BTreeMap<GroupId, (u64, u64)>,
+    /// The size of each group, and of the largest part that a split could not divide, as of one position
+    /// of the registry.
+    groups: BTreeMap<GroupId, (u64, u64)>,
+    position: Option<Generation>,
+}
+
+impl Sizes {
+    /// Adds the objects up by their present groups, so that a split shows at once.
+    pub(super) fn of_groups(&mut self, state: &State) -> &BTreeMap<GroupId, (u64, u64)> {
+        let position = Some(state.directory.position());
+        if core::mem::replace(&mut self.position, position) == position {
+            return &self.groups;
+        }
+        let mut parts = BTreeMap::<_, u64>::new();
+        for (id, bytes) in &self.objects {
+            let family = state.topic_name(id).map(root);
+            *parts.entry((state.group_of(id), family)).or_default() += bytes;
+        }
+        self.groups.clear();
+        for ((group, _), bytes) in parts {
+            let (total, largest) = self.groups.entry(group).or_default();
+            (*total, *largest) = (*total + bytes, bytes.max(*largest));
+        }
+        &self.groups
+    }
 }
 
 #[derive(Default)]
@@ -172,28 +199,46 @@ impl Keeper {
 
     /// Records the sizes of this server's objects, for the planner and the other servers' limits.
     pub(crate) fn set_sizes(&self, objects: BTreeMap<GroupId, u64>) {
-        let (state, mut parts) = (self.state.borrow(), BTreeMap::<_, u64>::new());
-        for (id, bytes) in &objects {
-            let family = state.topic_name(id).map(root);
-            *parts.entry((state.group_of(id), family)).or_default() += bytes;
-        }
-        let mut groups = BTreeMap::<_, (u64, u64)>::new();
-        for ((group, _), bytes) in parts {
-            let (total, largest) = groups.entry(group).or_default();
-            (*total, *largest) = (*total + bytes, bytes.max(*largest));
-        }
-        *self.holdings.sizes.lock() = Sizes { objects, groups };
+        *self.holdings.sizes.lock() = Sizes {
+            objects,
+            ..Sizes::default()
+        };
     }
 
     pub(crate) fn foreign_sizes(&self) -> BTreeMap<GroupId, u64> {
         self.holdings.foreign_sizes.lock().clone()
     }
 
-    fn answer_holdings(&self, question: Question) -> Answer {
-        if let Question::Groups(wanted) = question {
-            let scope = wanted.map_or(Scope::All, Scope::Only);
-            return self.planning.survey.lock().holdings(self, &scope);
-        }
+    /// Removes a server's closed member from the groups that this one leads, and returns those that no
+    /// longer have it. A leader could otherwise give that member a vote after it has been erased.
+    fn without(&self, server: &PeerId, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+        let members = self.node.groups.overview_of(&Scope::Only(groups));
+        let without = members.into_iter().filter(|group| {
+            let status = group.shared.status.lock().clone();
+            let has_member = status.members.iter().any(|member| member.peer == *server);
+            let votes = status.voters().any(|voter| voter.peer == *server);
+            if has_member
+                && !votes
+                && self.leads(group)
+                && group.shared.bonds.silence(server).is_some()
+            {
+                group.remove(*server);
+            }
+            !has_member && status.is_membership_committed
+        });
+        without.map(|group| *group.config.group_id()).collect()
+    }
+
+    fn answer_holdings(&self, question: Question, asker: &PeerId) -> Answer {
+        let scope = match question {
+            Question::Groups(wanted) => wanted.map_or(Scope::All, Scope::Only),
+            Question::Departed(groups) => Scope::Only(self.without(asker, groups)),
+            Question::Usage => return self.limited_sizes(),
+        };
+        self.planning.survey.lock().holdings(self, &scope)
+    }
+
+    fn limited_sizes(&self) -> Answer {
         let (state, mut answer) = (self.state.borrow(), Answer::new());
         for (id, bytes) in &self.holdings.sizes.lock().objects {
             let target = state.target(id);
@@ -220,7 +265,12 @@ impl Keeper {
             Some((node(&peer), answer.ok()?.ok()?))
         });
         let answers = join_all(answers.collect::<Vec<_>>()).await;
-        let own = question(&self.id).map(|question| (self.id, self.answer_holdings(question)));
+        let own = question(&self.id).map(|question| {
+            (
+                self.id,
+                self.answer_holdings(question, &self.registry.local_id()),
+            )
+        });
         answers.into_iter().flatten().chain(own).collect()
     }
 
@@ -257,7 +307,7 @@ impl Keeper {
             let keeper = keeper.filter(|keeper| keeper.is_server(context.caller_info()));
             core::future::ready(
                 keeper
-                    .map(|keeper| keeper.answer_holdings(question))
+                    .map(|keeper| keeper.answer_holdings(question, context.caller().id()))
                     .ok_or(()),
             )
         });

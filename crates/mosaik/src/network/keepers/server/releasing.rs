@@ -1,8 +1,8 @@
 //! Erases this server's copies of the groups that have moved to other servers (ADR 70).
 //!
 //! Once a group's holders confirm their copies, the server *releases* its own: whatever has opened the
-//! group closes it, or a machine's member becomes dormant. The holders then confirm again, because an
-//! open member could have regained its vote, and only then is the copy erased.
+//! group closes it, or a machine's member becomes dormant. The holders then remove that member, which
+//! could otherwise regain its vote, and confirm again. Only then is the copy erased.
 
 use {
     super::{INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of},
@@ -10,6 +10,7 @@ use {
         groups::{Overview, keeping::HeldTopics, sweep::Scope},
         util::{GroupId, remove_directory},
     },
+    core::time::Duration,
     mosaik_primitives::Digest,
     mosaik_state::cluster::planner::Holding,
     mosaik_storage::segments,
@@ -19,16 +20,20 @@ use {
         path::Path,
         sync::Arc,
     },
-    tokio::time::sleep,
+    tokio::time::{Instant, sleep},
 };
 
 /// The most groups in one round.
 const BATCH: usize = 256;
+/// How long a released copy waits for the second confirmation. After that, it is opened again, because its
+/// group may need it.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 struct Release {
     member: Arc<Overview>,
     /// The copy as it was when it was released.
     own: Holding,
+    since: Instant,
     is_erasing: bool,
 }
 
@@ -63,14 +68,18 @@ fn remove_topics(directory: &Path, unwanted: impl Fn(&GroupId) -> bool) -> io::R
 
 impl Keeper {
     /// Returns those of the copies that their holders no longer need.
-    async fn surplus(&self, copies: &BTreeMap<GroupId, Holding>) -> BTreeSet<GroupId> {
+    async fn surplus(
+        &self,
+        copies: &BTreeMap<GroupId, Holding>,
+        ask: fn(BTreeSet<GroupId>) -> Question,
+    ) -> BTreeSet<GroupId> {
         let holders: BTreeMap<_, _> = copies.keys().map(|id| (*id, self.holders(id))).collect();
         let question = |server: &Digest| {
             let held = holders
                 .iter()
                 .filter(|(_, holders)| holders.contains(server));
             let groups: BTreeSet<_> = held.map(|(id, _)| *id).collect();
-            (!groups.is_empty()).then_some(Question::Groups(Some(groups)))
+            (!groups.is_empty()).then(|| ask(groups))
         };
         let inventory = self.ask_holdings(question).await;
         let surplus = copies.iter().filter(|(id, own)| {
@@ -94,7 +103,7 @@ impl Keeper {
             return;
         }
         let surplus = self
-            .surplus(&copies)
+            .surplus(&copies, |groups| Question::Groups(Some(groups)))
             .await
             .into_iter()
             .take(BATCH)
@@ -104,6 +113,7 @@ impl Keeper {
             let release = Release {
                 member: Arc::new(member),
                 own: copies[&id].clone(),
+                since: Instant::now(),
                 is_erasing: false,
             };
             self.holdings.releases.lock().0.insert(id, release);
@@ -206,7 +216,7 @@ impl Keeper {
         // A log that is not open yet could have topics in the same directories.
         let is_certain = self.barrier().await.is_ok() && self.unopened(b"").is_none();
         let mut surplus = if is_certain {
-            self.surplus(&closed).await
+            self.surplus(&closed, Question::Departed).await
         } else {
             BTreeSet::new()
         };
@@ -224,12 +234,16 @@ impl Keeper {
             none if none.is_empty() => Ok(()),
             members => self.erase_copies(members).await,
         };
-        // Any copy that remains is opened again.
         let mut releases = self.holdings.releases.lock();
-        releases.0.retain(|id, _| !closed.contains_key(id));
+        let ended = releases.0.extract_if(.., |id, release| {
+            release.is_erasing || closed.contains_key(id) && release.since.elapsed() >= PATIENCE
+        });
+        let has_ended = ended.count() > 0;
         drop(releases);
-        self.node.groups.changes().note_all();
-        self.changed.send_replace(());
+        if has_ended {
+            self.node.groups.changes().note_all();
+            self.changed.send_replace(());
+        }
         erased
     }
 

@@ -131,7 +131,8 @@ impl Survey {
     }
 
     fn placed(&self, keeper: &Keeper) -> Placed {
-        let (state, sizes) = (keeper.state.borrow(), keeper.holdings.sizes.lock());
+        let (state, mut sizes) = (keeper.state.borrow(), keeper.holdings.sizes.lock());
+        let sizes = sizes.of_groups(&state);
         let held = |holds: fn(&Facts) -> bool| {
             self.count(|facts| facts.holding.is_some() && !facts.is_surplus && holds(facts))
         };
@@ -145,7 +146,7 @@ impl Survey {
         let closed = stored
             .iter()
             .filter(|id| !self.groups.contains_key(*id) && !state.assigns(&keeper.id, id));
-        let bytes = self.assigned.iter().filter_map(|id| sizes.groups.get(id));
+        let bytes = self.assigned.iter().filter_map(|id| sizes.get(id));
         Placed {
             groups: self.assigned.len() as u32,
             bytes: bytes.map(|(bytes, _)| bytes).sum(),
@@ -163,9 +164,10 @@ impl Survey {
         scope: &Scope,
     ) -> BTreeMap<GroupId, Holding> {
         self.update(keeper);
-        let sizes = keeper.holdings.sizes.lock();
+        let (state, mut sizes) = (keeper.state.borrow(), keeper.holdings.sizes.lock());
+        let sizes = sizes.of_groups(&state);
         let copies = scope.of(&self.groups).filter_map(|(id, facts)| {
-            let (bytes, largest) = sizes.groups.get(id).copied().unwrap_or_default();
+            let (bytes, largest) = sizes.get(id).copied().unwrap_or_default();
             let holding = Holding {
                 bytes,
                 is_divisible: bytes - largest > bytes / 8,
