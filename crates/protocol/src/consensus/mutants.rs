@@ -286,6 +286,10 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "kept-adds-beside-the-dead",
         "a new keeper is added beside the dead voter that it replaces",
     ),
+    (
+        "kept-promotes-erased",
+        "a learner that becomes a keeper is promoted without a new answer",
+    ),
     ("kept-shrinks", "dead keepers are removed from the voters"),
     (
         "kept-leaves",

@@ -164,6 +164,7 @@ impl Leader {
                 progress.mode == Mode::Replicate
                     && last.distance(progress.matched) <= CAUGHT_UP_ENTRIES
                     && !progress.matched.is_zero()
+                    && progress.acked_round >= progress.listed_round
                     // A few entries can be large, and keepers throttle what they send to learners.
                     && (cx.keeping.is_none() || progress.stuck_for(cx.now) < cx.config.election_timeout)
                     && cx.now.since(progress.heard) < cx.config.election_timeout

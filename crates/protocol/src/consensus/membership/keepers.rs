@@ -86,11 +86,29 @@ impl Core {
         {
             fresh.since = self.now;
         }
+        self.await_new_keepers(&keeping);
         self.keeping = Some(Box::new(keeping));
         if self.must_observe() {
             self.config.preference = Preference::Observer;
         }
         self.wake();
+    }
+
+    /// Makes the learners that `next` adds to the list answer again before they vote. While a learner
+    /// was not listed, its server may have erased the copy, and may be linked again with a blank one.
+    fn await_new_keepers(&mut self, next: &Keeping) {
+        let Some((leader, cx)) = self.leading() else {
+            return;
+        };
+        let is_new = |member: &Member| {
+            next.lists(member)
+                && !cx.keeping.is_some_and(|before| before.lists(member))
+                && !mutant!("kept-promotes-erased")
+        };
+        for (_, progress) in leader.peers.iter_mut().filter(|(member, _)| is_new(member)) {
+            progress.listed_round = leader.round + 1;
+            leader.heartbeat_at = leader.heartbeat_at.min(cx.now);
+        }
     }
 
     /// Returns whether this is a client that cannot hold a vote from before it took its role.

@@ -53,6 +53,8 @@ pub(crate) struct Progress {
     timed: Option<(u64, Instant)>,
     /// The first heartbeat round that includes the follower.
     pub(crate) first_round: u64,
+    /// The first heartbeat round since the follower became a keeper, or zero if it was one before.
+    pub(crate) listed_round: u64,
     /// The latest heartbeat round that the follower answered.
     pub(crate) acked_round: u64,
     /// The latest heartbeat sent to the follower.
@@ -93,6 +95,7 @@ impl Progress {
             round_trip: Duration::ZERO,
             timed: None,
             first_round: 0,
+            listed_round: 0,
             acked_round: 0,
             round_sent: Sent::default(),
             knows_commit: LogIndex::ZERO,
