@@ -55,18 +55,21 @@ impl Layout<'_> {
         is_due
     }
 
-    /// Returns the target with the least `load` that is no nearer to the other holders than `from`.
+    /// Returns the target with the least `load` that `is_better`, and no nearer to the other holders than
+    /// `from`.
     fn lightest(
         &self,
         item: &Item<'_>,
         from: usize,
         load: impl Fn(&Server<'_>) -> u64,
+        is_better: impl Fn(&Server<'_>, &Server<'_>) -> bool,
     ) -> Option<usize> {
         let crowding = self.crowding(item, Some(from), from);
         let (mut best, mut least) = (None, load(&self.servers[from]));
         // The load is the cheapest test, and rules out most servers.
         for (at, server) in self.servers.iter().enumerate() {
             if load(server) < least
+                && is_better(&self.servers[from], server)
                 && self.crowding(item, Some(from), at) <= crowding
                 && self.accepts(at, item, true)
             {
@@ -90,10 +93,8 @@ impl Layout<'_> {
             .filter(|at| load(&self.servers[*at]) >= least)
             .collect();
         holders.sort_by_key(|at| core::cmp::Reverse(load(&self.servers[*at])));
-        holders.into_iter().find_map(|from| {
-            let to = self.lightest(item, from, &load)?;
-            is_better(&self.servers[from], &self.servers[to]).then_some((from, to))
-        })
+        let mut holders = holders.into_iter();
+        holders.find_map(|from| Some((from, self.lightest(item, from, &load, &is_better)?)))
     }
 
     fn least(&self, load: impl Fn(&Server<'_>) -> u64) -> u64 {
@@ -126,7 +127,7 @@ impl Layout<'_> {
     }
 
     fn level_counts(&mut self, tolerance: Tolerance) -> bool {
-        let (share, servers) = (self.share(), self.sound().count().max(1) as u64);
+        let (share, servers) = (self.share(), self.sharers());
         // No two servers in this band differ enough to move bytes back.
         let slack = Tolerance::Moving.of(share) / 2;
         let band = share - slack..=share.saturating_add(slack);

@@ -241,10 +241,21 @@ impl<'a> Layout<'a> {
         servers.filter(|(_, server)| server.condition == Condition::Sound)
     }
 
-    /// Returns the bytes that each sound server would hold in a perfect balance.
+    /// Returns the number of servers that are to hold units. One lost answer must not change the balance.
+    pub(super) fn sharers(&self) -> u64 {
+        let stays = |server: &&Server<'_>| {
+            !matches!(
+                server.condition,
+                Condition::Full | Condition::Retired | Condition::Missing
+            )
+        };
+        self.servers.iter().filter(stays).count().max(1) as u64
+    }
+
+    /// Returns the bytes that each of those would hold in a perfect balance.
     pub(super) fn share(&self) -> u64 {
         let total = self.servers.iter().map(|server| server.bytes);
-        total.fold(0, u64::saturating_add) / self.sound().count().max(1) as u64
+        total.fold(0, u64::saturating_add) / self.sharers()
     }
 
     /// Returns how near a server is to the holders of `item` other than `leaving`.

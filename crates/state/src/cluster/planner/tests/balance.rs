@@ -67,6 +67,11 @@ fn any_number_of_servers_comes_to_rest_in_balance() {
             check_balance(&fleet, &case);
         }
         assert_eq!(fleet.rest(), 0, "{case}");
+        for server in fleet.reports.keys().copied().take(6).collect::<Vec<_>>() {
+            fleet.inventory.remove(&server);
+            assert_eq!(fleet.change(), None, "{case}: a lost answer causes a step");
+            fleet.settle();
+        }
     }
 }
 
