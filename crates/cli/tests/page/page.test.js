@@ -156,17 +156,21 @@ test("selected text survives when its row moves", async () => {
 test("the servers' plan shows its reason, its steps and each server's progress", async () => {
   const overview = crowd(2, []);
   const server = { node: "worker-1", id: "1", standing: "keeper", note: null };
+  const data = { location: "west", bytes: 5000, leaving: 2 };
   overview.plans.push({
     network: "crowd",
     state: "moving",
     summary: "votes are moving",
-    servers: [{ ...server, is_running: true, may_stop: false, groups: 9, copied: 7 }],
+    servers: [{ ...server, ...data, is_running: true, may_stop: false, groups: 9, copied: 7 }],
+    tags: {},
     steps: [{ at_ms: overview.time_ms - 5000, text: "worker-1 replaces it" }],
   });
   await show(overview);
   await page.locator("#plan").getByText("votes are moving").waitFor();
   await page.locator("#plan").getByText("ago: worker-1 replaces it").waitFor();
   await page.locator("#servers").getByText("7 of 9").waitFor();
+  await page.locator("#servers").getByText("west").waitFor();
+  await page.locator("#servers").getByText("2 groups leaving").waitFor();
 });
 
 test("a page without nodes says so", async () => {

@@ -22,10 +22,12 @@ pub(crate) const DISKS: &str = "mosaik.servers.disks";
 pub(crate) const CLUSTER: &str = "mosaik.servers.cluster";
 /// The function through which servers ask each other for the reports from which they plan repairs.
 pub(crate) const SURVEY: &str = "mosaik.servers.survey";
-/// The function through which servers offer each other the leadership of groups.
+/// The function through which servers ask each other about their copies of placed groups.
 pub(crate) const HOLDINGS: &str = "mosaik.servers.holdings";
+/// The functions through which a server has an object's holders serve an administrator.
 pub(crate) const ERRANDS: &str = "mosaik.servers.errands";
 pub(crate) const RELAYED_EXPORT: &str = "mosaik.servers.errands.export";
+/// The function through which servers offer each other the leadership of groups.
 pub(crate) const LEADERS: &str = "mosaik.servers.leaders";
 /// The functions through which objects are listed, dropped, imported and exported.
 pub(crate) const ADMIN: &str = "mosaik.servers.admin";

@@ -171,13 +171,14 @@ impl Fleet {
         }
     }
 
-    /// Returns the size of the files of a server's topics.
+    /// Returns the size of the files of a server's topics, which the server may be erasing.
     fn item_bytes(&self, name: &str) -> u64 {
         let topics = std::fs::read_dir(self.site.directory.file(name).join("topics")).unwrap();
-        let files = topics.flat_map(|topic| std::fs::read_dir(topic.unwrap().path()).unwrap());
-        files
-            .map(|file| file.unwrap().metadata().unwrap().len())
-            .sum()
+        let topics = topics.filter_map(|topic| std::fs::read_dir(topic.unwrap().path()).ok());
+        let files = topics
+            .flatten()
+            .filter_map(|file| file.ok()?.metadata().ok());
+        files.map(|file| file.len()).sum()
     }
 }
 
@@ -252,8 +253,11 @@ async fn three_servers_grow_to_six_and_shrink_again_under_load() {
         greet_all(&fleet.machine(), 1).await;
         let plan = fleet.settles_on(6).await;
         for server in &plan.servers {
-            let share = fleet.item_bytes(&server.name) as f64 / total as f64;
-            assert!((0.3..0.7).contains(&share), "{} has {share}", server.name);
+            let share = || fleet.item_bytes(&server.name) as f64 / total as f64;
+            until("a server has about half of the items", || {
+                (0.3..0.7).contains(&share())
+            })
+            .await;
         }
         greet_all(&fleet.machine(), 2).await;
         have_heard(&fleet.machine(), [8; 4]).await;

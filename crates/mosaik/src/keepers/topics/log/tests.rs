@@ -105,6 +105,7 @@ fn assert_matches(table: &Table, model: &Model) {
 fn ids_and_released_commands_keep_their_bytes() {
     crate::util::pinned::bytes("a topic's id", [topic_id("orders").as_bytes()]);
     crate::util::pinned::bytes("the shared log's id", [SHARED.as_bytes()]);
+    crate::util::pinned::bytes("a further shared log's id", [super::log_id(1).as_bytes()]);
     let import = Entry::Import(crate::topics::state::Import::Open);
     for entry in [create(), publish(1), import] {
         let bytes = entry.encode().unwrap();
@@ -241,6 +242,52 @@ fn a_move_keeps_items_and_sessions_whichever_parts_are_repeated() {
     }
 }
 
+// Guarantees: L1, R10
+#[test]
+fn a_sealed_topic_continues_only_in_its_new_log_whenever_the_old_one_restarts() {
+    for restarts in 0..8 {
+        let directory = tempfile::tempdir().unwrap();
+        let (local, label) = (site(directory.path()), label("a", 1));
+        let mut old = Table::shared(&local, *SHARED);
+        let mut steps = (0..3).map(|step| restarts >> step & 1 == 1);
+        let mut may_restart = |old: &mut Arc<Table>| {
+            if steps.next().unwrap() {
+                let snapshot = written(&old.freeze());
+                *old = Table::shared(&local, *SHARED);
+                old.restore(&mut &snapshot[..]).unwrap();
+            }
+            assert_eq!(old.apply(Command::For(label.key, publish(9)), 9), None);
+            assert!(old.has_sealed("a", label.generation));
+        };
+        old.apply(add(&label, 1, &[], 0..0), 1);
+        for entry in [create(), publish(1), publish(2)] {
+            old.apply(Command::For(label.key, entry), 1);
+        }
+        old.get("a").unwrap().files.flush();
+        old.apply(Change::Seal(vec![label.key], 1).into(), 2);
+        may_restart(&mut old);
+
+        let saved = Saved::canonical(&old.get("a").unwrap().state.read());
+        let new = Table::numbered(&local, super::log_id(1), 1);
+        new.apply(add(&label, 1, &saved, 0..saved.len()), 3);
+        may_restart(&mut old);
+        for (number, offset) in [(2, 1), (3, 2)] {
+            let outcome = new.apply(Command::For(label.key, publish(number)), 4);
+            assert_eq!(outcome, Some(Outcome::Published(vec![(offset, 1)], None)));
+        }
+
+        // A server with an old registry must not add the topic again, empty.
+        old.apply(Change::Depart(vec![label.key]).into(), 5);
+        may_restart(&mut old);
+        old.apply(add(&label, 1, &[], 0..0), 6);
+        assert_eq!(old.len(), 0);
+        crate::util::pinned::bytes("a split log's snapshot", [written(&old.freeze())]);
+        let moved = new.get("a").unwrap();
+        moved.files.flush();
+        assert_eq!(items(&moved), [1, 2, 3]);
+    }
+}
+
 #[test]
 fn only_directories_that_a_shared_log_has_named_are_recognised() {
     let (id, site) = (topic_id("a"), site(Path::new("")));
@@ -273,7 +320,7 @@ fn a_truncated_or_later_snapshot_is_refused_and_changes_nothing() {
     for len in 0..bytes.len() {
         assert!(table.restore(&mut &bytes[..len]).is_err(), "{len}");
     }
-    let later = table.restore(&mut &[0x82][..]).unwrap_err();
+    let later = table.restore(&mut &[0xFF][..]).unwrap_err();
     assert!(later.to_string().contains("later version"));
     assert_eq!(items(&table.get("a").unwrap()), [1]);
 }
