@@ -221,6 +221,30 @@ mod tests {
         }
     }
 
+    /// Stored groups and running nodes are found by these ids.
+    #[test]
+    fn markets_without_shards_keep_their_released_ids() {
+        let ids = |market: Market| {
+            let ids = [
+                market.signature(),
+                market.tag(),
+                crate::calls::function(&market),
+                crate::calls::batch_function(&market),
+            ];
+            ids.map(|id| data_encoding::HEXLOWER.encode(&id.as_bytes()[..8]))
+                .join(" ")
+        };
+        let byzantine = parse(&format!("{LEAST}charter = 'a'")).unwrap();
+        assert_eq!(
+            [Market::built_in(), parse(LEAST).unwrap(), byzantine].map(ids),
+            [
+                "691c2de5a628c8a1 3b464b771816e364 c0d45af9851b14f9 f7b29dd99bf6d235",
+                "34af24847803bd6c 57283a026401d5a9 693773e455cc16c2 b54c3e10732816ca",
+                "8a49c3bc269ba880 fef039c64d6f576a 6399493e2643fbf2 ded224b1fec3962e"
+            ]
+        );
+    }
+
     #[test]
     fn errors_name_the_cause_and_hide_api_keys() {
         for (more, cause) in [
