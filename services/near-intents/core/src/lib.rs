@@ -31,6 +31,7 @@ pub mod gas;
 pub mod ledger;
 mod refusal;
 pub mod relay;
+pub mod shards;
 mod signed;
 mod text;
 mod ton;

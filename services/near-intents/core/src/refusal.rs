@@ -100,6 +100,9 @@ pub enum Refusal {
     /// Too many of the solver's settlements have failed by its fault.
     #[error("the solver is suspended until {0}")]
     Suspended(Deadline),
+    /// The message, batch or route needs more than one of the market's [shards](crate::shards).
+    #[error("the trade needs more than one shard of this market")]
+    AcrossShards,
 }
 
 impl Refusal {

@@ -13,6 +13,7 @@ mod integration {
     mod parsers;
     mod properties;
     mod relay;
+    mod shards;
     mod signatures;
     mod upgrade;
 }

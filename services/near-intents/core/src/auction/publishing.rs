@@ -13,6 +13,7 @@ use {
         verified::Verified,
     },
     core::slice,
+    std::collections::BTreeSet,
 };
 
 /// The most messages in one batch, unless all of them are cancellations.
@@ -67,6 +68,35 @@ impl Auction {
     /// Returns whether the message has no intents, and the nonce of a pending intent.
     pub fn cancels_pending(&self, message: &Verified) -> bool {
         is_cancellation(message) && self.index.pending_with_nonce(message.payload()).is_some()
+    }
+
+    /// Returns the hashes of the cancellations that this auction must decide, if it is one of several
+    /// [shards](crate::shards): it has the nonce in a pending intent or a quote, or knows it as used.
+    pub fn concerned(&self, messages: &[Verified]) -> Vec<Hash> {
+        let nonce = |one: &Verified| (one.payload().signer_id.clone(), one.payload().nonce);
+        // Quotes have no index of nonces, so only their solver can cause this search.
+        let is_solver = |one: &Verified| {
+            let signer = &one.payload().signer_id;
+            self.index.quotes_of(signer) > 0 && self.state.ledger.has_key(signer, &one.key())
+        };
+        let mut quoted = BTreeSet::new();
+        if messages.iter().any(is_solver) {
+            let wanted: BTreeSet<_> = messages.iter().map(nonce).collect();
+            let stored = self.state.quotes.values().map(|quote| nonce(&quote.signed));
+            quoted.extend(stored.filter(|stored| wanted.contains(stored)));
+        }
+        let is_concerned = |one: &&Verified| {
+            let payload = one.payload();
+            self.index.pending_with_nonce(payload).is_some()
+                || self.is_accepted(&one.hash())
+                || (self.state.ledger).is_used(&payload.signer_id, &payload.nonce)
+                || quoted.contains(&nonce(one))
+        };
+        let cancellations = messages.iter().filter(|one| is_cancellation(one));
+        cancellations
+            .filter(is_concerned)
+            .map(Verified::hash)
+            .collect()
     }
 
     pub(super) fn is_accepted(&self, hash: &Hash) -> bool {

@@ -88,6 +88,11 @@ impl TryFrom<Params> for Ask {
 }
 
 impl Ask {
+    /// Returns the token that the user sells, and the one that the user buys.
+    pub fn pair(&self) -> (&TokenId, &TokenId) {
+        (&self.asset_in, &self.asset_out)
+    }
+
     /// Builds the request for the auction. `random` distinguishes otherwise identical requests.
     pub fn request(
         &self,
