@@ -49,11 +49,27 @@ pub(crate) fn verify(signed: Signed) -> Result<Verified, Refusal> {
     verified.check_format().map(|()| verified)
 }
 
+pub(crate) fn is_cancellation(message: &Verified) -> bool {
+    message.payload().intents.is_empty()
+}
+
 /// Refuses a proposal that must stay out of the log, whatever the auction would say about it.
 pub(crate) async fn screen(
     council: &Council,
     proposal: &Proposal,
 ) -> Result<Result<(), Refusal>, Failure> {
+    let market = &council.market;
+    let shard = match proposal {
+        Proposal::Ask(request) => Ok(market.shards.of_pair(&request.asset_in, &request.asset_out)),
+        Proposal::Publish(messages, _) if !messages.iter().all(is_cancellation) => {
+            market.shard_of(messages)
+        }
+        // Quotes and cancellations belong wherever their subjects are.
+        _ => Ok(market.shard_number()),
+    };
+    if shard != Ok(market.shard_number()) {
+        return Ok(shard.and(Err(Refusal::AcrossShards)));
+    }
     let gas = quota::transactions(proposal.messages()).max().unwrap_or(0);
     let (tgas, max) = (gas.div_ceil(TGAS), council.market.gas_tgas);
     if tgas > max {

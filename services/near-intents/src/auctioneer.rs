@@ -6,9 +6,10 @@ use {
         Failure,
         admission::{self, Read},
         council::Council,
-        deployment,
+        deployment::{self, Served},
         failures::FailureLog,
-        handler, health,
+        handler::{self, Handlers},
+        health,
         machine::{Announced, Machine, Notice, Proposal, Question, Reply, Seat},
         market,
         messages::{Ask, Bid, Open, Order, Update},
@@ -16,9 +17,11 @@ use {
         node::Node,
         quota::Streams,
         relayer::Funding,
+        shards,
+        tickets::Validators,
     },
     mosaik::{
-        Group, Weak,
+        Group, Network, Weak,
         futures::StreamExt,
         groups::{Index, QueryResultAt},
         streams::Producer,
@@ -89,6 +92,45 @@ struct Auctioneer {
     updates: Producer<Update>,
 }
 
+/// What all auctions on one auctioneer share: the whole market's, or those of its shards.
+pub(crate) struct Services {
+    quotas: Arc<Streams>,
+    validators: Arc<Validators>,
+    served: Served,
+}
+
+/// Serves one auction until it is dropped.
+pub(crate) struct Duties {
+    _handlers: Handlers,
+    _tasks: JoinSet<()>,
+}
+
+impl Services {
+    pub(crate) fn start(
+        &self,
+        network: &Network,
+        council: &Council,
+        notices: Receiver<Notice>,
+    ) -> Result<Duties, Failure> {
+        let (quotas, validators) = (self.quotas.clone(), self.validators.clone());
+        Ok(Duties {
+            _handlers: handler::serve(network, council.clone(), quotas, validators)?,
+            _tasks: self.auctioneer(council)?.spawn(network, notices),
+        })
+    }
+
+    fn auctioneer(&self, council: &Council) -> Result<Auctioneer, Failure> {
+        Ok(Auctioneer {
+            group: council.raft()?.clone(),
+            council: council.clone(),
+            quotas: self.quotas.clone(),
+            opened: self.served.opened.clone(),
+            asks: self.served.asks.clone(),
+            updates: self.served.updates.clone(),
+        })
+    }
+}
+
 enum Purpose {
     Publish(Terms),
     /// A quote for the intent or request with this hash.
@@ -106,9 +148,24 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         return Err("an auctioneer takes --credentials only in a market with a `charter`".into());
     }
     let network = node.join(&market, "auctioneer").await?;
-    let (council, notices) = node.council(&network, &market, Seat::Auctioneer).await?;
     let validators = Arc::new(market.tickets.load(&network)?);
     let quotas = Arc::new(Streams::new(market.client_tgas_per_hour));
+    let open_streams = || {
+        Ok::<_, Failure>(Services {
+            served: deployment::serve(&network, &market, &validators)?,
+            quotas: quotas.clone(),
+            validators: validators.clone(),
+        })
+    };
+    if market.has_shards() {
+        let key = node.enter(&network, &market, Seat::Auctioneer).await?;
+        let (services, data_dir) = (open_streams()?, node.data_dir.as_deref());
+        return Box::pin(shards::hold_shards(
+            &network, &market, key, &services, data_dir,
+        ))
+        .await;
+    }
+    let (council, notices) = node.council(&network, &market, Seat::Auctioneer).await?;
     // Callers take an auctioneer that has the streams but not the function for an older version.
     let _handlers = handler::serve(
         &network,
@@ -116,32 +173,21 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         quotas.clone(),
         validators.clone(),
     )?;
-    let mut served = deployment::serve(&network, &market, &validators)?;
-    let node = Auctioneer {
-        group: council.raft()?.clone(),
-        council,
-        quotas,
-        opened: served.opened.clone(),
-        asks: served.asks.clone(),
-        updates: served.updates.clone(),
-    };
-    tokio::spawn(node.clone().report_leadership());
-    tokio::spawn(node.clone().report_state());
-    tokio::spawn(health::watch(&network, node.council.clone()));
-    tokio::spawn(meter::watch(node.group.clone()));
-    tokio::spawn(node.clone().commit_ticks());
-    tokio::spawn(node.clone().forward_notices(notices));
+    let mut services = open_streams()?;
+    let node = services.auctioneer(&council)?;
+    let _tasks = node.spawn(&network, notices);
+    let (orders, bids) = (services.served.inbound.as_mut()).expect("the market has no shards");
     // Spawn a task per message, so that one slow query does not delay the other messages.
     let mut messages = JoinSet::new();
     let failures = FailureLog::new("messages");
     loop {
         let has_capacity = messages.len() < MAX_MESSAGES;
         tokio::select! {
-            order = served.orders.next(), if has_capacity => match order {
+            order = orders.next(), if has_capacity => match order {
                 Some(order) => drop(messages.spawn(node.clone().take_order(order))),
                 None => return Ok(()),
             },
-            bid = served.bids.next(), if has_capacity => match bid {
+            bid = bids.next(), if has_capacity => match bid {
                 Some(bid) => drop(messages.spawn(node.clone().take_bid(bid))),
                 None => return Ok(()),
             },
@@ -157,10 +203,21 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
 }
 
 impl Auctioneer {
+    fn spawn(&self, network: &Network, notices: Receiver<Notice>) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(self.clone().report_leadership());
+        tasks.spawn(self.clone().report_state());
+        tasks.spawn(health::watch(network, self.council.clone()));
+        tasks.spawn(meter::watch(self.group.clone()));
+        tasks.spawn(self.clone().commit_ticks());
+        tasks.spawn(self.clone().forward_notices(notices));
+        tasks
+    }
+
     async fn report_leadership(self) {
         loop {
             self.group.when().is_leader().await;
-            println!("leads");
+            println!("{}leads", self.council.market.prefix());
             self.group.when().is_follower().await;
         }
     }
@@ -179,7 +236,8 @@ impl Auctioneer {
                     ..
                 }) = answer
                 {
-                    println!("{}", State::new(at_position, digest));
+                    let prefix = self.council.market.prefix();
+                    println!("{prefix}{}", State::new(at_position, digest));
                     reported = at_position;
                 }
             }

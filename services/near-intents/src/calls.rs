@@ -30,6 +30,12 @@ pub(crate) fn batch_function(market: &Market) -> UniqueId {
     market.signature().derive("batched orders")
 }
 
+/// Returns a shard's function that takes the [`Call::Publish`] of a cancellation only if that concerns
+/// the shard, and otherwise answers [`Stage::Absent`].
+pub(crate) fn cancel_function(market: &Market) -> UniqueId {
+    market.signature().derive("offered cancellations")
+}
+
 pub(crate) const MAX_BATCHED: usize = 64;
 
 /// Some answers to a batch, each with the index of its order.
@@ -108,6 +114,25 @@ impl Stage {
         }
     }
 
+    /// Chooses among all shards' answers about one message, of which there must be at least one.
+    ///
+    /// Only if all shards have answered is a message absent. Several can know it, for example as part of
+    /// different batches, and the chain then executes it for at most one of them.
+    pub(crate) fn most_telling<T, E>(
+        answers: impl IntoIterator<Item = Result<T, E>>,
+        stage: impl Fn(&T) -> Self,
+    ) -> Result<T, E> {
+        let weight = |answer: &Result<T, E>| match answer.as_ref().map(&stage) {
+            Ok(Self::Absent) => 0,
+            Err(_) => 1,
+            Ok(Self::Refused(_)) => 2,
+            Ok(Self::Matched(Progress::Failed(_))) => 3,
+            Ok(stage) => 3 + stage.rank(),
+        };
+        let best = answers.into_iter().max_by_key(weight);
+        best.expect("a market has at least one shard")
+    }
+
     pub(crate) fn is_failure(&self) -> bool {
         matches!(
             self,
@@ -146,5 +171,29 @@ impl From<Reason> for Refusal {
 impl From<Refusal> for Fault {
     fn from(why: Refusal) -> Self {
         Self::Refused(why.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_shard_hides_no_status_and_makes_no_message_absent() {
+        let ascending = [
+            Ok(Stage::Absent),
+            Err("no leader"),
+            Ok(Stage::Refused(Refusal::Cancelled.into())),
+            Ok(Stage::Matched(Progress::Failed("refused".into()))),
+            Ok(Stage::Pending),
+            Ok(Stage::Matched(Progress::Broadcast("a".into()))),
+            Ok(Stage::Matched(Progress::Settled("a".into()))),
+        ];
+        for pair in ascending.windows(2) {
+            for answers in [[&pair[0], &pair[1]], [&pair[1], &pair[0]]] {
+                let best = Stage::most_telling(answers.map(Clone::clone), Stage::clone);
+                assert_eq!(format!("{best:?}"), format!("{:?}", pair[1]));
+            }
+        }
     }
 }

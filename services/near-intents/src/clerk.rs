@@ -22,7 +22,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The auction's decision, unless a failure prevented one.
-type Verdict<T = ()> = Result<Result<T, Refusal>, Failure>;
+pub(crate) type Verdict<T = ()> = Result<Result<T, Refusal>, Failure>;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Payer<'q> {
@@ -83,6 +83,24 @@ impl Clerk<'_> {
             }
         }
         Ok(Ok(()))
+    }
+
+    /// Publishes those cancellations that concern this shard, and returns their hashes.
+    pub(crate) async fn offer_cancellations(
+        &self,
+        mut messages: Vec<Verified>,
+    ) -> Verdict<Vec<Hash>> {
+        // Another node may have acknowledged the intent just now.
+        self.council.catch_up().await?;
+        let concerned = self.council.concerned(messages.clone()).await?;
+        if concerned.is_empty() {
+            return Ok(Ok(concerned));
+        }
+        messages.retain(|message| concerned.contains(&message.hash()));
+        Ok(self
+            .publish(messages, Terms::default())
+            .await?
+            .map(|()| concerned))
     }
 
     pub(crate) async fn bid(&self, subject: Hash, signed: Signed, others: Vec<Hash>) -> Verdict {

@@ -12,6 +12,7 @@ use {
     near_intents_core::{
         AccountId, TokenId,
         auction::{ChainConfig, Config, Penalties},
+        shards::Shards,
     },
     serde::Deserialize,
     std::{
@@ -29,6 +30,8 @@ struct File {
     chain_id: String,
     contract: AccountId,
     charter: Option<PathBuf>,
+    #[serde(default)]
+    shards: Vec<Vec<String>>,
     #[serde(default)]
     rpc: Vec<String>,
     rpc_timeout_ms: Option<u64>,
@@ -105,6 +108,8 @@ pub(crate) fn parse(text: &str) -> Result<Market, String> {
     let mut market = Market {
         name: Some(name.to_owned()),
         charter: file.charter,
+        shards: Shards::default(),
+        shard: None,
         is_simulated: chain_id == simulated::CHAIN_ID,
         rpc: Endpoints::parse(&file.rpc, chain_id, Duration::from_millis(timeout_ms))?,
         gas_tgas: within("gas_tgas", file.gas_tgas, 1000, 1..=1000)?,
@@ -121,6 +126,7 @@ pub(crate) fn parse(text: &str) -> Result<Market, String> {
         chain,
         assets,
     };
+    market.shards = shards(&market, &file.shards).map_err(|why| format!("`shards`: {why}"))?;
     if market.charter.is_some() {
         make_byzantine(&mut market)?;
     } else if market.tickets.gateways.is_some() {
@@ -129,8 +135,22 @@ pub(crate) fn parse(text: &str) -> Result<Market, String> {
     Ok(market)
 }
 
+/// Reads lists of tokens, each given by its id or by its symbol in the market.
+fn shards(market: &Market, lists: &[Vec<String>]) -> Result<Shards, Failure> {
+    let token = |name: &String| name.trim().parse().or_else(|_| market.token(name));
+    let lists = lists.iter().map(|names| names.iter().map(token).collect());
+    Ok(Shards::new(lists.collect::<Result<_, _>>()?)?)
+}
+
 /// Refuses the settings that would suggest a protection which such a market lacks.
 fn make_byzantine(market: &mut Market) -> Result<(), String> {
+    if market.has_shards() {
+        return Err(
+            "a market with a `charter` cannot have `shards`: its auctioneers change only \
+                    by a vote, and each of them must check every trade"
+                .into(),
+        );
+    }
     if market.auctioneer_key.is_some() || market.tickets.requires_any() {
         return Err(
             "a market with a `charter` has no `auctioneer_key`, `tickets.users` or \
@@ -200,6 +220,7 @@ mod tests {
             "rpc = ['http://localhost:1']",
             "gas_tgas = 50",
             "tickets.users.keys = 'a'",
+            "shards = []",
             token,
         ] {
             assert_eq!(with(local), id(LEAST), "{local}");
@@ -213,9 +234,16 @@ mod tests {
             "margin_ms = 1",
             "suspension.faults = 9",
             "charter = 'a'",
+            "shards = [['USDC', 'NEAR']]",
         ] {
             assert_ne!(with(shared), id(LEAST), "{shared}");
         }
+        let sharded = with("shards = [['USDC', 'NEAR'], ['NEAR', 'wETH']]");
+        assert_eq!(
+            with("shards = [['weth', 'nep141:wrap.near'], [' near', 'USDC']]"),
+            sharded
+        );
+        assert_ne!(with("shards = [['USDC', 'NEAR', 'wETH']]"), sharded);
         for (from, to) in [("'main'", "'b'"), ("mainnet", "testnet"), ("intents", "b")] {
             assert_ne!(id(&LEAST.replace(from, to)), id(LEAST), "{to}");
         }
@@ -264,6 +292,16 @@ mod tests {
                 "anybody may use it",
             ),
             ("charter = 'a'\nwindow_ms = 1050", "a multiple of 100"),
+            (
+                "charter = 'a'\nshards = [['USDC', 'NEAR']]",
+                "cannot have `shards`",
+            ),
+            ("shards = [['USDC', 'DOGE']]", "lists no token \"DOGE\""),
+            ("shards = [['USDC', 'usdc']]", "two different tokens"),
+            (
+                "shards = [['USDC', 'NEAR'], ['NEAR', 'USDC', 'wETH']]",
+                "is in two shards",
+            ),
             ("gas_tgas = 0", "`gas_tgas` must be 1 to 1000"),
             ("rpc = ['ftp://a.example/SECRET']", "address 1 in `rpc`"),
             ("rpc = ['a.example/SECRET']", "address 1 in `rpc`"),

@@ -87,6 +87,9 @@ impl Council {
         fn knows(hash: Hash) -> bool = Weak Question::Knows(hash) => Reply::Is(knows) => knows;
         fn has_accepted(messages: Vec<Verified>) -> bool =
             Weak Question::HasAccepted(messages) => Reply::Is(accepted) => accepted;
+        fn concerned(cancellations: Vec<Verified>) -> Vec<Hash> =
+            Weak Question::Concerned(cancellations) => Reply::Hashes(hashes) => hashes;
+        fn has_subject(id: Hash) -> bool = Weak Question::HasSubject(id) => Reply::Is(has) => has;
         fn next_tick_ms() -> Option<u64> = Weak Question::NextTick => Reply::NextTick(at) => at;
         fn latest_next_tick_ms() -> Option<u64> =
             Strong Question::NextTick => Reply::NextTick(at) => at;

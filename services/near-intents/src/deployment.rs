@@ -16,6 +16,7 @@ use {
         streams::{Consumer, Producer, Streams, producer::BuilderError},
         tickets::Jwt,
     },
+    near_intents_core::TokenId,
     std::time::Duration,
 };
 
@@ -30,6 +31,7 @@ pub(crate) struct Identity {
     instance: Instance,
     #[content(1)]
     chain_id: String,
+    /// The verifier's account, and then any shards. Another field would change every market's id.
     #[content(2)]
     contract: String,
     #[content(3)]
@@ -73,10 +75,15 @@ impl Identity {
     /// Returns `None` for the built-in market.
     pub(crate) fn of(market: &Market) -> Option<Self> {
         let (rules, penalties) = (&market.rules, &market.chain.penalties);
+        let mut contract = rules.contract.to_string();
+        for tokens in (0..market.shards.count()).filter_map(|shard| market.shards.tokens(shard)) {
+            let ids: Vec<_> = tokens.iter().map(TokenId::as_str).collect();
+            contract = format!("{contract} {}", serde_json::Value::from(ids));
+        }
         Some(Self {
             instance: Instance::named(market.name.clone()?),
             chain_id: market.rpc.chain_id.clone(),
-            contract: rules.contract.to_string(),
+            contract,
             window_ms: rules.window_ms,
             margin_ms: rules.margin_ms,
             suspension: (
@@ -90,8 +97,8 @@ impl Identity {
 
 /// An auctioneer's ends of the streams.
 pub(crate) struct Served {
-    pub(crate) orders: Consumer<Order>,
-    pub(crate) bids: Consumer<Bid>,
+    /// The orders and bids of older programs, none of which can join a market with shards.
+    pub(crate) inbound: Option<(Consumer<Order>, Consumer<Bid>)>,
     pub(crate) opened: Producer<Open>,
     pub(crate) asks: Producer<Ask>,
     pub(crate) updates: Producer<Update>,
@@ -116,8 +123,12 @@ pub(crate) fn serve(
     };
     let (users, solvers) = (validators.users.as_ref(), validators.solvers.as_ref());
     Ok(Served {
-        orders: bound.consumer(Item::Orders, users, Criteria::default()),
-        bids: bound.consumer(Item::Bids, solvers, Criteria::default()),
+        inbound: (!market.has_shards()).then(|| {
+            (
+                bound.consumer(Item::Orders, users, Criteria::default()),
+                bound.consumer(Item::Bids, solvers, Criteria::default()),
+            )
+        }),
         opened: bound.producer(Item::Opened, solvers),
         asks: bound.producer(Item::Asks, solvers),
         updates: bound.producer(Item::Updates, users),
@@ -126,6 +137,7 @@ pub(crate) fn serve(
 }
 
 /// Opens the streams of a market.
+#[derive(Clone)]
 pub(crate) struct Bound {
     streams: Streams,
     /// `None` for the built-in market.

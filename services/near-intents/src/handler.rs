@@ -32,6 +32,7 @@ const MAX_BATCHES: usize = 256;
 pub(crate) type Handlers = (
     Handler<Vec<Order>, Published, Fault>,
     Handler<Call, Answer, Fault>,
+    Option<Handler<Call, Answer, Fault>>,
 );
 
 struct Shared {
@@ -87,6 +88,10 @@ pub(crate) fn serve(
     let batched = functions
         .handler()
         .with_function_id(calls::batch_function(market));
+    let offered = (market.shard).map(|_| {
+        let function = calls::cancel_function(market);
+        functions.handler().with_function_id(function)
+    });
     let shared = Arc::new(Shared {
         council,
         quotas,
@@ -96,6 +101,19 @@ pub(crate) fn serve(
     let batched = batched
         .with_max_concurrent(MAX_BATCHES)
         .serve_stream(move |orders, context| own.publish_all(orders, &context))?;
+    let own = Arc::clone(&shared);
+    let take_offer = move |call: Call, context: CallContext| {
+        let shared = Arc::clone(&own);
+        async move {
+            shared.admit(Party::User, &context)?;
+            Box::pin(offer(&shared.clerk(), call))
+                .await
+                .map(Answer::Stage)
+        }
+    };
+    let offered = offered
+        .map(|builder| builder.serve(take_offer))
+        .transpose()?;
     let single = single.serve(move |call: Call, context| {
         let shared = Arc::clone(&shared);
         async move {
@@ -103,7 +121,7 @@ pub(crate) fn serve(
             Box::pin(answer(&shared.clerk(), context.caller().id(), call)).await
         }
     })?;
-    Ok((batched, single))
+    Ok((batched, single, offered))
 }
 
 async fn received(council: &Council, json: &str) -> Result<Signed, Fault> {
@@ -117,6 +135,19 @@ async fn publish(clerk: &Clerk<'_>, order: Order) -> Result<Stage, Fault> {
     let hash = message.hash();
     clerk.publish(vec![message], order.terms).await??;
     Ok(stage(clerk.council, hash).await?)
+}
+
+async fn offer(clerk: &Clerk<'_>, call: Call) -> Result<Stage, Fault> {
+    let Call::Publish(order) = call else {
+        return Err(Refusal::InvalidIntent.into());
+    };
+    let message = admission::verify(received(clerk.council, &order.signed).await?)?;
+    Ok(
+        match clerk.offer_cancellations(vec![message]).await??.first() {
+            Some(hash) => stage(clerk.council, *hash).await?,
+            None => Stage::Absent,
+        },
+    )
 }
 
 pub(crate) async fn answer(

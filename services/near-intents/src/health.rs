@@ -15,6 +15,7 @@ pub(crate) enum Kind {
     MissingRelayer,
     UnreadableChain,
     IdleRelayer,
+    UnavailableShard,
     #[cfg(feature = "byzantine")]
     TicketNotAccepted,
 }
@@ -32,6 +33,11 @@ impl Kind {
                 "idle relayer",
                 false,
                 "Check this node's RPC servers, and its keys' balances.",
+            ),
+            Self::UnavailableShard => (
+                "unavailable shard",
+                true,
+                "Restart the auctioneers that held the shard, with their data directories.",
             ),
             #[cfg(feature = "byzantine")]
             Self::TicketNotAccepted => (
@@ -55,10 +61,11 @@ pub(crate) fn subject(id: Digest, name: &str) -> inspect::Subject {
 
 impl Market {
     pub(crate) fn subject(&self) -> inspect::Subject {
-        subject(
-            self.signature(),
-            self.name.as_deref().unwrap_or("near-intents"),
-        )
+        let name = self.name.as_deref().unwrap_or("near-intents");
+        match self.shard_name() {
+            Some(shard) => subject(self.signature(), &format!("{name}, shard {shard}")),
+            None => subject(self.signature(), name),
+        }
     }
 }
 
@@ -78,7 +85,7 @@ pub(crate) fn watch(network: &Network, council: Council) -> impl Future<Output =
             // A relayer that restarts is missed once.
             if let Some(why) = missing.filter(|_| misses >= 2) {
                 if misses == 2 {
-                    eprintln!("warning: {why}");
+                    eprintln!("warning: {}{why}", council.market.prefix());
                 }
                 problems.push(Kind::MissingRelayer.problem(subject.clone(), why.to_string()));
             }

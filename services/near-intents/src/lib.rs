@@ -8,7 +8,7 @@
 //!
 //! | role | responsibility |
 //! |---|---|
-//! | auctioneer | orders, matches and stores intents, as one of three voters |
+//! | auctioneer | orders, matches and stores intents, as one of three voters of the market or of a shard |
 //! | solver | competes for open intents |
 //! | user | signs intents, and follows them to their settlement |
 //! | relayer | reads the chain for the auction, and submits settlements to it |
@@ -60,6 +60,7 @@ mod nodes;
 mod outcome;
 mod quota;
 mod relayer;
+mod shards;
 mod simulated;
 mod solver;
 mod tickets;

@@ -36,6 +36,15 @@ pub(crate) enum Seat {
     Relayer,
 }
 
+impl Seat {
+    pub(crate) const fn preference(self) -> LeadershipPreference {
+        match self {
+            Self::Auctioneer => LeadershipPreference::Normal,
+            Self::Relayer => LeadershipPreference::Observer,
+        }
+    }
+}
+
 /// A notification to this node's tasks about the effect of a committed command.
 #[derive(Clone, Debug)]
 pub(crate) enum Notice {
@@ -112,6 +121,10 @@ pub(crate) enum Question {
     IsUpgraded,
     /// The current salt, if it is known.
     Salt,
+    /// Which of these cancellations this shard must decide.
+    Concerned(Vec<Verified>),
+    /// Whether this is a stored request or a pending intent.
+    HasSubject(Hash),
 }
 
 /// A command submitted on behalf of a client outside the group.
@@ -192,6 +205,7 @@ pub(crate) enum Reply {
     Offers(Vec<Offer>, bool),
     Assessment(Assessment),
     Salt(Option<Salt>),
+    Hashes(Vec<Hash>),
 }
 
 /// The capacity of the notice channel. A lagging receiver misses the oldest notices, and users
@@ -393,6 +407,10 @@ impl StateMachine for Machine {
             Question::Needs(proposal) => {
                 Reply::Needs(self.auction.needs(proposal.messages(), proposal.quotes()))
             }
+            Question::Concerned(messages) => Reply::Hashes(self.auction.concerned(&messages)),
+            Question::HasSubject(id) => {
+                Reply::Is(self.auction.request(&id).is_some() || self.auction.intent(&id).is_some())
+            }
             Question::IsUpgraded => Reply::Is(self.auction.is_upgraded()),
             Question::Salt => {
                 let is_read = self.auction.chain().is_some_and(|it| it.height > 0);
@@ -443,9 +461,6 @@ impl StateMachine for Machine {
     }
 
     fn leadership_preference(&self) -> LeadershipPreference {
-        match self.seat {
-            Seat::Auctioneer => LeadershipPreference::Normal,
-            Seat::Relayer => LeadershipPreference::Observer,
-        }
+        self.seat.preference()
     }
 }

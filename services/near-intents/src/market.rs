@@ -11,9 +11,10 @@ use {
     },
     mosaik::{Tag, UniqueId, deployments::Deployment},
     near_intents_core::{
-        AccountId, Auction, Deadline, Fee, Intent, Nonce, Payload, Salt, TokenId, Verified,
-        Versioned, Wallet,
+        AccountId, Auction, Deadline, Fee, Intent, Nonce, Payload, Refusal, Salt, TokenId,
+        Verified, Versioned, Wallet,
         auction::{ChainConfig, Config, Settlement},
+        shards::Shards,
     },
     std::{
         borrow::Cow,
@@ -30,6 +31,9 @@ pub struct Market {
     pub(crate) name: Option<String>,
     /// The file with the charter, if the market runs on a Byzantine group.
     pub(crate) charter: Option<PathBuf>,
+    pub(crate) shards: Shards,
+    /// Set if this is one of the [parts](Self::parts) of a market with shards.
+    pub(crate) shard: Option<usize>,
     pub(crate) rules: Config,
     pub(crate) chain: ChainConfig,
     pub(crate) is_simulated: bool,
@@ -158,6 +162,8 @@ impl Market {
         Self {
             name: None,
             charter: None,
+            shards: Shards::default(),
+            shard: None,
             rules: rules(),
             chain: ChainConfig::default(),
             is_simulated: true,
@@ -188,6 +194,11 @@ impl Market {
     /// Identifies the state machine. It includes the rules, because members with different rules
     /// would diverge.
     pub(crate) fn signature(&self) -> UniqueId {
+        let whole = self.whole_signature();
+        (self.shard).map_or(whole, |shard| whole.derive(format!("shard {shard}")))
+    }
+
+    fn whole_signature(&self) -> UniqueId {
         let auction = match self.charter {
             // The group enforces this quota, so its members must agree on it.
             Some(_) => UniqueId::from("near-intents.byzantine.1")
@@ -203,7 +214,13 @@ impl Market {
 
     /// Returns the discovery tag of the market's nodes. Nodes of `bc0eff1` lack it.
     pub(crate) fn tag(&self) -> Tag {
-        self.signature().derive("tag")
+        self.whole_signature().derive("tag")
+    }
+
+    /// Returns the shard for messages that execute together.
+    pub(crate) fn shard_of(&self, messages: &[Verified]) -> Result<usize, Refusal> {
+        let intents = messages.iter().map(|one| one.payload().intents.as_slice());
+        self.shards.of_messages(intents)
     }
 
     pub(crate) fn asset(&self, token: &TokenId) -> Option<&Asset> {

@@ -14,9 +14,9 @@ use {
     },
     clap::error::ErrorKind,
     mosaik::{
-        Group, GroupId, GroupKey, Network,
+        GroupId, GroupKey, Network,
         discovery::Seed,
-        groups::ConsensusConfig,
+        groups::{ConsensusConfig, GroupConfig},
         iroh::RelayUrl,
         network::{Preset, control},
     },
@@ -57,7 +57,7 @@ pub(crate) struct Node {
     relays: Vec<RelayUrl>,
     /// The directory for this node's identity and log. Without it, both are lost on exit.
     #[arg(long, value_name = "DIRECTORY")]
-    data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// A file containing the secret of the auction's group. Without it, anybody who knows the
     /// network's name can join the group. A market with a `charter` has none.
     #[arg(long, value_name = "FILE")]
@@ -165,6 +165,24 @@ impl Node {
             ))
             .await;
         }
+        let key = self.enter(network, market, seat).await?;
+        let (council, notices) = join_auction(network, market, key, seat);
+        let group = council.raft()?;
+        tokio::spawn(explain_waiting(group.when().online()));
+        if let Some(directory) = &self.data_dir {
+            tokio::spawn(warn_of_other_markets(directory.clone(), vec![*group.id()]));
+        }
+        Ok((council, notices))
+    }
+
+    /// Returns the key of the market's groups. An auctioneer proves that it holds the key, and
+    /// any other member waits for an auctioneer.
+    pub(crate) async fn enter(
+        &self,
+        network: &Network,
+        market: &Market,
+        seat: Seat,
+    ) -> Result<GroupKey, Failure> {
         let key = self.key(market)?;
         if market
             .auctioneer_key
@@ -180,27 +198,7 @@ impl Node {
             // Binding names the settings that differ. The group would only wait in silence.
             deployment::when_served(async || Ok(deployment::bind(network, market).await?)).await?;
         }
-        let waiters = Waiters::default();
-        let (machine, notices) = Machine::new(Arc::clone(market), seat, waiters.clone());
-        // Require all auctioneers for bootstrapping, so that the group cannot form twice.
-        let consensus = ConsensusConfig::builder()
-            .with_min_voters(market::AUCTIONEERS)
-            .with_digest_interval(Some(DIGEST_INTERVAL))
-            .build()?;
-        let builder = network.groups().with_key(key);
-        let builder = builder.with_consensus_config(consensus);
-        let group = builder.with_state_machine(machine).join();
-        tokio::spawn(explain_waiting(group.clone()));
-        if let Some(directory) = &self.data_dir {
-            tokio::spawn(warn_of_other_markets(directory.clone(), *group.id()));
-        }
-        let council = Council {
-            backend: Backend::Raft(group),
-            market: Arc::clone(market),
-            discovery: network.discovery().clone(),
-            waiters,
-        };
-        Ok((council, notices))
+        Ok(key)
     }
 
     fn key(&self, market: &Market) -> Result<GroupKey, Failure> {
@@ -213,6 +211,44 @@ impl Node {
         };
         read_secret(path)
     }
+}
+
+pub(crate) fn consensus() -> ConsensusConfig {
+    ConsensusConfig {
+        // Require all auctioneers for bootstrapping, so that the group cannot form twice.
+        min_voters: market::AUCTIONEERS,
+        digest_interval: Some(DIGEST_INTERVAL),
+        ..ConsensusConfig::default()
+    }
+}
+
+/// Joins the group of a market without shards, or of one shard.
+pub(crate) fn join_auction(
+    network: &Network,
+    market: &Arc<Market>,
+    key: GroupKey,
+    seat: Seat,
+) -> (Council, Receiver<Notice>) {
+    let waiters = Waiters::default();
+    let (machine, notices) = Machine::new(Arc::clone(market), seat, waiters.clone());
+    let mut builder = network.groups().with_key(key);
+    if let Some(name) = market.shard_name() {
+        builder = builder.with_name(&format!("shard {name}"));
+    }
+    let builder = builder.with_consensus_config(consensus());
+    let council = Council {
+        backend: Backend::Raft(builder.with_state_machine(machine).join()),
+        market: Arc::clone(market),
+        discovery: network.discovery().clone(),
+        waiters,
+    };
+    (council, notices)
+}
+
+/// Returns the id of the group that [`join_auction`] joins.
+pub(crate) fn auction_id(market: &Arc<Market>, key: GroupKey) -> GroupId {
+    let (machine, _) = Machine::new(Arc::clone(market), Seat::Relayer, Waiters::default());
+    *GroupConfig::new(key, consensus(), &machine, Vec::new()).group_id()
 }
 
 pub(crate) fn read_secret(path: &Path) -> Result<GroupKey, Failure> {
@@ -229,8 +265,8 @@ pub(crate) fn read_secret(path: &Path) -> Result<GroupKey, Failure> {
 }
 
 /// Nodes with another secret or configuration are in another group, and cannot tell each other so.
-async fn explain_waiting(group: Group<Machine>) {
-    let online = tokio::time::timeout(WAITING_HINT_DELAY, group.when().online());
+pub(crate) async fn explain_waiting(online: impl Future<Output = ()>) {
+    let online = tokio::time::timeout(WAITING_HINT_DELAY, online);
     if online.await.is_err() {
         eprintln!(
             "waiting for the auction's group: it needs {} auctioneers to form and a majority of \
@@ -241,10 +277,10 @@ async fn explain_waiting(group: Group<Machine>) {
 }
 
 /// A changed shared setting or secret starts an empty market beside the stored one.
-async fn warn_of_other_markets(directory: PathBuf, own: GroupId) {
+pub(crate) async fn warn_of_other_markets(directory: PathBuf, own: Vec<GroupId>) {
     let shown = directory.display();
     match control::status(&directory).await {
-        Ok(node) if node.groups.iter().all(|group| group.id == own) => {}
+        Ok(node) if node.groups.iter().all(|group| own.contains(&group.id)) => {}
         Ok(_) => eprintln!(
             "warning: {shown} holds a market with other shared settings or another group secret. \
              This node does not serve its pending intents and statuses; restore the settings to do so"

@@ -50,6 +50,10 @@ impl Nodes {
         &self.processes[node].0
     }
 
+    pub(crate) fn process_id(&self, node: usize) -> u32 {
+        self.processes[node].1.id()
+    }
+
     /// Kills a process and waits for it to exit, so that its data directory can be reused.
     pub(crate) fn kill(&mut self, node: usize) -> Result<(), Failure> {
         let (_, process) = &mut self.processes[node];

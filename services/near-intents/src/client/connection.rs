@@ -3,7 +3,11 @@
 #[cfg(feature = "byzantine")]
 use super::observer::Observer;
 use {
-    super::{Error, Signer, remote::Remote, signer},
+    super::{
+        Error, Signer,
+        remote::{Function, Remote},
+        signer,
+    },
     crate::{
         calls::{Answer, Call, Party, Stage},
         market::Market,
@@ -36,7 +40,8 @@ const MAX_WATCHES: usize = 1024;
 const SALT_MAX_AGE: Duration = Duration::from_secs(10);
 
 pub(super) struct Connection {
-    pub(super) market: Market,
+    /// The market, or one of its shards.
+    pub(super) market: Arc<Market>,
     pub(super) party: Party,
     pub(super) link: Link,
     pub(super) watches: Semaphore,
@@ -58,15 +63,26 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(
+    /// Returns a connection to each shard, without calling any.
+    pub(super) async fn open_all(
         network: &Network,
         market: &Market,
         party: Party,
-    ) -> Result<Arc<Self>, Error> {
-        let link = match market.charter {
-            None => Link::Remote(Box::new(Remote::open(network, market).await?)),
+    ) -> Result<Vec<Arc<Self>>, Error> {
+        let parts = market.parts();
+        let links: Vec<_> = match market.charter {
+            None => {
+                let bound = Remote::bind(network, market).await?;
+                let remote = |part: &Arc<Market>| Remote::new(network, part, bound.clone());
+                parts
+                    .iter()
+                    .map(remote)
+                    .map(Box::new)
+                    .map(Link::Remote)
+                    .collect()
+            }
             #[cfg(feature = "byzantine")]
-            Some(_) => Link::Observer(Observer::of(network, market).await?),
+            Some(_) => vec![Link::Observer(Observer::of(network, market).await?)],
             #[cfg(not(feature = "byzantine"))]
             Some(_) => {
                 return Err(Error::config(
@@ -74,16 +90,21 @@ impl Connection {
                 ));
             }
         };
-        let connection = Self {
-            market: market.clone(),
+        let closed = network.closed().boxed().shared();
+        let connect = |(market, link)| Self {
+            market,
             party,
             link,
             watches: Semaphore::new(MAX_WATCHES),
             salt: Mutex::default(),
-            closed: network.closed().boxed().shared(),
+            closed: closed.clone(),
         };
-        connection.hello().await?;
-        Ok(Arc::new(connection))
+        Ok(parts
+            .into_iter()
+            .zip(links)
+            .map(connect)
+            .map(Arc::new)
+            .collect())
     }
 
     pub(super) async fn hello(&self) -> Result<Option<Salt>, Error> {
@@ -125,7 +146,19 @@ impl Connection {
         }
     }
 
+    /// Publishes a cancellation if it concerns this shard, and otherwise returns [`Stage::Absent`].
+    pub(super) async fn offer(&self, publish: Call) -> Result<Stage, Error> {
+        match self.repeat(Function::Cancel, publish).await? {
+            Answer::Stage(stage) => Ok(stage),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
     pub(super) async fn call(&self, call: Call) -> Result<Answer, Error> {
+        self.repeat(Function::Main, call).await
+    }
+
+    async fn repeat(&self, function: Function, call: Call) -> Result<Answer, Error> {
         let (begun, mut delay) = (Instant::now(), MIN_RETRY_DELAY);
         let end = begun + TIMEOUT + Duration::from_millis(self.market.rules.window_ms);
         let mut cause = None;
@@ -135,13 +168,14 @@ impl Connection {
         };
         loop {
             let is_first = delay == MIN_RETRY_DELAY;
-            match Box::pin(self.attempt(call.clone(), end, is_first)).await {
+            match Box::pin(self.attempt(function, call.clone(), end, is_first)).await {
                 Err(Error::NotAdmitted(_) | Error::Config(_)) if begun.elapsed() < TICKET_DELAY => {
                 }
                 Err(Error::Unavailable(why)) if Instant::now() + delay < end => cause = Some(why),
                 // The last attempt may only have run out of time.
                 Err(Error::Unavailable(why)) => {
-                    return Err(Error::Unavailable(cause.unwrap_or(why)));
+                    let why = self.market.prefix() + &cause.unwrap_or(why);
+                    return Err(Error::Unavailable(why));
                 }
                 decided => return decided,
             }
@@ -152,13 +186,19 @@ impl Connection {
         }
     }
 
-    async fn attempt(&self, call: Call, end: Instant, is_first: bool) -> Result<Answer, Error> {
+    async fn attempt(
+        &self,
+        function: Function,
+        call: Call,
+        end: Instant,
+        is_first: bool,
+    ) -> Result<Answer, Error> {
         let answer = match &self.link {
             Link::Remote(remote) => {
                 if !is_first {
                     remote.reroute();
                 }
-                remote.attempt(call, end, is_first).await
+                remote.attempt(function, call, end, is_first).await
             }
             #[cfg(feature = "byzantine")]
             Link::Observer(observer) => observer.attempt(call, end).await,

@@ -2,6 +2,7 @@
 
 mod batches;
 mod connection;
+mod connections;
 mod error;
 mod fallback;
 mod filter;

@@ -9,7 +9,7 @@ use {
         market::Market,
     },
     mosaik::{
-        Datum, Network, UniqueId,
+        Datum, Network, PeerId, UniqueId,
         deployments::BindError,
         discovery::{Discovery, PeerInfo},
         functions::{CallError, Caller, Preference},
@@ -22,6 +22,13 @@ use {
 /// One attempt takes about 5 s, in which a busy machine may not find the auctioneers.
 const BIND_ATTEMPTS: u32 = 4;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Function {
+    Main,
+    /// See [`calls::cancel_function`].
+    Cancel,
+}
+
 pub(super) struct Remote {
     pub(super) bound: Bound,
     /// Recognises the auctioneers, if the market has a key.
@@ -29,9 +36,12 @@ pub(super) struct Remote {
     pub(super) batches: Batches,
     function: UniqueId,
     caller: Caller<Call, Answer, Fault>,
+    /// Only a shard has this function.
+    cancels: Option<Caller<Call, Answer, Fault>>,
     /// Chooses the auctioneer.
     route: Mutex<UniqueId>,
-    fallback: Fallback,
+    /// No older auctioneer can hold a shard.
+    fallback: Option<Fallback>,
     discovery: Discovery,
 }
 
@@ -62,18 +72,23 @@ fn caller_of<Req: Datum, Res: Datum>(
 }
 
 impl Remote {
-    pub(super) async fn open(network: &Network, market: &Market) -> Result<Self, Error> {
-        let validator = market.auctioneer_key.map(AuctioneerKey::validator);
-        match validator {
+    pub(super) async fn bind(network: &Network, market: &Market) -> Result<Bound, Error> {
+        match market.auctioneer_key {
             None if !market.is_simulated => return Err(Error::config(NO_KEY)),
             None if market.name.is_some() => tracing::warn!("{NO_KEY}"),
             _ => {}
         }
+        Ok(bind(network, market).await?)
+    }
+
+    pub(super) fn new(network: &Network, market: &Market, bound: Bound) -> Self {
+        let validator = market.auctioneer_key.map(AuctioneerKey::validator);
         let function = calls::function(market);
         let caller = caller_of(network, function, validator.clone());
-        let bound = bind(network, market).await?;
-        Ok(Self {
-            fallback: Fallback::new(&bound, validator.as_ref()),
+        Self {
+            fallback: (market.shard.is_none()).then(|| Fallback::new(&bound, validator.as_ref())),
+            cancels: (market.shard)
+                .map(|_| caller_of(network, calls::cancel_function(market), validator.clone())),
             bound,
             function,
             caller,
@@ -85,7 +100,13 @@ impl Remote {
             route: Mutex::new(UniqueId::random()),
             discovery: network.discovery().clone(),
             validator,
-        })
+        }
+    }
+
+    /// Returns whether the auctioneer `peer` serves this market or shard.
+    pub(super) fn is_served_by(&self, peer: &PeerId) -> bool {
+        let catalog = self.discovery.catalog();
+        (catalog.get(peer)).is_some_and(|entry| entry.functions().contains(&self.function))
     }
 
     /// Chooses another auctioneer after a failure, because one that is cut off still answers.
@@ -95,22 +116,29 @@ impl Remote {
 
     pub(super) async fn attempt(
         &self,
+        function: Function,
         call: Call,
         end: Instant,
         may_share: bool,
     ) -> Result<Answer, Error> {
-        if !self.caller.when().is_online() {
+        let caller = match (function, &self.cancels) {
+            (Function::Cancel, Some(cancels)) => cancels,
+            _ => &self.caller,
+        };
+        if !caller.when().is_online() {
             return self.without_handler(call).await;
         }
         let route = *self.route.lock();
         let batched = match &call {
-            Call::Publish(order) if may_share => self.batches.publish(order, route).await,
+            Call::Publish(order) if may_share && function == Function::Main => {
+                self.batches.publish(order, route).await
+            }
             _ => None,
         };
         let answer = if let Some(answer) = batched {
             answer.map(Answer::Stage).map_err(CallError::Application)
         } else {
-            let request = self.caller.request(call).prefer(Preference::Sticky(route));
+            let request = caller.request(call).prefer(Preference::Sticky(route));
             request.timeout(end - Instant::now()).send().await
         };
         answer.map_err(|why| match why {
@@ -124,8 +152,10 @@ impl Remote {
         let handlers = || catalog.iter().filter(|peer| peer.functions().contains(&id));
         if handlers().next().is_none() {
             // Auctioneers without the function cannot prove a key either.
-            if self.validator.is_none() && self.fallback.is_online() {
-                return self.fallback.answer(&self.bound, call).await;
+            if let (None, Some(fallback)) = (&self.validator, &self.fallback)
+                && fallback.is_online()
+            {
+                return fallback.answer(&self.bound, call).await;
             }
         } else if let Some(validator) = &self.validator
             && handlers().all(|peer| peer.validate_ticket(validator).is_err())

@@ -2,32 +2,30 @@
 
 use {
     super::{
-        Error, Filter,
-        connection::{Connection, Link},
-        remote::Remote,
-        user::VALIDITY,
+        Error, Filter, connection::Link, connections::Connections, remote::Remote, user::VALIDITY,
     },
     crate::{
         deployment::Item,
         messages::{Ask, Open},
     },
     mosaik::{
+        Datum,
         futures::{
             StreamExt,
             stream::{self, BoxStream},
         },
         primitives::Limits,
+        streams::Consumer,
     },
     near_intents_core::{AccountId, Fee, Hash, TokenId, Verified, auction::Exact},
     std::{
         collections::{HashSet, VecDeque},
-        sync::Arc,
         time::Duration,
     },
     tokio::{
         sync::broadcast::{self, error::RecvError},
         task::JoinSet,
-        time::{Instant, sleep_until, timeout},
+        time::{Instant, sleep, sleep_until, timeout},
     },
 };
 
@@ -36,6 +34,9 @@ const CLOCK_SKEW: Duration = Duration::from_secs(5);
 /// After this long without a request, the solver checks that the market still serves it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a new subscription waits for the remaining shards, any of which may be down.
+const SHARDS_TIMEOUT: Duration = Duration::from_secs(5);
+const SHARDS_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Every auctioneer announces each request. Copies are ignored for this long, or for a
 /// quote window if that is longer.
 const MIN_MEMORY: Duration = Duration::from_secs(2);
@@ -103,7 +104,7 @@ impl Request {
 /// The newest 4,096 requests wait for the solver. Requests for quotes are skipped once their window has closed.
 #[derive(Debug)]
 pub struct Requests {
-    connection: Arc<Connection>,
+    connections: Connections,
     arrived: broadcast::Receiver<(Instant, Request)>,
     next_check: Instant,
     _listener: JoinSet<()>,
@@ -123,7 +124,22 @@ enum Announcement {
     Ask(Ask),
 }
 
+/// Returns whether a holder of each shard sends its announcements to `consumer`.
+fn hears_all_shards<D: Datum>(consumer: &Consumer<D>, connections: &Connections) -> bool {
+    connections
+        .all()
+        .iter()
+        .all(|connection| match &connection.link {
+            Link::Remote(remote) => (consumer.producers()).any(|producer| {
+                producer.is_connected() && remote.is_served_by(producer.peer().id())
+            }),
+            #[cfg(feature = "byzantine")]
+            Link::Observer(_) => true,
+        })
+}
+
 async fn subscribe(
+    connections: &Connections,
     remote: &Remote,
     filter: &Filter,
 ) -> Result<BoxStream<'static, Announcement>, Error> {
@@ -139,6 +155,16 @@ async fn subscribe(
         timeout(SUBSCRIBE_TIMEOUT, when.subscribed())
             .await
             .map_err(|_| Error::Unavailable("no auctioneer accepted the subscription".into()))?;
+    }
+    let end = Instant::now() + SHARDS_TIMEOUT;
+    while connections.all().len() > 1
+        && !(hears_all_shards(&opened, connections) && hears_all_shards(&asked, connections))
+    {
+        if Instant::now() >= end {
+            tracing::warn!("some of the market's shards do not send their requests yet");
+            break;
+        }
+        sleep(SHARDS_POLL_INTERVAL).await;
     }
     Ok(stream::select(opened.map(Announcement::Open), asked.map(Announcement::Ask)).boxed())
 }
@@ -168,9 +194,11 @@ fn follow(
 }
 
 impl Requests {
-    pub(super) async fn open(connection: Arc<Connection>, filter: Filter) -> Result<Self, Error> {
+    pub(super) async fn open(connections: Connections, filter: Filter) -> Result<Self, Error> {
+        // The streams belong to the whole market.
+        let connection = connections.rest();
         let announced = match &connection.link {
-            Link::Remote(remote) => subscribe(remote, &filter).await?,
+            Link::Remote(remote) => subscribe(&connections, remote, &filter).await?,
             #[cfg(feature = "byzantine")]
             Link::Observer(observer) => follow(observer.notices()),
         };
@@ -184,30 +212,30 @@ impl Requests {
         let ((sender, arrived), mut tasks) = (broadcast::channel(MAX_WAITING), JoinSet::new());
         tasks.spawn(listener.run(filter, rules.fee, sender));
         Ok(Self {
-            connection,
+            connections,
             arrived,
             next_check: Instant::now() + CHECK_INTERVAL,
             _listener: tasks,
         })
     }
 
-    /// Waits for the next request. Fails if the market is down or no longer admits this solver, so that
+    /// Waits for the next request. Fails if the market or one of its shards is down, or if it no longer admits this solver, so that
     /// neither looks like a quiet market.
     ///
     /// This method is cancel safe, and can be called again after an error.
     pub async fn next(&mut self) -> Result<Request, Error> {
         loop {
-            let (connection, due) = (Arc::clone(&self.connection), self.next_check);
+            let (connections, due) = (self.connections.clone(), self.next_check);
             let check = async {
                 sleep_until(due).await;
-                connection.hello().await
+                connections.check().await
             };
             let found = tokio::select! {
                 found = self.arrived.recv() => Ok(Some(found)),
-                checked = check => checked.map(|_| None),
+                checked = check => checked.map(|()| None),
             };
             self.next_check = Instant::now() + CHECK_INTERVAL;
-            let window = Duration::from_millis(connection.market.rules.window_ms);
+            let window = Duration::from_millis(connections.rest().market.rules.window_ms);
             match found? {
                 Some(Ok((at, request))) if request.user.is_some() || at.elapsed() < window => {
                     return Ok(request);

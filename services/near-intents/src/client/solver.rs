@@ -1,7 +1,7 @@
 //! [`Solver`]: quotes for users' requests.
 
 use {
-    super::{Error, Filter, Request, Requests, Signer, Tracker, connection::Connection, signer},
+    super::{Error, Filter, Request, Requests, Signer, Tracker, connections::Connections, signer},
     crate::{
         Credentials, Market,
         calls::{Call, Party},
@@ -9,13 +9,12 @@ use {
     },
     mosaik::Network,
     near_intents_core::{Amounts, Hash, Intent, Refusal, auction::Exact},
-    std::sync::Arc,
 };
 
 /// An account that competes for users' trades. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Solver<S = Credentials> {
-    connection: Arc<Connection>,
+    connections: Connections,
     signer: S,
 }
 
@@ -24,18 +23,21 @@ impl<S: Signer> Solver<S> {
     ///
     /// A market on a real chain must have an `auctioneer_key`. Keep `network` while using the handle.
     pub async fn bind(network: &Network, market: &Market, signer: S) -> Result<Self, Error> {
-        let connection = Connection::open(network, market, Party::Solver).await?;
-        Ok(Self { connection, signer })
+        let connections = Connections::open(network, market, Party::Solver).await?;
+        Ok(Self {
+            connections,
+            signer,
+        })
     }
 
     /// Follows a quote by its hash, for example after a restart.
     pub async fn follow(&self, hash: Hash) -> Result<Tracker, Error> {
-        Tracker::start(&self.connection, hash, Call::Watch(Party::Solver, hash, 0)).await
+        self.connections.follow(hash).await
     }
 
     /// Subscribes to the requests that pass `filter`, and returns once an auctioneer sends them.
     pub async fn requests(&self, filter: Filter) -> Result<Requests, Error> {
-        Requests::open(Arc::clone(&self.connection), filter).await
+        Requests::open(self.connections.clone(), filter).await
     }
 
     /// Signs a binding quote, and returns once a majority of the auctioneers has stored it. In a
@@ -69,14 +71,14 @@ impl<S: Signer> Solver<S> {
         }
         let swap = signer::swap((&request.token_out, gives), (&request.token_in, gets))?;
         let intents = [swap].into_iter().chain(bonus).collect();
-        let quote = self
-            .connection
+        let connection = (self.connections).of_pair(&request.token_in, &request.token_out);
+        let quote = connection
             .sign(&self.signer, intents, request.valid_for)
             .await?;
         let bid = Bid {
             intent: request.id,
             signed: quote.signed().to_json(),
         };
-        Tracker::start(&self.connection, quote.hash(), Call::Bid(bid)).await
+        Tracker::start(connection, quote.hash(), Call::Bid(bid)).await
     }
 }

@@ -52,6 +52,10 @@ impl Tracker {
         hash: Hash,
         call: Call,
     ) -> Result<Self, Error> {
+        Ok(Self::new(connection, hash, connection.stage(call).await?))
+    }
+
+    pub(super) fn new(connection: &Arc<Connection>, hash: Hash, stage: Stage) -> Self {
         let mut tracker = Self {
             connection: Arc::clone(connection),
             hash,
@@ -59,8 +63,8 @@ impl Tracker {
             rank: 0,
             heard: SystemTime::now(),
         };
-        tracker.update(connection.stage(call).await?);
-        Ok(tracker)
+        tracker.update(stage);
+        tracker
     }
 
     /// Returns the message's hash.

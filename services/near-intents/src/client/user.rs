@@ -1,7 +1,7 @@
 //! [`User`]: asks for quotes, and signs and publishes intents.
 
 use {
-    super::{Error, Signer, Tracker, connection::Connection, signer},
+    super::{Error, Signer, Tracker, connections::Connections, signer},
     crate::{
         Credentials, Market,
         calls::{Answer, Call, Party},
@@ -13,7 +13,7 @@ use {
         auction::{Exact, Request, Terms},
     },
     serde::{Deserialize, Serialize},
-    std::{sync::Arc, time::Duration},
+    std::time::Duration,
 };
 
 /// How long quotes and the orders that accept them are valid.
@@ -70,7 +70,7 @@ impl From<Verified> for Order {
 /// An account that trades in a market. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct User<S = Credentials> {
-    connection: Arc<Connection>,
+    connections: Connections,
     signer: S,
 }
 
@@ -79,13 +79,16 @@ impl<S: Signer> User<S> {
     ///
     /// A market on a real chain must have an `auctioneer_key`. Keep `network` while using the handle.
     pub async fn bind(network: &Network, market: &Market, signer: S) -> Result<Self, Error> {
-        let connection = Connection::open(network, market, Party::User).await?;
-        Ok(Self { connection, signer })
+        let connections = Connections::open(network, market, Party::User).await?;
+        Ok(Self {
+            connections,
+            signer,
+        })
     }
 
     /// Follows an intent by its hash, for example after a restart.
     pub async fn follow(&self, hash: Hash) -> Result<Tracker, Error> {
-        Tracker::start(&self.connection, hash, Call::Watch(Party::User, hash, 0)).await
+        self.connections.follow(hash).await
     }
 
     /// Asks the solvers for quotes, and returns them best first when the market's window closes.
@@ -105,7 +108,8 @@ impl<S: Signer> User<S> {
             min_deadline_ms: VALIDITY.as_millis() as u64,
             wait_ms: u64::MAX,
         };
-        let Answer::Offers(offers) = self.connection.call(Call::Ask(request)).await? else {
+        let connection = self.connections.of_pair(token_in, token_out);
+        let Answer::Offers(offers) = connection.call(Call::Ask(request)).await? else {
             return Err(Error::unexpected());
         };
         let offers = offers.into_iter().map(|it| Offer {
@@ -144,8 +148,10 @@ impl<S: Signer> User<S> {
     }
 
     /// Signs any intents, such as transfers, with a new nonce.
+    ///
+    /// Fails with [`AcrossShards`](crate::Refusal::AcrossShards) if their trades need several of the market's shards.
     pub async fn sign(&self, intents: Vec<Intent>, valid_for: Duration) -> Result<Order, Error> {
-        self.connection
+        (self.connections.of_intents(&intents)?)
             .sign(&self.signer, intents, valid_for)
             .await
             .map(Order::from)
@@ -159,7 +165,11 @@ impl<S: Signer> User<S> {
             signed: order.message.signed().to_json(),
             terms: order.terms.clone(),
         };
-        Tracker::start(&self.connection, order.hash(), Call::Publish(sent.into())).await
+        let (hash, publish) = (order.hash(), Call::Publish(sent.into()));
+        match order.message.payload().intents.as_slice() {
+            [] => self.connections.cancel(hash, publish).await,
+            intents => Tracker::start(self.connections.of_intents(intents)?, hash, publish).await,
+        }
     }
 
     /// Cancels an order. Fails with [`NonceUsed`](crate::Refusal::NonceUsed) if it is matched already.

@@ -5,15 +5,15 @@ use {
     crate::{
         Failure, admission,
         clerk::{Clerk, Payer},
-        council::Council,
         machine::Notice,
         market,
         quota::{Exceeded, Quota},
+        shards::Councils,
     },
     mosaik::UniqueId,
     near_intents_core::{
         Hash, Refusal, Signed, Verified,
-        auction::{Progress, Settlement, Status, Terms},
+        auction::{Settlement, Terms},
         relay::{self, Ask, Basis, Call, Event, Publish, rpc::Problem},
     },
     serde_json::Value,
@@ -30,27 +30,29 @@ const MAX_READINGS: usize = 32;
 
 #[derive(Clone)]
 pub(super) struct Desk {
-    council: Council,
+    councils: Councils,
     quotas: Arc<HashMap<Client, Quota>>,
     events: broadcast::Sender<Arc<Event>>,
 }
 
 impl Desk {
     pub(super) fn new(
-        council: Council,
-        notices: broadcast::Receiver<Notice>,
+        councils: Councils,
+        notices: Vec<broadcast::Receiver<Notice>>,
         clients: &[Client],
         rate: u32,
     ) -> Self {
-        let quota = || Quota::new(rate, MAX_READINGS, council.market.client_tgas_per_hour);
+        let quota = || Quota::new(rate, MAX_READINGS, councils.market.client_tgas_per_hour);
         let quotas = Arc::new(clients.iter().map(|client| (*client, quota())).collect());
         let (events, _) = broadcast::channel(EVENT_CAPACITY);
         let desk = Self {
-            council,
+            councils,
             quotas,
             events,
         };
-        tokio::spawn(desk.clone().follow(notices));
+        for notices in notices {
+            tokio::spawn(desk.clone().follow(notices));
+        }
         desk
     }
 
@@ -91,34 +93,31 @@ impl Desk {
             Call::Quote(ask) => self.quote(client, &ask, basis).await,
             Call::Publish(publish) => self.publish(client, publish).await.map_err(problem),
             Call::Status(intent) => {
-                let status = self.status(intent).await.map_err(internal)?;
+                let status = self.councils.status(intent).await.map_err(internal)?;
                 Ok(relay::status(intent, &status))
             }
         }
     }
 
     async fn quote(&self, client: Client, ask: &Ask, basis: Basis) -> Result<Value, Problem> {
-        let fee = self.council.overview(0).await.map_err(internal)?.fee;
+        let (sold, bought) = ask.pair();
+        let council = self.councils.of_pair(sold, bought).await;
+        let council = council.map_err(internal)?;
+        let fee = council.overview(0).await.map_err(internal)?.fee;
         let mut random = [0; 16];
         random.copy_from_slice(&UniqueId::random().as_bytes()[..16]);
         let request = ask.request(Hash(client), random, basis, fee)?;
         let min_wait = Duration::from_millis(ask.min_wait_ms.min(MAX_WAIT_MS));
-        match self
-            .clerk(client)
-            .ask(request, min_wait)
-            .await
-            .map_err(internal)?
-        {
+        let payer = self.payer(client);
+        let clerk = Clerk { council, payer };
+        match clerk.ask(request, min_wait).await.map_err(internal)? {
             Ok(offers) => Ok(ask.answer(&offers, basis, fee)),
             Err(why) => Err(Problem::new(Problem::REFUSED, why.to_string())),
         }
     }
 
-    fn clerk(&self, client: Client) -> Clerk<'_> {
-        Clerk {
-            council: &self.council,
-            payer: Payer::Client(&self.quotas[&client]),
-        }
+    fn payer(&self, client: Client) -> Payer<'_> {
+        Payer::Client(&self.quotas[&client])
     }
 
     async fn publish(&self, client: Client, publish: Publish) -> Result<Value, Failure> {
@@ -139,8 +138,8 @@ impl Desk {
                     quotes,
                     ..Terms::default()
                 };
-                self.clerk(client)
-                    .publish(self.needed(messages), terms)
+                self.councils
+                    .publish(self.payer(client), self.needed(messages), terms)
                     .await?
                     .err()
             }
@@ -152,12 +151,12 @@ impl Desk {
     /// Leaves out cancellations whose nonces expire too soon for any message with them to be
     /// matched. They would make the auction refuse the other cancellations of the call.
     fn needed(&self, mut messages: Vec<Verified>) -> Vec<Verified> {
-        let soonest_ms = market::now_ms().saturating_add(self.council.margin_ms());
+        let soonest_ms = market::now_ms().saturating_add(self.councils.all[0].margin_ms());
         let is_needed = |message: &Verified| {
             let versioned = message.payload().nonce.contents().ok().flatten();
             versioned.is_none_or(|nonce| nonce.deadline.to_millis() > soonest_ms)
         };
-        let all_cancel = messages.iter().all(|one| one.payload().intents.is_empty());
+        let all_cancel = messages.iter().all(admission::is_cancellation);
         if all_cancel && messages.iter().any(is_needed) {
             messages.retain(is_needed);
         }
@@ -172,28 +171,14 @@ impl Desk {
         signed: Signed,
         others: Vec<Hash>,
     ) -> Result<Result<(), Refusal>, Problem> {
-        self.clerk(client)
-            .bid(subject, signed, others)
+        self.councils
+            .bid(self.payer(client), subject, signed, others)
             .await
             .map_err(internal)
     }
 
     pub(super) async fn settlement(&self, id: Hash) -> Result<Option<Settlement>, Problem> {
-        self.council.settlement(id).await.map_err(internal)
-    }
-
-    /// Asks the leader before giving an answer that makes a client stop waiting without success.
-    /// This replica may lag behind the gateway that accepted the intent.
-    async fn status(&self, intent: Hash) -> Result<Status, Failure> {
-        match self.council.status(intent).await?.0 {
-            Status::Matched {
-                progress: Progress::Failed(_),
-                ..
-            }
-            | Status::Unknown
-            | Status::Refused(_) => self.council.latest_status(intent).await,
-            status => Ok(status),
-        }
+        self.councils.settlement(id).await.map_err(internal)
     }
 }
 

@@ -11,7 +11,7 @@
 //!
 //! The message formats are defined in `near_intents_core::relay`.
 //!
-//! A gateway is a non-voting member of the auction's group. It verifies signatures, so the
+//! A gateway is a non-voting member of the auction's group, or of every shard's. It verifies signatures, so the
 //! auctioneers need not. It has no state of its own apart from WebSocket sessions, so any number
 //! of gateways can serve one auction, and HTTP clients can switch between them at any time.
 
@@ -23,7 +23,7 @@ mod page;
 mod socket;
 
 use {
-    crate::{Failure, machine::Seat, node::Node},
+    crate::{Failure, node::Node, shards::Councils},
     desk::Desk,
     guard::Guard,
     std::{net::SocketAddr, path::PathBuf},
@@ -75,17 +75,17 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         .map_err(|why| format!("{}: {why}", settings.listen))?;
     let ticket = settings.ticket.as_deref();
     let network = node.join_with(&market, "gateway", ticket).await?;
-    let (council, notices) = node.council(&network, &market, Seat::Relayer).await?;
-    let desk = Desk::new(council.clone(), notices, &guard.clients(), settings.rate);
-    council.online().await?;
+    let (councils, notices) = Councils::join(node, &network, &market).await?;
+    let desk = Desk::new(councils.clone(), notices, &guard.clients(), settings.rate);
+    councils.online().await?;
     println!("serves http://{}", listener.local_addr()?);
     let server = http::Server::new(
         desk,
         guard,
-        page::Page::new(network.discovery().clone(), council.clone()),
+        page::Page::new(network.discovery().clone(), councils.clone()),
     );
     tokio::select! {
         () = server.serve(listener) => Ok(()),
-        why = council.ended() => Err(why),
+        why = councils.ended() => Err(why),
     }
 }

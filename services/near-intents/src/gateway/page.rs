@@ -6,8 +6,9 @@
 use {
     crate::{
         Failure,
-        council::Council,
+        council::{Council, Members},
         market::{self, Market, shortened},
+        shards::Councils,
     },
     bytes::Bytes,
     http_body_util::Full,
@@ -18,11 +19,15 @@ use {
         groups::Standing,
     },
     near_intents_core::{
-        Payload, Verified,
-        auction::{Exact, Open, Progress, Settlement, Subject},
+        AccountId, Payload, Verified,
+        auction::{Exact, Open, Progress, Reputation, Settlement, Subject},
     },
     serde_json::{Value, json},
-    std::time::{Duration, Instant},
+    std::{
+        cmp::Reverse,
+        collections::BTreeMap,
+        time::{Duration, Instant},
+    },
     tokio::sync::Mutex,
 };
 
@@ -59,15 +64,15 @@ pub(super) fn file(path: &str) -> Option<Response<Full<Bytes>>> {
 
 pub(super) struct Page {
     discovery: Discovery,
-    council: Council,
+    councils: Councils,
     shown: Mutex<Option<(Instant, Bytes)>>,
 }
 
 impl Page {
-    pub(super) fn new(discovery: Discovery, council: Council) -> Self {
+    pub(super) fn new(discovery: Discovery, councils: Councils) -> Self {
         Self {
             discovery,
-            council,
+            councils,
             shown: Mutex::default(),
         }
     }
@@ -87,13 +92,19 @@ impl Page {
     }
 
     async fn read(&self) -> Result<Value, Failure> {
-        let (council, now_ms) = (&self.council, market::now_ms());
-        let (market, overview) = (&*council.market, council.overview(0).await?);
-        let (open, settlements) = (
-            council.open(MAX_OPEN).await?,
-            council.latest(MAX_SETTLEMENTS).await?,
-        );
-        let solvers = council.solvers(MAX_SOLVERS).await?.into_iter().map(|(who, record)| {
+        let (market, now_ms) = (&*self.councils.market, market::now_ms());
+        let (mut overviews, mut open, mut settlements) = (Vec::new(), Vec::new(), Vec::new());
+        for council in self.councils.all.iter() {
+            overviews.push(council.overview(0).await?);
+            open.extend(council.open(MAX_OPEN).await?);
+            let latest = council.latest(MAX_SETTLEMENTS).await?;
+            settlements.extend(latest.into_iter().map(|one| (&*council.market, one)));
+        }
+        open.sort_by_key(|one| one.closes_ms);
+        open.truncate(MAX_OPEN);
+        settlements.sort_by_key(|(_, one)| Reverse(one.matched_ms));
+        settlements.truncate(MAX_SETTLEMENTS);
+        let solvers = self.solvers(now_ms).await?.into_iter().map(|(who, record)| {
             json!({
                 "who": who,
                 "quotes": record.quotes,
@@ -102,8 +113,19 @@ impl Page {
                 "suspended_until_ms": Some(record.suspended_until_ms).filter(|until| *until > now_ms),
             })
         });
-        let chain = overview.chain.unwrap_or_default();
-        Ok(json!({
+        let chains = overviews
+            .into_iter()
+            .map(|one| (one.chain.unwrap_or_default(), one.fee));
+        let chains: Vec<_> = chains.collect();
+        let trouble = chains.iter().find_map(|(chain, _)| chain.trouble.as_ref());
+        let latest = chains.iter().max_by_key(|(chain, _)| chain.height);
+        let (chain, fee) = latest.expect("a market has at least one shard");
+        let groups: Vec<_> = self.councils.all.iter().map(Council::members).collect();
+        // A reader that knows nothing of shards must not take the market for healthier than any of them.
+        let weakest = groups
+            .iter()
+            .min_by_key(|group| (group.leader.is_some(), group.can_lose));
+        let mut state = json!({
             "now_ms": now_ms,
             "market": market.name,
             "chain": {
@@ -111,45 +133,82 @@ impl Page {
                 "contract": market.rules.contract,
                 "simulated": market.is_simulated,
                 "height": Some(chain.height).filter(|height| *height > 0),
-                "fee_pips": overview.fee.pips(),
-                "trouble": chain.trouble,
+                "fee_pips": fee.pips(),
+                "trouble": trouble,
             },
             "solvers": solvers.collect::<Vec<_>>(),
-            "group": self.members(),
-            "nodes": self.nodes(),
+            "group": weakest.map(group_json),
+            "nodes": self.nodes(&groups),
             "open": open.iter().map(|one| open_json(market, one)).collect::<Vec<_>>(),
-            "settlements": settlements.iter().map(|one| settled(market, one)).collect::<Vec<_>>(),
-        }))
+            "settlements": settlements.iter().map(|(part, one)| settled(part, one)).collect::<Vec<_>>(),
+        });
+        if market.has_shards() {
+            let shards = self
+                .councils
+                .all
+                .iter()
+                .zip(&groups)
+                .map(|(council, group)| {
+                    let mut shown = group_json(group);
+                    shown["name"] = json!(council.market.shard_name());
+                    shown
+                });
+            state["shards"] = shards.collect();
+        }
+        Ok(state)
     }
 
-    fn members(&self) -> Value {
-        let status = self.council.members();
-        json!({
-            "leader": status.leader.map(name),
-            "commands": status.committed,
-            "voters": status.standings.iter().filter(|it| it.1 == Standing::Voter).count(),
-            "can_lose": status.can_lose,
-        })
+    /// Adds up each solver's records in all shards.
+    async fn solvers(&self, now_ms: u64) -> Result<Vec<(AccountId, Reputation)>, Failure> {
+        // A solver that is far down in each shard can still lead in the sum.
+        let max = if self.councils.market.has_shards() {
+            usize::MAX
+        } else {
+            MAX_SOLVERS
+        };
+        let mut sums = BTreeMap::<_, Reputation>::new();
+        for council in self.councils.all.iter() {
+            for (who, record) in council.solvers(max).await? {
+                let sum = sums.entry(who).or_default();
+                sum.quotes += record.quotes;
+                sum.wins += record.wins;
+                sum.faults += record.faults;
+                sum.suspended_until_ms = sum.suspended_until_ms.max(record.suspended_until_ms);
+            }
+        }
+        let mut solvers: Vec<_> = sums.into_iter().collect();
+        solvers.sort_by_key(|(_, sum)| {
+            Reverse((sum.suspended_until_ms > now_ms, sum.wins, sum.quotes))
+        });
+        solvers.truncate(MAX_SOLVERS);
+        Ok(solvers)
     }
 
-    fn nodes(&self) -> Vec<Value> {
-        let status = self.council.members();
+    fn nodes(&self, groups: &[Members]) -> Vec<Value> {
         let catalog = self.discovery.catalog();
-        let (market, tag) = (&self.council.market, self.council.market.tag());
+        let (market, tag) = (&self.councils.market, self.councils.market.tag());
         let is_ours = |peer: &&PeerEntry| market.name.is_none() || peer.tags().contains(&tag);
         let known = catalog.iter().filter(is_ours).take(MAX_NODES);
         let mut nodes: Vec<_> = known
             .map(|peer| {
                 let has = |role: &&&str| peer.tags().contains(&Tag::from(**role));
                 let role = ROLES.iter().find(has).copied().unwrap_or("other");
-                let member = status.standings.iter().find(|it| it.0 == *peer.id());
-                let part = match member.map(|it| it.1) {
-                    _ if status.leader == Some(*peer.id()) => "leads",
-                    Some(Standing::Voter) => "votes",
-                    Some(Standing::Learner) => "catches up",
-                    Some(Standing::Observer) => "follows",
-                    None => "",
+                let is = |standing| {
+                    (groups.iter()).any(|group| group.standings.contains(&(*peer.id(), standing)))
                 };
+                let parts = [
+                    (
+                        groups.iter().any(|group| group.leader == Some(*peer.id())),
+                        "leads",
+                    ),
+                    (is(Standing::Voter), "votes"),
+                    (is(Standing::Learner), "catches up"),
+                    (is(Standing::Observer), "follows"),
+                ];
+                let part = parts
+                    .iter()
+                    .find(|(applies, _)| *applies)
+                    .map_or("", |(_, part)| part);
                 let up_s = peer.uptime().as_secs();
                 json!({ "name": name(*peer.id()), "role": role, "part": part, "up_s": up_s })
             })
@@ -160,6 +219,15 @@ impl Page {
         });
         nodes
     }
+}
+
+fn group_json(group: &Members) -> Value {
+    json!({
+        "leader": group.leader.map(name),
+        "commands": group.committed,
+        "voters": group.standings.iter().filter(|(_, standing)| *standing == Standing::Voter).count(),
+        "can_lose": group.can_lose,
+    })
 }
 
 fn name(peer: PeerId) -> String {
@@ -234,7 +302,7 @@ fn settled(market: &Market, settlement: &Settlement) -> Value {
         Progress::Settled(transaction) => ("settled", Some(transaction)),
         Progress::Failed(why) => ("failed", Some(why)),
     };
-    json!({
+    let mut shown = json!({
         "id": settlement.id,
         "index": settlement.index,
         "matched_ms": settlement.matched_ms,
@@ -245,7 +313,11 @@ fn settled(market: &Market, settlement: &Settlement) -> Value {
         "memo": user.and_then(memo),
         "state": state,
         "detail": detail,
-    })
+    });
+    if let Some(shard) = market.shard_name() {
+        shown["shard"] = shard.into();
+    }
+    shown
 }
 
 /// Returns the first memo among the message's intents, truncated for display.

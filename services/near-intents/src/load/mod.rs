@@ -5,6 +5,7 @@
 //! - `--kill-leader-every` repeatedly kills the leading auctioneer during the run.
 //! - `--quoted` measures the latency of intents for which solvers compete.
 
+pub(crate) mod scale;
 mod traders;
 
 use {

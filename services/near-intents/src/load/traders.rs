@@ -44,6 +44,9 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     if market.charter.is_some() {
         return Err("in a market with a `charter`, load goes through a gateway".into());
     }
+    if market.has_shards() {
+        return Err("`near-intents scale` generates the load for a market with `shards`".into());
+    }
     // Only the audit needs a replica. It is closed while the users trade, because real ones have none.
     let auditor = async || {
         let network = node.join(&market, "auditor").await?;

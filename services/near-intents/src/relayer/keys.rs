@@ -11,7 +11,7 @@ use {
         near::{Contract, EXECUTE, RpcError, check_funds},
     },
     mosaik::futures::future::join_all,
-    near_intents_core::{FunctionCall, Hash, SignedTransaction, Transaction},
+    near_intents_core::{AccountId, FunctionCall, Hash, SignedTransaction, Transaction},
     std::{
         collections::BTreeSet,
         sync::{Mutex, MutexGuard, PoisonError},
@@ -78,6 +78,15 @@ impl Keys {
 
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &Key> {
         self.all.iter()
+    }
+
+    /// Returns the id for the lease, and the first key's account. The id derives from that key, so
+    /// that a restarted relayer resumes its lease instead of waiting for it to expire.
+    pub(super) fn identity(&self) -> (Hash, AccountId) {
+        let first = self.all.first().expect("a relayer has a key");
+        let (account, key) = first.credentials.access_key();
+        let id = blake3::hash(format!("{account} {key}").as_bytes());
+        (Hash(*id.as_bytes()), account)
     }
 
     /// Returns why no key is usable, if none is.

@@ -34,10 +34,11 @@ pub(super) struct Link {
     /// The id under which this relayer holds the lease.
     pub(super) me: Hash,
     pub(super) council: Council,
-    pub(super) contract: Contract,
-    pub(super) keys: Keys,
-    pub(super) budget: Budget,
-    failures: FailureLog,
+    pub(super) contract: Arc<Contract>,
+    pub(super) keys: Arc<Keys>,
+    pub(super) budget: Arc<Budget>,
+    failures: Arc<FailureLog>,
+    unsent: Arc<parking_lot::Mutex<Option<Unsent>>>,
     state: Mutex<State>,
 }
 
@@ -53,9 +54,10 @@ pub(super) struct State {
     pub(super) parameters_read: Option<Instant>,
     /// When they were last added to a requested reading, which may still be in progress.
     parameters_added: Option<Instant>,
-    /// How many calls to send a new transaction have failed in a row, and when and why the last did.
-    unsent: Option<(u32, Instant, String)>,
 }
+
+/// How many calls to send a new transaction have failed in a row, and when and why the last did.
+type Unsent = (u32, Instant, String);
 
 /// Fails on errors in the configuration, but not if the chain is only unreachable.
 pub(super) async fn connect(market: &Market, keys: &Keys) -> Result<Contract, Failure> {
@@ -80,10 +82,25 @@ impl Link {
         Arc::new(Self {
             me,
             council,
-            contract,
-            keys,
-            budget,
-            failures: FailureLog::new("calls to the chain"),
+            contract: Arc::new(contract),
+            keys: Arc::new(keys),
+            budget: Arc::new(budget),
+            failures: Arc::new(FailureLog::new("calls to the chain")),
+            unsent: Arc::default(),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Returns a link for another shard, which sends with the same keys and from the same budget.
+    pub(super) fn for_shard(&self, council: Council) -> Arc<Self> {
+        Arc::new(Self {
+            me: self.me,
+            council,
+            contract: Arc::clone(&self.contract),
+            keys: Arc::clone(&self.keys),
+            budget: Arc::clone(&self.budget),
+            failures: Arc::clone(&self.failures),
+            unsent: Arc::clone(&self.unsent),
             state: Mutex::default(),
         })
     }
@@ -95,7 +112,7 @@ impl Link {
 
     pub(super) fn trouble(&self) -> Option<String> {
         let state = self.state();
-        match (&state.unreadable, &state.unsent) {
+        match (&state.unreadable, &*self.unsent.lock()) {
             (Some(why), _) => Some(why.clone()),
             (_, Some((MAX_UNSENT.., at, why))) if at.elapsed() < REFUSED_PERIOD => {
                 Some(why.clone())
@@ -114,20 +131,20 @@ impl Link {
     }
 
     pub(super) fn note_sent(&self) {
-        self.state().unsent = None;
+        *self.unsent.lock() = None;
     }
 
     /// A server may answer views and still never pass transactions on.
     pub(super) fn note_unsent(&self, why: &str) {
         self.note_failure(&why);
-        let mut state = self.state();
-        let count = (state.unsent.as_ref()).map_or(1, |(count, ..)| count.saturating_add(1));
+        let mut unsent = self.unsent.lock();
+        let count = (unsent.as_ref()).map_or(1, |(count, ..)| count.saturating_add(1));
         let why = format!("the relayer cannot send: {why}");
         // Not only through `failures`, whose rate limit could drop the line that operators must see.
         if count == MAX_UNSENT {
             eprintln!("{why}");
         }
-        state.unsent = Some((count, Instant::now(), why));
+        *unsent = Some((count, Instant::now(), why));
     }
 
     /// Tells the group why this relayer cannot use the chain, if it cannot.

@@ -11,6 +11,7 @@
 //! | `budget` | the limit on gas per hour |
 //! | `built_in` | the simulated chain of a market without a configuration file |
 //! | `shared` | an auctioneer's relayer in a Byzantine market, where all relayers work at once |
+//! | `shards` | relaying for all shards of a market with one set of keys and one budget |
 //! | `audit` | comparing the auction's ledger with the chain |
 //!
 //! Only the relayer that took the lease last answers requests for readings and submits. The lease
@@ -25,6 +26,7 @@ mod keys;
 mod link;
 mod queue;
 mod settle;
+mod shards;
 #[cfg(feature = "byzantine")]
 pub(crate) mod shared;
 mod watch;
@@ -58,7 +60,7 @@ use {
     },
     tokio::{
         sync::{
-            Semaphore,
+            AcquireError, OwnedSemaphorePermit, Semaphore,
             broadcast::{Receiver, error::RecvError},
         },
         task::JoinSet,
@@ -140,6 +142,9 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     if market.charter.is_some() {
         return Err("in a market with a `charter`, the auctioneers are the relayers".into());
     }
+    if market.has_shards() {
+        return Box::pin(shards::run(node, &market, settings)).await;
+    }
     let external = match market.name {
         None => None,
         Some(_) => Some(settings.funding.connect(&market).await?),
@@ -149,30 +154,13 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     council.online().await?;
     let demo = ACCOUNTS.map(|who| crate::market::wallet(&node.network, who).account().clone());
     let accounts = [&demo[..], &settings.fund].concat();
-    let mut relayer = Relayer {
-        council: council.clone(),
-        // Requests from the log's past need no answer.
-        notices: notices.resubscribe(),
-        me: Hash(*UniqueId::random().as_bytes()),
-        network: node.network.clone(),
-        link: None,
-        built_in: None,
-        wants: VecDeque::new(),
-        busy: HashSet::new(),
-        queue: Queue::default(),
-        readings: JoinSet::new(),
-        settlements: JoinSet::new(),
-        in_flight: Arc::new(Semaphore::new(market.max_in_flight)),
-        is_active: false,
-        leased: None,
-    };
+    let in_flight = Arc::new(Semaphore::new(market.max_in_flight));
+    let mut relayer = Relayer::new(&council, &notices, node, in_flight);
     drop(notices);
     let mut watching = JoinSet::new();
     if let Some((contract, keys)) = external {
-        // A restarted relayer resumes its lease instead of waiting for it to expire.
-        let first = keys.iter().next().expect("checked above");
-        let (account, key) = first.credentials.access_key();
-        relayer.me = Hash(*blake3::hash(format!("{account} {key}").as_bytes()).as_bytes());
+        let (me, account) = keys.identity();
+        relayer.me = me;
         let budget = Budget::new(settings.funding.gas_budget);
         let link = Link::new(relayer.me, council.clone(), contract, keys, budget);
         watching.spawn(Watch::start(Arc::clone(&link)).await?.run());
@@ -242,13 +230,44 @@ struct Relayer {
     queue: Queue,
     readings: JoinSet<Hash>,
     settlements: JoinSet<Result<Hash, Failure>>,
+    /// The slots for settlements, which the shards of a market share.
     in_flight: Arc<Semaphore>,
+    /// Waits in line for a slot, or the shard whose settlement ends would always take it again.
+    claim: JoinSet<Result<OwnedSemaphorePermit, AcquireError>>,
+    claimed: Option<OwnedSemaphorePermit>,
     is_active: bool,
     /// When this relayer last asked for the lease.
     leased: Option<Instant>,
 }
 
 impl Relayer {
+    fn new(
+        council: &Council,
+        notices: &Receiver<Notice>,
+        node: &Node,
+        in_flight: Arc<Semaphore>,
+    ) -> Self {
+        Self {
+            council: council.clone(),
+            // Requests from the log's past need no answer.
+            notices: notices.resubscribe(),
+            me: Hash(*UniqueId::random().as_bytes()),
+            network: node.network.clone(),
+            link: None,
+            built_in: None,
+            wants: VecDeque::new(),
+            busy: HashSet::new(),
+            queue: Queue::default(),
+            readings: JoinSet::new(),
+            settlements: JoinSet::new(),
+            in_flight,
+            claim: JoinSet::new(),
+            claimed: None,
+            is_active: false,
+            leased: None,
+        }
+    }
+
     /// Starts the work that is due, then waits until there may be more. With `needs_lease`, it asks
     /// for the lease even if there is no work.
     async fn turn(&mut self, needs_lease: bool) -> Result<(), Failure> {
@@ -256,7 +275,8 @@ impl Relayer {
         self.wants.retain(|(.., at)| at.elapsed() < WANT_TIMEOUT);
         let is_active = overview.last_relayer == Some(self.me);
         if std::mem::replace(&mut self.is_active, is_active) != is_active {
-            println!("{}", if is_active { "is active" } else { "stands by" });
+            let state = if is_active { "is active" } else { "stands by" };
+            println!("{}{state}", self.council.market.prefix());
         }
         let is_reported = (overview.chain.as_ref()).is_some_and(|it| it.trouble.is_some());
         let has_work = needs_lease
@@ -309,10 +329,20 @@ impl Relayer {
             self.queue.fill(&self.council, *oldest).await?;
         }
         let slots = self.council.market.max_in_flight;
-        while self.settlements.len() < slots + MAX_PARKED
-            && let Some((rank, id)) = self.queue.pop(self.in_flight.available_permits(), slots)
-        {
-            let permit = Arc::clone(&self.in_flight).try_acquire_owned()?;
+        let mut claimed = self.claimed.take();
+        while self.settlements.len() < slots + MAX_PARKED {
+            let free = || Arc::clone(&self.in_flight).try_acquire_owned().ok();
+            let Some(permit) = claimed.take().or_else(free) else {
+                if self.claim.is_empty() && self.queue.is_ready(1, slots) {
+                    self.claim
+                        .spawn(Arc::clone(&self.in_flight).acquire_owned());
+                }
+                break;
+            };
+            let free = self.in_flight.available_permits() + 1;
+            let Some((rank, id)) = self.queue.pop(free, slots) else {
+                break;
+            };
             let (link, network) = (Arc::clone(link), self.network.clone());
             self.settlements
                 .spawn(settle::settle(link, id, rank, permit, network));
@@ -323,6 +353,8 @@ impl Relayer {
     async fn stand_by(&mut self) {
         self.readings.shutdown().await;
         self.settlements.shutdown().await;
+        self.claim.shutdown().await;
+        self.claimed = None;
         self.busy.clear();
         self.queue = Queue::default();
         if let Some(built_in) = &mut self.built_in {
@@ -352,6 +384,7 @@ impl Relayer {
                     break;
                 }
                 Some(id) = self.settlements.join_next() => break self.queue.finish(&id??),
+                Some(permit) = self.claim.join_next() => break self.claimed = Some(permit??),
                 () = &mut timeout => return Ok(()),
             }
         }

@@ -43,6 +43,14 @@ pub(super) struct Rank {
     pub(super) class: Class,
     /// How many open settlements its account already had, so that a flood delays only its sender.
     backlog: usize,
+    origin: Origin,
+}
+
+/// Orders the settlements of all shards by age, and tells them apart while they wait for a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Origin {
+    matched_ms: u64,
+    shard: usize,
     index: u64,
 }
 
@@ -73,12 +81,17 @@ impl Queue {
             self.next = last.index + 1;
             for one in page.iter().filter(|one| !one.progress.is_final()) {
                 let account = &one.members[0].payload().signer_id;
-                self.push(one.id, one.index, account, Class::of(&one.members));
+                let origin = Origin {
+                    matched_ms: one.matched_ms,
+                    shard: council.market.shard_number(),
+                    index: one.index,
+                };
+                self.push(one.id, origin, account, Class::of(&one.members));
             }
         }
     }
 
-    fn push(&mut self, id: Hash, index: u64, account: &AccountId, class: Class) {
+    fn push(&mut self, id: Hash, origin: Origin, account: &AccountId, class: Class) {
         if self.open.insert(id, account.clone()).is_none() {
             let count = self.backlogs.entry(account.clone()).or_default();
             let backlog = *count;
@@ -87,22 +100,29 @@ impl Queue {
                 Rank {
                     class,
                     backlog,
-                    index,
+                    origin,
                 },
                 id,
             );
         }
     }
 
-    /// Returns the settlement to start while `free` of the relayer's `slots` are unused.
+    /// Returns whether a settlement may start while `free` of the relayer's `slots` are unused.
+    pub(super) fn is_ready(&self, free: usize, slots: usize) -> bool {
+        self.waiting.keys().next().is_some_and(|first| {
+            let reserved = match first.class {
+                Class::Trade => 0,
+                Class::Payment => slots / 4,
+                Class::Free => slots / 2,
+            };
+            free > reserved
+        })
+    }
+
+    /// Returns the settlement to start, if one [is ready](Self::is_ready).
     pub(super) fn pop(&mut self, free: usize, slots: usize) -> Option<(Rank, Hash)> {
-        let first = self.waiting.first_entry()?;
-        let reserved = match first.key().class {
-            Class::Trade => 0,
-            Class::Payment => slots / 4,
-            Class::Free => slots / 2,
-        };
-        (free > reserved).then(|| first.remove_entry())
+        self.is_ready(free, slots)
+            .then(|| self.waiting.pop_first())?
     }
 
     pub(super) fn finish(&mut self, id: &Hash) {
@@ -129,7 +149,10 @@ mod tests {
         {
             queue.push(
                 Hash([index; 32]),
-                index.into(),
+                Origin {
+                    index: index.into(),
+                    ..Origin::default()
+                },
                 &account.parse().unwrap(),
                 class,
             );
@@ -137,7 +160,7 @@ mod tests {
         for (free, index) in [(1, 4), (3, 1), (3, 3), (3, 2), (5, 0)] {
             assert_eq!(queue.pop(free - 1, 8), None);
             let (rank, id) = queue.pop(free, 8).unwrap();
-            assert_eq!(rank.index, index);
+            assert_eq!(rank.origin.index, index);
             queue.finish(&id);
         }
         assert!(queue.open.is_empty() && queue.backlogs.is_empty());

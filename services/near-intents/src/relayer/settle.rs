@@ -100,7 +100,7 @@ pub(super) async fn settle(
                 };
                 link.council.persist(Command::Chain(command)).await?;
                 if link.council.submission(id).await?.is_none() {
-                    println!("{line}");
+                    println!("{}{line}", link.council.market.prefix());
                     break;
                 }
             }

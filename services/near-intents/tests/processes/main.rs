@@ -24,3 +24,4 @@ mod outages;
 mod relayers;
 mod released;
 mod replacement;
+mod shards;

@@ -120,16 +120,21 @@ impl Market {
 
     /// Returns the kinds of problems that the market's running nodes report.
     pub(crate) async fn problems(&self) -> BTreeSet<String> {
-        let (network, mut kinds) = (self.network.as_str().into(), BTreeSet::new());
+        let problems = self.all_problems().await;
+        problems.into_iter().map(|problem| problem.kind).collect()
+    }
+
+    pub(crate) async fn all_problems(&self) -> Vec<mosaik::inspect::Problem> {
+        let (network, mut problems) = (self.network.as_str().into(), Vec::new());
         for node in mosaik::inspect::local_nodes() {
             // The killed nodes do not answer.
             if node.is_in(&network) == Some(true)
                 && let Ok(report) = node.report().await
             {
-                kinds.extend(report.problems.into_iter().map(|it| it.kind));
+                problems.extend(report.problems);
             }
         }
-        kinds
+        problems
     }
 
     pub(crate) async fn wait_for_problem(&self, kind: &str, is_reported: bool) {

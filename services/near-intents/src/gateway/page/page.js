@@ -53,7 +53,7 @@ function showSettlement(settlement) {
   return element("li", "",
     row(trade(settlement.gives, settlement.gets),
       element("span", STATES[settlement.state] ?? "wait", settlement.state)),
-    soft(file, ` ${time}, `, who(settlement.who ?? ""),
+    soft(file, settlement.shard ? ` in ${settlement.shard},` : null, ` ${time}, `, who(settlement.who ?? ""),
       ...settlement.with.flatMap((other, place) => [place ? " and " : " with ", who(other)])),
     settlement.memo ? element("div", "soft memo", settlement.memo) : null,
     settlement.detail ? showDetail(settlement) : null);
@@ -123,12 +123,25 @@ function describe(group) {
   return [`${group.voters} auctioneers, ${group.leader} leads`, false];
 }
 
+function describeShards(shards) {
+  const paused = shards.filter((shard) => !shard.leader).map((shard) => shard.name);
+  if (paused.length) return [`No leader for ${paused.join(", ")}: matching is paused there`, true];
+  const weak = shards.filter((shard) => shard.can_lose === 0).length;
+  if (weak) return [`${shards.length} shards, of which ${weak} cannot lose an auctioneer`, true];
+  return [`${shards.length} shards, each with a leader`, false];
+}
+
+function showShard(shard) {
+  const [text, isBad] = describe(shard);
+  return element("li", "", element("div", "trade", shard.name), element("div", isBad ? "soft bad" : "soft", text));
+}
+
 async function update() {
   try {
     const answer = await fetch("state", { headers });
     const state = await answer.json();
     if (!answer.ok) throw new Error(state.error?.message ?? answer.statusText);
-    const [group, isBad] = describe(state.group);
+    const [group, isBad] = state.shards ? describeShards(state.shards) : describe(state.group);
     const { trouble } = state.chain;
     summarise(trouble ? `${group}. Trouble with the chain: ${trouble}` : group, isBad || !!trouble);
     document.getElementById("market").textContent = state.market ?? "";
@@ -137,6 +150,8 @@ async function update() {
     show("open", state.open.map((open) => showOpen(open, state.now_ms)), "No open requests or intents.");
     show("settlements", state.settlements.map(showSettlement), "No settlements yet.");
     show("solvers", state.solvers.map((solver) => showSolver(solver, state.now_ms)), "No quotes yet.");
+    document.getElementById("shards-section").hidden = !state.shards;
+    show("shards", (state.shards ?? []).map(showShard), "");
     show("nodes", state.nodes.map(showNode), "No nodes are known.");
   } catch (error) {
     summarise(`Failed to load the status: ${error.message}`, true);
