@@ -149,7 +149,10 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     }
     let network = node.join(&market, "auctioneer").await?;
     let validators = Arc::new(market.tickets.load(&network)?);
-    let quotas = Arc::new(Streams::new(market.client_tgas_per_hour));
+    let quotas = Arc::new(Streams::new(
+        market.client_tgas_per_hour,
+        market.shards.count(),
+    ));
     let open_streams = || {
         Ok::<_, Failure>(Services {
             served: deployment::serve(&network, &market, &validators)?,

@@ -150,7 +150,8 @@ impl Clerk<'_> {
         let quota = match self.payer {
             Payer::Client(quota) => quota,
             Payer::Signer(quotas) => {
-                let (cached, spare) = (self.council.assess(proposal.clone()).await?, &quotas.spare);
+                let cached = self.council.assess(proposal.clone()).await?;
+                let spare = &quotas.spare[self.council.market.shard_number()];
                 if cached.verdict.is_err() {
                     // The caller may have heard of a request or a quote from a replica that is ahead.
                     self.council.catch_up().await?;

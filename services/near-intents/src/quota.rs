@@ -151,8 +151,9 @@ impl Quota {
 pub(crate) struct Streams {
     pub(crate) strangers: Quota,
     funded: Quota,
-    /// Pays for work that can be left out, so that such work never delays other messages.
-    pub(crate) spare: Quota,
+    /// Pays for work that can be left out, so that such work never delays other messages. Each
+    /// shard has an equal part, or every added auctioneer would add readings to the same trades.
+    pub(crate) spare: Vec<Quota>,
     /// Keeps optional readings from queueing for `spare`.
     pub(crate) spare_turns: Semaphore,
     /// Each account's messages and Tgas.
@@ -161,12 +162,23 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
-    pub(crate) fn new(tgas_per_hour: u64) -> Self {
+    pub(crate) fn new(tgas_per_hour: u64, shards: usize) -> Self {
         let quota = |tgas| Quota::new(STREAM_RATE, STREAM_READINGS, tgas);
+        let part = || {
+            Bucket::new(
+                f64::from(STREAM_RATE) / shards as f64,
+                MIN_BURST / shards as f64,
+            )
+        };
+        let spare = |_| Quota {
+            messages: part(),
+            calls: part(),
+            ..quota(0)
+        };
         Self {
             strangers: quota(tgas_per_hour),
             funded: quota(tgas_per_hour.saturating_mul(2)),
-            spare: quota(0),
+            spare: (0..shards).map(spare).collect(),
             spare_turns: Semaphore::new(STREAM_READINGS),
             accounts: Mutex::default(),
             tgas_per_hour,
@@ -248,7 +260,7 @@ mod tests {
 
     #[test]
     fn no_sender_on_the_streams_uses_up_the_quota_of_an_account_with_funds() {
-        let streams = Streams::new(88);
+        let streams = Streams::new(88, 1);
         assert_eq!(admitted(&streams, None, Ok(())), 20);
         assert!(admitted(&streams, Some("a.near"), Err(Refusal::NonceUsed)) < 5000);
         let each = ["a.near", "b.near", "c.near"].map(|it| admitted(&streams, Some(it), Ok(())));

@@ -5,7 +5,9 @@
 
 use {
     crate::{
-        Credentials, Failure, Status, User, config,
+        Credentials, Failure, Status, User,
+        auctioneer_key::AuctioneerKey,
+        config,
         machine::Seat,
         market::{self, Market},
         nodes::Nodes,
@@ -51,7 +53,9 @@ pub(crate) async fn run(matches: usize) -> Result<(), Failure> {
     let wallets: Vec<_> = (0..USERS).map(wallet).collect();
     let payers: Vec<_> = (USERS..USERS + RELAYER_KEYS).map(wallet).collect();
     let (chain, credentials) = start_chain(&wallets, payers, files.path()).await?;
-    let (market, option) = write_market(&chain, files.path())?;
+    // Without --group-secret, the nodes derive the same key.
+    let key = GroupKey::from_secret(name.as_str());
+    let (market, option) = write_market(&chain, &key, files.path())?;
     nodes.share(&["--preset=local", &option]);
     let mut relayer = vec!["relayer", "--gas-budget=1000000000"];
     relayer.extend(credentials.iter().map(String::as_str));
@@ -59,7 +63,6 @@ pub(crate) async fn run(matches: usize) -> Result<(), Failure> {
 
     let network = Network::builder(name.as_str()).with_preset(Preset::Local);
     let network = Box::pin(network.build()).await?;
-    let key = GroupKey::from_secret(name.as_str());
     let directory = Directory::join(&network, &market, key, Seat::Relayer);
     let (mut auctioneers, mut users, mut busiest) = (Vec::new(), Vec::new(), Vec::new());
     for size in SIZES {
@@ -129,14 +132,19 @@ async fn start_chain(
 }
 
 /// Returns a market with a shard for each pair, and the option that names its file.
-fn write_market(chain: &Chain, directory: &Path) -> Result<(Market, String), Failure> {
+fn write_market(
+    chain: &Chain,
+    key: &GroupKey,
+    directory: &Path,
+) -> Result<(Market, String), Failure> {
     // The last pair has the shard for unlisted pairs to itself.
     let pairs = (1..PAIRS).map(|number| [0, number].map(|number| token(number).to_string()));
     let text = format!(
         "name = 'scale'\nchain_id = 'simulated'\ncontract = 'intents.near'\nrpc = ['{}']\n\
-         max_in_flight = {RELAYER_KEYS}\nclient_tgas_per_hour = 1000000000\nshards = {:?}\n",
+         max_in_flight = {RELAYER_KEYS}\nclient_tgas_per_hour = 1000000000\nshards = {:?}\n{}\n",
         chain.url(),
         pairs.collect::<Vec<_>>(),
+        AuctioneerKey::of(key),
     );
     let path = directory.join("market.toml");
     fs::write(&path, &text)?;
