@@ -43,9 +43,8 @@ enum Role {
     },
     /// Compare the work of three and of nine auctioneers in a market with shards, on this machine
     Scale {
-        /// How many matches to settle with each number of auctioneers
-        #[arg(value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
-        matches: u32,
+        #[command(flatten)]
+        plan: load::scale::Plan,
     },
     /// Run one of the auctioneers that order and match intents
     Auctioneer {
@@ -122,7 +121,7 @@ pub async fn main() -> ExitCode {
                 plan,
                 kill_leader_every,
             } => load::run(&plan, kill_leader_every),
-            Role::Scale { matches } => Box::pin(load::scale::run(matches as usize)).await,
+            Role::Scale { plan } => Box::pin(load::scale::run(&plan)).await,
             Role::Auctioneer { node, auctioneer } => auctioneer::run(&node, &auctioneer).await,
             #[cfg(feature = "byzantine")]
             Role::Founding(command) => command.run().await,

@@ -21,7 +21,7 @@ use {
     },
     near_intents_core::{Fee, Ledger, Salt, TokenId, Wallet},
     std::{fs, net::Ipv4Addr, path::Path, thread, time::Duration},
-    tokio::time::{sleep, timeout},
+    tokio::time::{Instant, sleep, sleep_until, timeout},
 };
 
 const SIZES: [usize; 2] = [3, 9];
@@ -37,13 +37,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Linux reports processor time in hundredths of a second.
 const TICK_MS: f64 = 10.0;
 
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Plan {
+    /// How many matches to settle with each number of auctioneers
+    #[arg(value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
+    matches: u32,
+    /// Matches per second. By default, as many as this machine settles
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
+}
+
 /// Returns the token that all pairs share for 0, and otherwise the other token of a pair.
 fn token(number: usize) -> TokenId {
     let id = format!("nep141:token-{number}.near");
     id.parse().expect("a token id")
 }
 
-pub(crate) async fn run(matches: usize) -> Result<(), Failure> {
+pub(crate) async fn run(plan: &Plan) -> Result<(), Failure> {
+    let matches = plan.matches as usize;
     processor_ms(std::process::id())?;
     let (mut nodes, output) = Nodes::new();
     // The nodes print a line for each settlement, and would block if nobody read them.
@@ -77,18 +88,21 @@ pub(crate) async fn run(matches: usize) -> Result<(), Failure> {
             users = try_join_all(wallets.iter().map(bind)).await?;
         }
         // This brings every account into every shard's cache, and opens the connections.
-        trade(&users, USERS * PAIRS).await?;
+        trade(&users, USERS * PAIRS, None).await?;
         let times =
             || -> Result<Vec<_>, _> { auctioneers.iter().copied().map(processor_ms).collect() };
-        let before = times()?;
-        trade(&users, matches).await?;
+        let (before, begun) = (times()?, Instant::now());
+        trade(&users, matches, plan.rate).await?;
         let spent = times()?
             .into_iter()
             .zip(before)
             .map(|(after, before)| after - before);
         let mut each: Vec<_> = spent.map(|spent| spent / matches as f64).collect();
         each.sort_by(|one, other| other.total_cmp(one));
-        println!("{size} auctioneers, processor ms for each match: {each:.2?}");
+        let rate = matches as f64 / begun.elapsed().as_secs_f64();
+        println!(
+            "{size} auctioneers, {rate:.0} matches in a second, processor ms for each match: {each:.2?}"
+        );
         busiest.push(each[0]);
     }
     let ([few, many], ratio) = (SIZES, busiest[1] / busiest[0]);
@@ -162,8 +176,12 @@ async fn wait_until_spread(directory: &Directory, auctioneers: usize) -> Result<
 }
 
 /// Settles `matches` pairs of opposite orders, in all pairs of tokens alike.
-async fn trade(users: &[User<Wallet>], matches: usize) -> Result<(), Failure> {
+async fn trade(users: &[User<Wallet>], matches: usize, rate: Option<u32>) -> Result<(), Failure> {
+    let begun = Instant::now();
     let deal = async |number: usize| {
+        if let Some(rate) = rate {
+            sleep_until(begun + Duration::from_secs(number as u64) / rate).await;
+        }
         // The amount keeps the orders of different deals from matching each other.
         let (base, other, amount) = (token(0), token(1 + number % PAIRS), 1 + number as u128);
         let half = async |user: usize, gives, gets| {

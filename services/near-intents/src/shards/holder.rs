@@ -96,11 +96,9 @@ async fn follow(
     sender: &watch::Sender<Placement>,
 ) -> Result<Infallible, Failure> {
     loop {
-        sleep(POLL_INTERVAL).await;
-        let latest = directory.placement(Weak).await?;
-        if *sender.borrow() != latest {
-            sender.send_replace(latest);
-        }
+        let applied = directory.group.when().committed().changed();
+        sender.send_replace(directory.placement(Weak).await?);
+        applied.await;
     }
 }
 
