@@ -164,7 +164,7 @@ impl Holder<'_> {
                 if !entry.is_founded {
                     let shard = self.part.shard_number();
                     self.report(Change::Found { shard, attempt }).await;
-                } else if !entry.holders.contains(&self.own) && holders_suffice(&entry, &status) {
+                } else if may_leave(self.own, &entry, &status) {
                     drop(duties);
                     group.leave().await;
                     println!("{prefix}handed over");
@@ -248,6 +248,16 @@ impl Holder<'_> {
 fn holders_suffice(entry: &Entry, status: &GroupStatus) -> bool {
     let votes = |holder: &PeerId| status.voters().any(|voter| voter.peer == *holder);
     !entry.holders.is_empty() && entry.holders.iter().all(votes) && status.can_lose >= Some(1)
+}
+
+fn may_leave(own: PeerId, entry: &Entry, status: &GroupStatus) -> bool {
+    // After an outage, returning holders can fill the group and keep a successor from voting.
+    // They then make room one at a time.
+    let is_full = status.voters().count() >= node::consensus().max_voters as usize;
+    let voters = status.voters().map(|voter| voter.peer);
+    let first_spare = voters.filter(|peer| !entry.holders.contains(peer)).min();
+    let makes_room = is_full && status.can_lose >= Some(2) && first_spare == Some(own);
+    !entry.holders.contains(&own) && (holders_suffice(entry, status) || makes_room)
 }
 
 /// A leader works more than a follower, so the directory spreads the leaders too.
