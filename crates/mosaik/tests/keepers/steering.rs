@@ -110,6 +110,7 @@ async fn under_a_rule_for_keepers_no_other_node_changes_the_servers() {
         cluster.pause_repairs(Duration::MAX).await,
         cluster.retire_server(id).await,
         cluster.add_server(id).await,
+        cluster.require_tag("*", Some("ssd")).await,
         cluster.replace_server(id, id).await,
     ] {
         assert!(matches!(refused, Err(Error::NotAllowed(_))), "{refused:?}");

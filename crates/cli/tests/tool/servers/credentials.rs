@@ -17,7 +17,7 @@ pub(super) const ANY: &str = "read write work manage";
 pub(super) const WRITE: &str = "write manage";
 
 /// Each command with its arguments, in which `@` is the service's name, and the services that may run it.
-const ROWS: [(&str, &str, &str); 47] = [
+const ROWS: [(&str, &str, &str); 48] = [
     ("map get", "@/m a", READ),
     ("map ls", "@/m", READ),
     ("map watch", "@/m", READ),
@@ -64,6 +64,7 @@ const ROWS: [(&str, &str, &str); 47] = [
     ("import", "all.export @/t", "manage"),
     ("cluster status", "", ""),
     ("cluster upgrade", "--yes", ""),
+    ("cluster place", "x --anywhere", ""),
     ("purge", "--yes", ""),
     ("grant", "@ --read x", ""),
     ("revoke", "@ --all", ""),

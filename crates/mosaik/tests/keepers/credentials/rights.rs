@@ -422,7 +422,8 @@ impl Table<'_> {
         rows!(self, "keepers/admin/level", cluster; "admin" => feature_level(), upgrade(););
         let server = Digest::zero();
         rows!(self, "keepers/admin/servers", cluster;
-            "admin" => plan(), add_server(server), retire_server(server), replace_server(server, server), pause_repairs(LEASE);
+            "admin" => plan(), add_server(server), retire_server(server), replace_server(server, server), pause_repairs(LEASE),
+                require_tag("*", None);
         );
         assert!(
             cluster
