@@ -21,7 +21,7 @@ const STATES: &str = "crates/state/src/";
 const HTTP: &str = "crates/http/src/metrics.rs";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 20] = [
+const NOT_METRICS: [&str; 23] = [
     "mosaik.features",
     "mosaik.clients.call",
     "mosaik.clients.scan",
@@ -30,7 +30,10 @@ const NOT_METRICS: [&str; 20] = [
     "mosaik.servers.admin",
     "mosaik.servers.cluster",
     "mosaik.servers.disks",
+    "mosaik.servers.errands",
+    "mosaik.servers.errands.export",
     "mosaik.servers.export",
+    "mosaik.servers.holdings",
     "mosaik.servers.leaders",
     "mosaik.servers.survey",
     "mosaik.collections.places",

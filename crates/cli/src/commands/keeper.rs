@@ -140,6 +140,10 @@ async fn forget(args: &KeeperArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+fn is_called(text: &str, name: &str, id: Digest) -> bool {
+    name == text.trim() || parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
+}
+
 const fn state(group: &KeptGroup) -> &'static str {
     match group {
         KeptGroup {
@@ -288,10 +292,8 @@ impl Asked {
             .iter()
             .filter(|it| it.is_listed == is_listed || is_listed && self.is_holder(it.node.id))
             .map(|it| &it.node);
-        let has_prefix =
-            |id: Digest| parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix));
         let found: Vec<_> = nodes
-            .filter(|it| it.name == text.trim() || has_prefix(it.id))
+            .filter(|it| is_called(text, &it.name, it.id))
             .collect();
         let what = if is_listed {
             "keeper"
@@ -311,7 +313,19 @@ impl Asked {
     async fn change(&self, new: Option<&str>, old: Option<&str>) -> Result<(), Failure> {
         self.check()?;
         let added = new.map(|text| self.resolve(text, false)).transpose()?;
-        let retired = old.map(|text| self.resolve(text, true)).transpose()?;
+        let retired = old.map(|text| self.resolve(text, true)).transpose();
+        // A retirement that was interrupted may have finished since.
+        if let (None, Some(text), Err(_)) = (added, old, &retired)
+            && let Some(server) = self
+                .registry
+                .plan
+                .iter()
+                .flat_map(|plan| &plan.servers)
+                .find(|server| server.is_retired && is_called(text, &server.name, server.id))
+        {
+            return self.await_relief(server.id).await;
+        }
+        let retired = retired?;
         let mut now = self.target.keepers(added, retired).await?;
         if let Some(retired) = retired.filter(|_| self.is_automatic()) {
             return self.await_relief(retired).await;

@@ -80,6 +80,7 @@ fn every_view_says_why_a_retirement_waits_and_none_misses_the_replaced_server() 
     shell.output("keeper resume");
     retire.succeed(seconds(60));
     says(&retire, "may be stopped now");
+    shell.fails("keeper retire old", 0, "may be stopped now");
 
     old.kill();
     assert_eq!(shell.output("map ls MAP"), ["tea\t1"]);
