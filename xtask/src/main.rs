@@ -36,7 +36,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | placements [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
      | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
@@ -102,6 +102,9 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         ["topics"] | ["topics", _] => long_runs::topics(root, number(first, TOPIC_SEEDS)?),
         ["repairs"] | ["repairs", _] => {
             long_runs::simulate(root, "--repair-runs", number(first, SERVER_SEEDS)?)
+        }
+        ["placements"] | ["placements", _] => {
+            long_runs::simulate(root, "--placement-runs", number(first, SERVER_SEEDS)?)
         }
         ["requests"] | ["requests", _] => {
             long_runs::simulate(root, "--request-runs", number(first, SERVER_SEEDS)?)

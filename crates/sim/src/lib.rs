@@ -12,6 +12,7 @@ pub mod guarded;
 pub mod history;
 pub mod invariants;
 pub mod kept;
+pub mod large;
 pub mod lifecycle;
 pub mod linearizability;
 pub mod machine;

@@ -4,12 +4,15 @@ use {
     mosaik_sim::{
         campaign::{self, Outcome},
         failure::Failure,
-        guarded, kept, lifecycle, mutants, open, repair, requests,
+        guarded, kept,
+        large::{Large, Situation},
+        lifecycle, mutants, open, repair, requests,
         run::{self, Options},
         scenario,
         trace::Trace,
     },
     std::{
+        hint::black_box,
         process::ExitCode,
         sync::atomic::{AtomicU64, Ordering},
         time::{Duration, Instant},
@@ -29,6 +32,10 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --kept-runs N     run N groups under keepers on all cores
   --repair S        replay one run of servers that repair themselves and print its trace
   --repair-runs N   run N clusters that repair themselves on all cores
+  --placement S     replay one run of a cluster that places its objects and print its trace
+  --placement-runs N
+                    run N clusters that place their objects on all cores
+  --planning-time   print how long the planner takes for 48 servers and 10,000 groups
   --request S       replay one run of clients' requests and print its trace
   --request-runs N  run N histories of requests on all cores
   --damage S        replay one run with damaged files and print its trace
@@ -82,6 +89,11 @@ const REPAIR: Family = Family {
     plural: "clusters that repair themselves",
     run: repair::run,
 };
+const PLACEMENT: Family = Family {
+    flag: "placement",
+    plural: "clusters that place their objects",
+    run: repair::placement::run,
+};
 const REQUESTS: Family = Family {
     flag: "request",
     plural: "histories of requests",
@@ -106,6 +118,9 @@ struct Arguments {
     kept_runs: Option<u64>,
     repair: Option<u64>,
     repair_runs: Option<u64>,
+    placement: Option<u64>,
+    placement_runs: Option<u64>,
+    planning_time: bool,
     request: Option<u64>,
     request_runs: Option<u64>,
     damage: Option<u64>,
@@ -142,6 +157,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--kept-runs" => arguments.kept_runs = Some(number(value()?)?),
             "--repair" => arguments.repair = Some(number(value()?)?),
             "--repair-runs" => arguments.repair_runs = Some(number(value()?)?),
+            "--placement" => arguments.placement = Some(number(value()?)?),
+            "--placement-runs" => arguments.placement_runs = Some(number(value()?)?),
+            "--planning-time" => arguments.planning_time = true,
             "--request" => arguments.request = Some(number(value()?)?),
             "--request-runs" => arguments.request_runs = Some(number(value()?)?),
             "--damage" => arguments.damage = Some(number(value()?)?),
@@ -194,6 +212,7 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
         (GUARDED, arguments.guarded),
         (KEPT, arguments.kept),
         (REPAIR, arguments.repair),
+        (PLACEMENT, arguments.placement),
         (REQUESTS, arguments.request),
         (DAMAGE, arguments.damage),
     ] {
@@ -231,6 +250,13 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     }
     if let Some(count) = arguments.repair_runs {
         ran.push(runs(&REPAIR, count, arguments));
+    }
+    if let Some(count) = arguments.placement_runs {
+        ran.push(runs(&PLACEMENT, count, arguments));
+    }
+    if arguments.planning_time {
+        planning_time();
+        ran.push(true);
     }
     if let Some(count) = arguments.request_runs {
         ran.push(runs(&REQUESTS, count, arguments));
@@ -340,6 +366,32 @@ fn runs(family: &Family, count: u64, arguments: &Arguments) -> bool {
             options_text(&arguments.options)
         )
     })
+}
+
+fn planning_time() {
+    let median_ms = |work: &dyn Fn()| {
+        let mut times = [(); 11].map(|()| {
+            let started = Instant::now();
+            work();
+            started.elapsed()
+        });
+        times.sort();
+        times[times.len() / 2].as_secs_f64() * 1e3
+    };
+    for situation in [
+        Situation::Balanced,
+        Situation::Constrained,
+        Situation::Growing,
+        Situation::Repairing,
+    ] {
+        let large = Large::new(situation);
+        let round = median_ms(&|| drop(black_box(large.plan())));
+        let choice = median_ms(&|| drop(black_box(large.choose())));
+        let step = large.plan().unwrap_or_else(|| "no step".to_owned());
+        println!(
+            "{situation:?}: {round:.1} ms for a round, {choice:.2} ms to choose holders; {step}"
+        );
+    }
 }
 
 fn all_mutants(arguments: &Arguments) -> bool {

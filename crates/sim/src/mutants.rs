@@ -97,10 +97,15 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
             .find_map(|seed| family_notices("request", requests::run, seed))
             .ok_or_else(survived);
     }
-    if let Some(seeds) = repair::seeds_against(name) {
+    if let Some((flag, seeds)) = repair::seeds_against(name) {
+        let family = if flag == "repair" {
+            repair::run
+        } else {
+            repair::placement::run
+        };
         return seeds
             .take(SEEDS as usize)
-            .find_map(|seed| family_notices("repair", repair::run, seed))
+            .find_map(|seed| family_notices(flag, family, seed))
             .ok_or_else(survived);
     }
     if let Some((flag @ ("guarded" | "kept"), _)) = name.split_once('-') {

@@ -3,7 +3,7 @@
 use {
     super::{
         Checked, GROUPS, MACHINES, REGISTRY, Run,
-        server::{DISK, Kind, Process, Server},
+        server::{Kind, Process, Server},
     },
     crate::{
         finale,
@@ -13,6 +13,7 @@ use {
         queue::{MILLI, Nanos, SECOND},
     },
     mosaik_state::cluster::{registry::Command, roster::Amendment},
+    std::collections::{BTreeMap, BTreeSet},
 };
 
 const HANDOVER_TIMEOUT: Nanos = 20 * SECOND;
@@ -33,8 +34,12 @@ impl Run {
         let slowest = if self.rng.chance(200) { 20 } else { 2 };
         self.servers.push(Server {
             kind,
-            disk_bytes: DISK,
+            disk_bytes: self.disk_bytes,
             item_bytes: 0,
+            copies: BTreeSet::new(),
+            stored: BTreeMap::new(),
+            location: String::new(),
+            tag: None,
             copy_time: self.rng.between(MILLI, slowest * SECOND),
             is_pinned: id >= self.copies,
             is_blank: true,
@@ -80,6 +85,7 @@ impl Run {
     pub(super) fn wipe(&mut self, id: usize) {
         let server = &mut self.servers[id];
         (server.process, server.item_bytes, server.is_blank) = (None, 0, true);
+        (server.copies, server.stored) = Default::default();
         for group in &mut self.groups {
             group.wipe(id);
         }

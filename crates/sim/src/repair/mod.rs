@@ -2,9 +2,11 @@
 //!
 //! Each machine runs the real consensus core in three groups, the real state of the registry, and the real planner.
 //! `registry`, `survey` and `planning` mirror the library's drivers. Disk space and a topic's items are only numbers.
+//! The runs of [`placement`] add objects, and more servers than copies.
 
 mod faults;
 mod oracle;
+pub mod placement;
 mod planning;
 mod plots;
 mod registry;
@@ -45,15 +47,18 @@ const MACHINES: usize = 14;
 type Checked<T = ()> = Result<T, Failure>;
 
 struct Run {
-    /// A server has the same index in each group.
-    groups: [World; 3],
-    promises: [Promises; 3],
+    /// The `GROUPS`, and then those of the objects. A server has the same index in each.
+    groups: Vec<World>,
+    promises: Vec<Promises>,
+    placement: placement::Placement,
     servers: Vec<Server>,
     /// The registry's commands, by the tags that stand for them in its log.
     proposals: BTreeMap<u64, Proposal>,
     oracle: Oracle,
     copies: usize,
     replace_after: Nanos,
+    /// The size of a new machine's disk.
+    disk_bytes: u64,
     /// The size of the topic's items.
     item_bytes: u64,
     /// The chances, out of 1,000, that a report is lost, and that a step of the run has a write.
@@ -89,15 +94,18 @@ fn play(plot: &plots::Plot, seed: u64, options: &Options, trace: Trace) -> Check
 
 /// Returns the faults that can be planted in the planner.
 pub(crate) fn planted_faults() -> impl Iterator<Item = &'static str> {
-    plots::ALL.iter().flat_map(|plot| plot.finds).copied()
+    let plots = plots::ALL.iter().chain(placement::PLOTS);
+    plots.flat_map(|plot| plot.finds).copied()
 }
 
-/// Returns the seeds of the plot that finds `fault`, if one does.
-pub(crate) fn seeds_against(fault: &str) -> Option<impl Iterator<Item = u64>> {
-    let first = plots::ALL
-        .iter()
-        .position(|plot| plot.finds.contains(&fault))?;
-    Some((first as u64..).step_by(plots::ALL.len()))
+/// Returns the flag that replays the plot which finds `fault`, and its seeds.
+pub(crate) fn seeds_against(fault: &str) -> Option<(&'static str, impl Iterator<Item = u64>)> {
+    [("repair", &plots::ALL[..]), ("placement", placement::PLOTS)]
+        .into_iter()
+        .find_map(|(flag, plots)| {
+            let first = plots.iter().position(|plot| plot.finds.contains(&fault))?;
+            Some((flag, (first as u64..).step_by(plots.len())))
+        })
 }
 
 fn group(index: usize, rng: &mut Rng, trace: Trace) -> World {
@@ -126,17 +134,19 @@ impl Run {
     fn new(seed: u64, copies: &[usize], trace: Trace) -> Self {
         let mut rng = Rng::split(seed, "repair");
         Self {
-            groups: [
+            groups: vec![
                 group(REGISTRY, &mut rng, trace.clone()),
                 group(TOPIC, &mut rng, trace.clone()),
                 group(PROGRAM, &mut rng, trace),
             ],
-            promises: Default::default(),
+            promises: GROUPS.map(|_| Promises::default()).into(),
+            placement: placement::Placement::default(),
             servers: Vec::new(),
             proposals: BTreeMap::new(),
-            oracle: Oracle::default(),
+            oracle: Oracle::new(),
             copies: *rng.pick(copies).expect("a plot has a number of copies"),
             replace_after: if rng.chance(50) { 60 } else { 20 } * SECOND,
+            disk_bytes: DISK,
             item_bytes: DISK / 2,
             lost_reports: [0, 20, 100][rng.below(3) as usize],
             load: [3, 10, 10, 60][rng.below(4) as usize],
@@ -175,24 +185,32 @@ impl Run {
                 self.process(id).planning.decision
             )
         }));
+        facts.extend(self.describe_placement());
         Err(self.groups[REGISTRY].failure(what, facts.join("\n      ")))
     }
 
     fn step(&mut self) -> Checked {
         let time = self.rng.between(MILLI, 300 * MILLI);
-        for (name, group) in ["registry", "topic", "program"]
-            .iter()
-            .zip(&mut self.groups)
-        {
-            group.tell(0, || format!("GROUP {name}"));
+        for (index, group) in self.groups.iter_mut().enumerate() {
+            let name = ["registry", "topic", "program"].get(index);
+            group.tell(0, || {
+                format!(
+                    "GROUP {}",
+                    name.map_or_else(|| index.to_string(), ToString::to_string)
+                )
+            });
             finale::pass(group, time)?;
         }
-        (0..self.servers.len()).for_each(|id| self.copy_items(id, time));
+        for id in 0..self.servers.len() {
+            self.copy_items(id, time);
+            self.copy_objects(id, time);
+        }
         self.judge(time)?;
         self.end_stopped()?;
         let running: Vec<_> = self.running().collect();
         for &id in &running {
             self.follow_registry(id)?;
+            self.follow_placement(id)?;
             self.look(id);
         }
         for &id in &running {
@@ -201,6 +219,9 @@ impl Run {
         if self.rng.chance(self.load)
             && let Some(&id) = self.rng.pick(&running)
         {
+            if !self.object_groups().is_empty() {
+                return self.write_to_object(id);
+            }
             let group = if self.rng.chance(700) { TOPIC } else { PROGRAM };
             self.write(group, id)?;
         }
@@ -244,7 +265,7 @@ mod tests {
     fn a_leader_with_an_old_list_returns_no_votes_to_a_stopping_server() {
         let stops_all_voters = |plot: &&plots::Plot| plot.finds.contains(&"moves-all-at-once");
         let plot = plots::ALL.iter().find(stops_all_voters).unwrap();
-        for (fault, seed) in [("takes-lagging", 19_816), ("reports-untold-lists", 15_252)] {
+        for (fault, seed) in [("takes-lagging", 19_816), ("reports-untold-lists", 505)] {
             for mutant in [None, Some(fault)] {
                 let options = Options {
                     mutant,

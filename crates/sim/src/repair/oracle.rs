@@ -21,7 +21,7 @@ pub(super) const NOTICED: Nanos = 6 * SECOND;
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    pub(super) logs: [Log; 3],
+    pub(super) logs: Vec<Log>,
     pub(super) steps: Steps,
     /// Whether an operator is recovering the cluster.
     pub(super) is_recovering: bool,
@@ -29,8 +29,15 @@ pub(super) struct Oracle {
     pub(super) may_fork: bool,
     /// When each server last ran with a working disk.
     worked_at: [Nanos; MACHINES],
-    /// The same for each group's members whose disks are lost. Their servers may run again, as other members.
-    lost_at: [BTreeMap<Member, Nanos>; 3],
+}
+
+impl Oracle {
+    pub(super) fn new() -> Self {
+        Self {
+            logs: GROUPS.map(|_| Log::default()).into(),
+            ..Self::default()
+        }
+    }
 }
 
 /// What a group has committed.
@@ -44,7 +51,9 @@ pub(super) struct Log {
     /// The membership before the latest step. A leader whose list is outdated may return to it.
     pub(super) before_step: Membership,
     /// When the group last had all its copies and votes.
-    whole_at: Nanos,
+    pub(super) whole_at: Nanos,
+    /// When each member whose disk is lost last worked. Its server may run again, as another member.
+    lost_at: BTreeMap<Member, Nanos>,
     /// When each voter last ran with all items.
     complete_at: BTreeMap<Member, Nanos>,
 }
@@ -72,9 +81,7 @@ impl Run {
     }
 
     pub(super) fn votes(&self, id: usize) -> bool {
-        GROUPS
-            .into_iter()
-            .any(|group| self.voters(group).any(|voter| voter == id))
+        (0..self.groups.len()).any(|group| self.voters(group).any(|voter| voter == id))
     }
 
     /// Returns whether exactly the listed servers vote in `group`.
@@ -87,9 +94,9 @@ impl Run {
     }
 
     pub(super) fn judge(&mut self, time: Nanos) -> Checked {
-        for (world, lost_at) in self.groups.iter().zip(&mut self.oracle.lost_at) {
+        for (world, log) in self.groups.iter().zip(&mut self.oracle.logs) {
             for member in &world.wiped {
-                lost_at
+                log.lost_at
                     .entry(*member)
                     .or_insert(self.oracle.worked_at[Node::of_key(member.peer)]);
             }
@@ -99,7 +106,7 @@ impl Run {
                 self.oracle.worked_at[id] = self.now();
             }
         }
-        for group in GROUPS {
+        for group in 0..self.groups.len() {
             self.judge_lineage(group)?;
             self.judge_voters(group)?;
             if !self.oracle.may_fork {
@@ -109,6 +116,7 @@ impl Run {
         let has_items = (0..self.servers.len()).any(|id| self.has_items(id));
         self.require(has_items, "R8: no item of a topic is lost")?;
         self.judge_commits()?;
+        self.judge_objects()?;
         self.note_troubles(time);
         Ok(())
     }
@@ -122,6 +130,7 @@ impl Run {
                 )?;
                 self.oracle.logs[group] = Log {
                     lineage: into,
+                    lost_at: core::mem::take(&mut self.oracle.logs[group].lost_at),
                     ..Log::default()
                 };
             }
@@ -167,7 +176,7 @@ impl Run {
             let appended_at = *log.appended_at.get(&committed.entry.index).unwrap_or(&now);
             let before = latest.as_ref().unwrap_or(&log.membership);
             let worked_at = |voter: &Member| {
-                let lost_at = self.oracle.lost_at[group].get(voter);
+                let lost_at = log.lost_at.get(voter);
                 *lost_at.unwrap_or(&self.oracle.worked_at[Node::of_key(voter.peer)])
             };
             // A failure that nobody could know of counts as one that follows the change.
@@ -188,7 +197,13 @@ impl Run {
         }
         let is_complete = |voter: &&Member| {
             let id = Node::of_key(voter.peer);
-            self.runs(id) && world.nodes[id].member == **voter && self.has_items(id)
+            self.runs(id)
+                && world.nodes[id].member == **voter
+                && if GROUPS.contains(&group) {
+                    self.has_items(id)
+                } else {
+                    self.has_objects(id, group)
+                }
         };
         let complete: Vec<_> = latest
             .as_ref()
@@ -212,7 +227,12 @@ impl Run {
 
     /// A voter that fails after it has answered the questions of `asked_at` counts as failing after the server is ready.
     pub(super) fn judge_readiness(&self, id: usize, asked_at: Nanos) -> Checked {
-        let was_whole = self.oracle.logs.iter().all(|log| {
+        // Nothing is promised for a group that has yet to get its first copies.
+        let (direct, objects) = self.oracle.logs.split_at(GROUPS.len());
+        let mut logs = direct
+            .iter()
+            .chain(objects.iter().filter(|log| log.whole_at > 0));
+        let was_whole = logs.all(|log| {
             let voters = log.membership.voters().iter();
             let answered = voters.filter(|voter| log.complete_at.get(*voter) >= Some(&asked_at));
             log.whole_at > self.process(id).started_at || answered.count() >= self.copies

@@ -36,6 +36,10 @@ pub(super) struct Planning {
     /// Whether a round that began after SIGTERM has found nothing to wait for.
     pub(super) has_handed_over: bool,
     pub(super) may_stop: bool,
+    /// The answers of the latest round.
+    pub(super) reports: BTreeMap<Digest, Report>,
+    /// What the registry's leader has yet to place, and whether that has to wait.
+    pub(super) unplaced: Option<(String, bool)>,
 }
 
 #[derive(Default)]
@@ -65,7 +69,7 @@ impl Run {
             round
                 .reports
                 .extend(late.map(|other| (digest(*other), self.report(*other))));
-            self.evaluate(id, &round)?;
+            self.evaluate(id, round)?;
         }
         if !self.holds_steps
             && let Some(step) = self.process_mut(id).planning.step.take()
@@ -103,7 +107,28 @@ impl Run {
         (planning.due_at, planning.round) = (round.asked_at + lasts, Some(round));
     }
 
-    fn evaluate(&mut self, id: usize, round: &Round) -> Checked {
+    pub(super) fn view<'a>(
+        &'a self,
+        id: usize,
+        voters: &'a [Digest],
+        reports: &'a BTreeMap<Digest, Report>,
+    ) -> View<'a> {
+        let replica = &self.process(id).replica;
+        View {
+            state: &replica.state,
+            voters,
+            has_leader: self.groups[REGISTRY].nodes[id].view.leader.is_some()
+                && !replica.keepers().is_empty(),
+            reports,
+            now: self.wall_clock(),
+            replace_after: self.replace_after / MILLI,
+        }
+    }
+
+    fn evaluate(&mut self, id: usize, round: Round) -> Checked {
+        let commits =
+            self.groups[REGISTRY].nodes[id].leads() && self.process(id).replica.has_begun();
+        let inventory = (commits && !self.object_groups().is_empty()).then(|| self.gather(id));
         let (now, local, mut planning) = (
             self.now(),
             digest(id),
@@ -117,14 +142,7 @@ impl Run {
             .iter()
             .map(|voter| Digest::from_bytes(voter.peer.0))
             .collect();
-        let view = View {
-            state: &process.replica.state,
-            voters: &voters,
-            has_leader: node.view.leader.is_some() && !process.replica.keepers().is_empty(),
-            reports: &round.reports,
-            now: self.wall_clock(),
-            replace_after: self.replace_after / MILLI,
-        };
+        let view = self.view(id, &voters, &round.reports);
         planning.timers.observe(
             &view,
             (now - replace(&mut planning.observed_at, now)) / MILLI,
@@ -137,9 +155,23 @@ impl Run {
             && process.signalled_at.is_none()
             && process.facts.iter().all(|facts| facts.is_online)
             && view.check_first_readiness(&local).is_ok();
-        if let Decision::Take(step, reason) = &decision
-            && node.leads()
-            && process.replica.has_begun()
+        let placing = inventory
+            .as_ref()
+            .filter(|_| !matches!(decision, Decision::Take(..)))
+            .map(|inventory| self.place(&view, &planning.timers, inventory));
+        let leading = placing
+            .as_ref()
+            .map_or(&decision, |placing| &placing.decision);
+        planning.unplaced = match leading {
+            Decision::Take(_, why) | Decision::Moving(why) | Decision::Waiting(why)
+                if placing.is_some() =>
+            {
+                Some((why.clone(), matches!(leading, Decision::Waiting(_))))
+            }
+            _ => None,
+        };
+        if let Decision::Take(step, reason) = leading
+            && commits
         {
             planning.step = Some(Amendment::Planned {
                 basis: view.state.basis(),
@@ -159,7 +191,11 @@ impl Run {
         if planning.decision.as_ref() != Some(&decision) {
             self.tell(|| format!("{} PLANS {decision:?}", node_name(id)));
         }
-        planning.decision = Some(decision);
+        if let Some((placing, inventory)) = placing.zip(inventory) {
+            let answers = inventory.len().min(round.reports.len());
+            self.note_plan(placing, answers == self.running().count())?;
+        }
+        (planning.decision, planning.reports) = (Some(decision), round.reports);
         self.process_mut(id).planning = planning;
         if gets_ready {
             self.tell(|| format!("{} IS READY", node_name(id)));

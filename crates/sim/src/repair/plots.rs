@@ -24,7 +24,7 @@ pub(super) struct Plot {
     pub(super) finds: &'static [&'static str],
 }
 
-const fn plot(
+pub(super) const fn plot(
     play: fn(&mut Run) -> Checked,
     copies: &'static [usize],
     finds: &'static [&'static str],
@@ -36,7 +36,7 @@ const fn plot(
     }
 }
 
-const THREE: &[usize] = &[3];
+pub(super) const THREE: &[usize] = &[3];
 const TOLERANT: &[usize] = &[3, 3, 3, 3, 3, 3, 4, 5];
 const ANY: &[usize] = &[1, 2, 3, 3, 3, 5];
 
@@ -137,15 +137,23 @@ impl Run {
     /// Anything fails at any time, but a majority of each group keeps its disks.
     fn random(&mut self) -> Checked {
         self.add(Kind::Sound)?;
-        for _ in 0..14 {
-            self.random_fault()?;
-            let limit = if self.rng.chance(250) {
-                self.replace_after + NOTICED
-            } else {
-                2 * SECOND
-            };
-            self.pass_up_to(limit)?;
-        }
+        (0..14).try_for_each(|_| self.suffer_one_fault())?;
+        self.end_faults()?;
+        self.expect_repair()
+    }
+
+    pub(super) fn suffer_one_fault(&mut self) -> Checked {
+        self.random_fault()?;
+        let limit = if self.rng.chance(250) {
+            self.replace_after + NOTICED
+        } else {
+            2 * SECOND
+        };
+        self.pass_up_to(limit)
+    }
+
+    /// Starts every machine that is left, and as many new ones as the cluster needs.
+    pub(super) fn end_faults(&mut self) -> Checked {
         self.heal();
         (0..self.servers.len()).try_for_each(|id| self.start(id))?;
         self.expect("a stopping server ends", |run| {
@@ -159,7 +167,7 @@ impl Run {
         while self.running().filter(|id| !self.is_leaving(*id)).count() < self.copies {
             self.add(Kind::Sound)?;
         }
-        self.expect_repair()
+        Ok(())
     }
 
     fn random_fault(&mut self) -> Checked {
@@ -228,6 +236,7 @@ impl Run {
             .into_iter()
             .all(|group| self.voters(group).count() >= self.copies)
             && 2 * (0..self.servers.len()).filter(is_lost).count() < self.copies
+            && self.objects_survive(id)
     }
 
     /// A platform destroys the next machine as soon as the previous one's replacement is ready.
@@ -659,7 +668,8 @@ impl Run {
             })
         })?;
         // The operator gives up the writes that the survivor lacks.
-        (self.oracle.is_recovering, self.promises) = (true, Default::default());
+        self.oracle.is_recovering = true;
+        self.promises.fill_with(Default::default);
         self.groups
             .iter_mut()
             .try_for_each(|group| group.input(id, Input::Recover))?;
@@ -677,7 +687,7 @@ impl Run {
     }
 
     /// Starts a blank server, and waits until it is ready.
-    fn add_spare(&mut self) -> Checked<usize> {
+    pub(super) fn add_spare(&mut self) -> Checked<usize> {
         let id = self.add(Kind::Sound)?;
         self.expect("R7: a new server becomes ready", |run| {
             run.process(id).is_ready

@@ -3,7 +3,7 @@
 use {
     super::{
         Checked, GROUPS, PROGRAM, REGISTRY, Run, TOPIC,
-        server::{Kind, digest, group_id, index},
+        server::{Kind, Process, digest, group_id, index},
     },
     crate::{
         invariants::node_name,
@@ -22,6 +22,7 @@ use {
     },
 };
 
+#[derive(Clone)]
 pub(super) struct Proposal {
     pub(super) command: Command,
     pub(super) wall_clock: u64,
@@ -31,7 +32,7 @@ pub(super) struct Proposal {
 pub(super) struct Replica {
     pub(super) state: State,
     lineage: Lineage,
-    applied: usize,
+    pub(super) applied: usize,
     lags_until: Nanos,
     /// Whether this process has enrolled. Until then, `state` may be arbitrarily old.
     is_current: bool,
@@ -105,16 +106,22 @@ impl Run {
                 }
             }
         }
-        let replica = &mut self.process_mut(id).replica;
+        let Process {
+            replica, members, ..
+        } = self.process_mut(id);
         let listed: Vec<_> = replica.keepers().iter().map(index).map(Node::key).collect();
-        if replica.told.iter().all(|told| told.keepers == listed) || planted("reports-untold-lists")
+        if replica.told.iter().all(|told| told.keepers == listed) && members.have(replica.keepers())
+            || planted("reports-untold-lists")
         {
             replica.steered = replica.keepers().to_vec();
         }
         let (now, process) = (self.now(), self.process(id));
         if process.facts[REGISTRY].is_online
             && process.replica.pending.is_none_or(|(_, until)| until < now)
-            && let Some(command) = self.founding(id).or_else(|| self.unrecorded(id))
+            && let Some(command) = self
+                .founding(id)
+                .or_else(|| self.unrecorded(id))
+                .or_else(|| self.transfer(id))
         {
             self.process_mut(id).replica.pending =
                 Some((self.propose(id, command)?, now + 4 * SECOND));
@@ -186,7 +193,10 @@ impl Run {
 
     pub(super) fn keeping(&self, id: usize, group: usize) -> Keeping {
         let (replica, mut keeping) = (&self.process(id).replica, Keeping::default());
-        keeping.keepers = replica.keepers().iter().map(index).map(Node::key).collect();
+        if !replica.keepers().is_empty() {
+            let holders = replica.state.holders(&group_id(group));
+            keeping.keepers = holders.iter().map(index).map(Node::key).collect();
+        }
         keeping.registry_of = (group == REGISTRY).then(|| self.stated_copies(id));
         keeping.founding = match replica.state.origins.get(&group_id(group)) {
             _ if group == REGISTRY && !self.servers[id].is_pinned => Founding::Open,
@@ -199,7 +209,7 @@ impl Run {
     }
 
     fn founding(&mut self, id: usize) -> Option<Command> {
-        [TOPIC, PROGRAM].into_iter().find_map(|group| {
+        (TOPIC..self.groups.len()).find_map(|group| {
             let (_, genesis) = self.groups[group]
                 .geneses
                 .extract_if(.., |(founder, _)| *founder == id)
@@ -237,11 +247,17 @@ impl Run {
                 of,
             })
         } else {
-            [TOPIC, PROGRAM].into_iter().find_map(|group| {
+            let direct = [TOPIC, PROGRAM]
+                .into_iter()
+                .filter(|group| process.facts[*group].is_online);
+            let objects = self
+                .open_groups(id)
+                .filter(|group| process.members.is_online(*group));
+            direct.chain(objects).find_map(|group| {
                 let count = self.groups[group].nodes[id].view.term.epoch();
-                let is_news = count > state.recoveries(&group_id(group))
-                    && process.facts[group].is_online
-                    && state.keepers.contains(&node);
+                let is_news = count > 0
+                    && count > state.recoveries(&group_id(group))
+                    && state.holders(&group_id(group)).contains(&node);
                 is_news.then(|| Command::Recovered {
                     group: group_id(group),
                     keeper: node,

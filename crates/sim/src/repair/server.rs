@@ -1,9 +1,13 @@
 //! A simulated machine, with its disk and its process.
 
 use {
-    super::{PROGRAM, REGISTRY, Run, TOPIC, planning::Planning, registry::Replica, survey::Facts},
+    super::{
+        PROGRAM, REGISTRY, Run, TOPIC, placement::Members, planning::Planning, registry::Replica,
+        survey::Facts,
+    },
     crate::{node::Node, queue::Nanos},
     mosaik_primitives::Digest,
+    std::collections::{BTreeMap, BTreeSet},
 };
 
 /// The bytes of an ordinary disk.
@@ -36,7 +40,12 @@ pub(super) struct Server {
     pub(super) kind: Kind,
     pub(super) disk_bytes: u64,
     pub(super) item_bytes: u64,
-    /// How long the server takes to copy all items.
+    /// The objects' groups of which the disk has a copy, and the bytes that it has of each object.
+    pub(super) copies: BTreeSet<usize>,
+    pub(super) stored: BTreeMap<usize, u64>,
+    pub(super) location: String,
+    pub(super) tag: Option<&'static str>,
+    /// How long the server takes to copy all items, or an object.
     pub(super) copy_time: Nanos,
     pub(super) is_pinned: bool,
     pub(super) is_blank: bool,
@@ -46,8 +55,16 @@ pub(super) struct Server {
 }
 
 impl Server {
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.item_bytes + self.stored.values().sum::<u64>()
+    }
+
+    pub(super) fn free_bytes(&self) -> u64 {
+        self.disk_bytes.saturating_sub(self.used_bytes())
+    }
+
     pub(super) fn is_full(&self) -> bool {
-        self.item_bytes >= self.disk_bytes
+        self.free_bytes() == 0
     }
 }
 
@@ -61,6 +78,7 @@ pub(super) struct Process {
     pub(super) ends_at: Option<Nanos>,
     pub(super) replica: Replica,
     pub(super) facts: [Facts; 3],
+    pub(super) members: Members,
     pub(super) planning: Planning,
 }
 

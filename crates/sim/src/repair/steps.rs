@@ -25,7 +25,7 @@ pub(super) struct Steps {
     /// The registry with every committed command.
     pub(super) state: State,
     lineage: Lineage,
-    applied: usize,
+    pub(super) applied: usize,
     /// The number of replacements that a leader has proposed, in any epoch.
     pub(super) proposed: usize,
     /// Whether each group's votes have reached the present list.
@@ -40,6 +40,7 @@ pub(super) struct Steps {
 struct Past {
     ran_at: Nanos,
     missing_at: Option<Nanos>,
+    full_at: Option<Nanos>,
     leaving_at: Option<Nanos>,
     had_items_at: Option<Nanos>,
     /// For how long it has been missing or full while the registry had a leader.
@@ -76,9 +77,10 @@ impl Run {
         for (id, server) in self.servers.iter().enumerate() {
             let mut past = self.oracle.steps.pasts[id];
             past.missing_at = self.is_missing(id).then_some(now).or(past.missing_at);
+            past.full_at = server.is_full().then_some(now).or(past.full_at);
             past.leaving_at = self.is_leaving(id).then_some(now).or(past.leaving_at);
             past.had_items_at = self.has_items(id).then_some(now).or(past.had_items_at);
-            if !self.is_recent(past.missing_at) && !server.is_full() {
+            if !self.is_recent(past.missing_at) && !self.is_recent(past.full_at) {
                 past.troubled_for = 0;
             } else if is_led {
                 past.troubled_for += time;
@@ -141,8 +143,9 @@ impl Run {
         };
         // The servers only sample whether there is a leader.
         let is_due = past.troubled_for + 3 * SECOND >= limit;
+        let [before, after] = [old, new].map(|id| self.neighbours(&self.listed(), old, id));
         self.require(
-            is_due || self.is_recent(past.leaving_at),
+            is_due || self.is_recent(past.leaving_at) || after < before,
             "R9: a server is replaced only for a lasting reason",
         )?;
         let is_stopping = self.runs(new)
@@ -183,17 +186,26 @@ impl Run {
             .chronicle
             .line(lineage)
             .map_or(&[][..], |line| &line.commands);
-        for (.., logged) in &log[core::mem::replace(&mut steps.applied, log.len())..] {
-            let (
-                Proposal {
-                    command,
-                    wall_clock,
-                },
-                steps,
-            ) = (&self.proposals[&logged.tag], &mut self.oracle.steps);
+        let news = &log[core::mem::replace(&mut steps.applied, log.len())..];
+        for tag in news
+            .iter()
+            .map(|(.., logged)| logged.tag)
+            .collect::<Vec<_>>()
+        {
+            let Proposal {
+                command,
+                wall_clock,
+            } = self.proposals[&tag].clone();
             let before = matches!(command, Command::Roster(Amendment::Planned { .. }))
-                .then(|| steps.state.clone());
-            steps.state.apply(command.clone(), *wall_clock);
+                .then(|| self.oracle.steps.state.clone());
+            self.oracle.steps.state.apply(command, wall_clock);
+            self.follow_homes();
+            if let Some(before) = &before
+                && before.placement != self.oracle.steps.state.placement
+            {
+                self.judge_placing(before, wall_clock)?;
+            }
+            let steps = &mut self.oracle.steps;
             if let Some(before) = before.filter(|before| {
                 (&before.keepers, &before.nodes) != (&steps.state.keepers, &steps.state.nodes)
             }) {
@@ -203,7 +215,7 @@ impl Run {
                         log.before_step = log.membership.clone();
                     }
                 }
-                self.judge_commit(&before, *wall_clock)?;
+                self.judge_commit(&before, wall_clock)?;
             }
         }
         for group in GROUPS {

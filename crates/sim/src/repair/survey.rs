@@ -23,29 +23,56 @@ pub(super) struct Facts {
     leader: Option<Member>,
     is_settled: bool,
     pub(super) is_online: bool,
-    is_copied: bool,
+    pub(super) is_copied: bool,
     is_behind: bool,
-    is_moving: bool,
-    is_voting: bool,
-    is_weak: bool,
-    has_recovery: bool,
+    pub(super) is_moving: bool,
+    pub(super) is_voting: bool,
+    pub(super) is_weak: bool,
+    pub(super) has_recovery: bool,
+}
+
+impl Facts {
+    /// The facts of a group that the server has yet to open.
+    pub(super) const UNOPENED: Self = Self {
+        leader: None,
+        is_settled: false,
+        is_online: false,
+        is_copied: false,
+        is_behind: true,
+        is_moving: false,
+        is_voting: false,
+        is_weak: false,
+        has_recovery: false,
+    };
 }
 
 impl Run {
     pub(super) fn look(&mut self, id: usize) {
+        let process = self.process(id);
         self.process_mut(id).facts = GROUPS.map(|group| {
             let core = self.groups[group].nodes[id].core.as_ref();
-            core.map_or_else(Facts::default, |core| self.facts(id, group, core))
+            core.map_or_else(Facts::default, |core| {
+                self.facts(
+                    id,
+                    group,
+                    core,
+                    process.facts[group],
+                    &process.replica.steered,
+                )
+            })
         });
+        self.look_at_members(id);
     }
 
-    fn facts(&self, id: usize, group: usize, core: &Core) -> Facts {
-        let (process, status) = (self.process(id), core.status());
-        let (before, state, keepers) = (
-            process.facts[group],
-            &process.replica.state,
-            &process.replica.steered[..],
-        );
+    pub(super) fn facts(
+        &self,
+        id: usize,
+        group: usize,
+        core: &Core,
+        before: Facts,
+        keepers: &[Digest],
+    ) -> Facts {
+        let (state, status) = (&self.process(id).replica.state, core.status());
         let has_history = !status.commit.is_zero();
         if !has_history && !state.origins.contains_key(&group_id(group)) {
             return Facts::default();
@@ -69,7 +96,10 @@ impl Run {
         let is_online = status.leader.is_some()
             && (has_caught_up || before.is_online && before.leader == status.leader);
         let has_recovery = has_history && status.term.epoch() >= state.recoveries(&group_id(group));
-        let is_copied = is_online && has_recovery && (group != TOPIC || self.has_items(id));
+        let is_copied = is_online
+            && has_recovery
+            && (group != TOPIC || self.has_items(id))
+            && self.has_objects(id, group);
         let has_keepers = voters.len() == keepers.len()
             && voters
                 .iter()
@@ -110,11 +140,12 @@ impl Run {
             &process.replica.steered[..],
             &process.replica.state.directory.recoveries,
         );
-        let count = |holds: fn(&&Facts) -> bool| process.facts.iter().filter(holds).count() as u32;
-        let stalls = self
-            .groups
-            .iter()
-            .filter_map(|group| group.nodes[id].core.as_ref()?.stall());
+        let facts = || process.facts.iter().chain(process.members.unplaced_facts());
+        let count = |holds: fn(&&Facts) -> bool| facts().filter(holds).count() as u32;
+        let groups = self.groups.iter().enumerate();
+        let stalls = groups
+            .filter(|(group, _)| !process.members.is_placed(*group))
+            .filter_map(|(_, group)| group.nodes[id].core.as_ref()?.stall());
         let awaited = stalls
             .flat_map(|stall| &stall.missing)
             .map(|voter| Digest::from_bytes(voter.peer.0));
@@ -142,8 +173,8 @@ impl Run {
                 .hung_at
                 .is_some_and(|at| at + HANG_NOTICED <= self.now()),
             is_full: server.is_full(),
-            used_bytes: server.item_bytes,
-            free_bytes: Some(server.disk_bytes - server.item_bytes),
+            used_bytes: server.used_bytes(),
+            free_bytes: Some(server.free_bytes()),
             copied: count(|facts| facts.is_copied),
             behind: count(|facts| facts.is_behind),
             moving: count(|facts| facts.is_moving),
@@ -151,7 +182,10 @@ impl Run {
             weak: count(|facts| facts.is_weak),
             unrecovered: GROUPS.into_iter().filter(is_unrecovered).count() as u32,
             awaited: awaited.filter(|voter| keepers.contains(voter)).collect(),
-            ..Report::default()
+            location: server.location.clone(),
+            tags: server.tag.map(Digest::from).into_iter().collect(),
+            placed: process.members.counts(id),
+            unplaced: process.planning.unplaced.clone(),
         }
     }
 }
