@@ -457,6 +457,11 @@ impl Run {
                     .count()
                     >= moved
         })?;
+        if moved == 0 && !self.runs(old) {
+            // The replacement still answers, and so gains its votes, but stores no further entry.
+            self.withhold_entries(new);
+            self.pass(SECOND)?;
+        }
         self.destroy(new);
         self.pass_up_to(NOTICED)?;
         if self.rng.chance(500) {
@@ -474,14 +479,7 @@ impl Run {
         self.wipe(old);
         self.start(old)?;
         // The server can join, but gets no entries.
-        for group in &mut self.groups {
-            group.filters.push(Filter {
-                from: (0..self.copies).collect(),
-                to: vec![old],
-                kind: Some("append".to_owned()),
-                hold: false,
-            });
-        }
+        self.withhold_entries(old);
         self.pass_up_to(NOTICED)?;
         if self.rng.chance(500) {
             self.destroy(old);
@@ -678,6 +676,18 @@ impl Run {
         })?;
         self.oracle.is_recovering = false;
         self.expect_write(TOPIC, |run, id| run.write(TOPIC, id))
+    }
+
+    /// Drops the entries that the first servers send to `id`.
+    fn withhold_entries(&mut self, id: usize) {
+        for group in &mut self.groups {
+            group.filters.push(Filter {
+                from: (0..self.copies).collect(),
+                to: vec![id],
+                kind: Some("append".to_owned()),
+                hold: false,
+            });
+        }
     }
 
     fn shuffled(&mut self) -> Vec<usize> {
