@@ -21,6 +21,8 @@ pub mod segments;
 #[cfg(fuzzing)]
 #[doc(hidden)]
 pub use disk::fuzzing;
+#[doc(hidden)]
+pub use disk::{Export, Frozen, Parts};
 pub use {
     disk::{
         BackUp, BackUpError, BackUpFailure, DiskOptions, DiskStore, FileMedium, Media, Medium,

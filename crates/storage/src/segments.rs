@@ -3,6 +3,8 @@
 //! A *segment* is a sequence of [`Record`]s, with the same bytes on every keeper. A complete segment gets
 //! a [`seal`] once it has been synced and verified, so that a restart need not read it.
 
+use mosaik_protocol::store::GroupId;
+
 /// The folder of a data directory that has a folder of segments for each topic.
 pub const DIRECTORY: &str = "topics";
 /// The size of a [`seal`].
@@ -26,6 +28,18 @@ pub struct Record<'a> {
     pub note: &'a [u8],
     /// The encoded item.
     pub value: &'a [u8],
+}
+
+/// Returns the topic that a folder in [`DIRECTORY`] is named after. A generation may follow its id.
+pub(crate) fn topic_of(folder: &str) -> Option<GroupId> {
+    let is_plain = |byte: u8| byte.is_ascii_hexdigit() || byte == b'-';
+    let id = folder.split('-').next();
+    GroupId::from_hex(id.filter(|_| folder.len() <= 128 && folder.bytes().all(is_plain))?)
+}
+
+/// Returns whether a file is named like a segment, after its position.
+pub(crate) fn is_file_name(name: &str) -> bool {
+    name.len() == 20 && name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {

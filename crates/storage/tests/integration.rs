@@ -6,6 +6,7 @@
 mod common;
 
 mod integration {
+    mod assembly;
     mod compacted;
     mod conformance;
     mod damage;

@@ -15,7 +15,7 @@ use {
         lock::{Access, COPYING, DirectoryLock, LOCK, OpenError, failed, media, sync_directory},
         medium::{JOURNALS, TABLES},
         read,
-        record::{self, NodeRecord, Origin, RecordKey, Space},
+        record::{self, GroupRecord, NodeRecord, Origin, RecordKey, Space},
         shared::Shared,
         store::random_id,
     },
@@ -163,17 +163,18 @@ pub(super) fn is_free(directory: &Path) -> Result<bool, BackUpFailure> {
     Ok(false)
 }
 
-/// Copies the store, and any existing files named in `beside`, into a new directory. Aborts when
-/// `wanted` returns `false`.
+/// Writes a store into a new directory. `content` adds the groups, the topics' files and the files
+/// named in `beside`, and returns the size of the topics' files.
 pub(super) fn copy(
     from: &Shared,
     origin: Origin,
     to: &Path,
     beside: &[&str],
     wanted: &dyn Fn() -> bool,
+    content: impl FnOnce(&mut Copy) -> Result<u64, StoreError>,
 ) -> Result<BackUp, BackUpFailure> {
     let target = Target::take(to)?;
-    let copied = match fill(from, origin, to, beside, wanted) {
+    let copied = match fill(from, origin, to, content) {
         Err(_) if !wanted() => Err(BackUpFailure::GivenUp),
         copied => copied,
     };
@@ -188,8 +189,7 @@ fn fill(
     from: &Shared,
     origin: Origin,
     to: &Path,
-    beside: &[&str],
-    wanted: &dyn Fn() -> bool,
+    content: impl FnOnce(&mut Copy) -> Result<u64, StoreError>,
 ) -> Result<BackUp, BackUpFailure> {
     let unfinished = to.join(COPYING);
     super::private::options()
@@ -203,25 +203,43 @@ fn fill(
 
     let name = unfinished.display().to_string();
     let mut copy = Copy::new(Database::create(&media.tables, &name, CACHE_BYTES)?);
-    copy.take_all(from, wanted)?;
+    let file_bytes = content(&mut copy)?;
     let mut copied = copy.finish(origin, journal_bytes)?;
-    // After the store, so that the files have every item that its snapshots list.
-    copied.bytes += copy_segments(
-        &from.directory().join(segments::DIRECTORY),
-        &to.join(segments::DIRECTORY),
-        wanted,
-    )?;
+    copied.bytes += file_bytes;
     media
         .tables
         .sync()
         .map_err(|error| failed(&unfinished, "fsync", &error))?;
 
-    copy_beside(from.directory(), to, beside)?;
     from.check_lock()?;
     let tables = to.join(TABLES);
     fs::rename(&unfinished, &tables).map_err(|error| failed(&tables, "rename", &error))?;
     sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
     Ok(copied)
+}
+
+/// Reads a topic's file, and verifies it if it has a seal.
+pub(super) fn read_segment(path: &Path) -> Result<Vec<u8>, StoreError> {
+    let bytes = fs::read(path).map_err(|error| failed(path, "read", &error))?;
+    if segments::breaks_its_seal(&bytes) {
+        return Err(StoreError::Corrupt {
+            file: path.display().to_string(),
+            position: format!("byte {}", segments::verify(&bytes).0),
+            what: "an item's checksum differs".to_owned(),
+        });
+    }
+    Ok(bytes)
+}
+
+/// Durably writes a file that only its owner can read.
+pub(super) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+    let mut options = super::private::options();
+    let opened = options.create(true).truncate(true).open(path);
+    let written = opened.and_then(|mut file| {
+        file.write_all(bytes)?;
+        super::sync_file(&file)
+    });
+    written.map_err(|error| failed(path, "write", &error))
 }
 
 /// Copies and verifies the topics' files, and returns their size.
@@ -232,24 +250,8 @@ fn copy_segments(from: &Path, to: &Path, wanted: &dyn Fn() -> bool) -> Result<u6
         });
     }
     if from.is_file() {
-        let bytes = fs::read(from).map_err(|error| failed(from, "read", &error))?;
-        if segments::breaks_its_seal(&bytes) {
-            return Err(StoreError::Corrupt {
-                file: from.display().to_string(),
-                position: format!("byte {}", segments::verify(&bytes).0),
-                what: "an item's checksum differs".to_owned(),
-            });
-        }
-        let written = super::private::options()
-            .create_new(true)
-            .open(to)
-            .and_then(|mut file| {
-                file.write_all(&bytes)?;
-                super::sync_file(&file)
-            });
-        return written
-            .map(|()| bytes.len() as u64)
-            .map_err(|error| failed(to, "write", &error));
+        let bytes = read_segment(from)?;
+        return write_private(to, &bytes).map(|()| bytes.len() as u64);
     }
     let entries = match fs::read_dir(from).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
@@ -264,7 +266,7 @@ fn copy_segments(from: &Path, to: &Path, wanted: &dyn Fn() -> bool) -> Result<u6
     bytes
 }
 
-fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError> {
+pub(super) fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError> {
     for name in beside {
         let (from, to) = (from.join(name), to.join(name));
         let mut source = match File::open(&from) {
@@ -291,7 +293,7 @@ fn copy_file(source: &mut File, to: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-struct Copy {
+pub(super) struct Copy {
     database: Database,
     copied: BackUp,
     /// The copy's next unused key prefix ([`Space`]): one more than the highest one copied.
@@ -313,6 +315,26 @@ impl Copy {
             waiting_bytes: 0,
             undurable_bytes: 0,
         }
+    }
+
+    /// Copies a whole store, and any existing files named in `beside`. Returns the size of the topics'
+    /// files. Aborts when `wanted` returns `false`.
+    pub(super) fn take_store(
+        &mut self,
+        from: &Shared,
+        to: &Path,
+        beside: &[&str],
+        wanted: &dyn Fn() -> bool,
+    ) -> Result<u64, StoreError> {
+        self.take_all(from, wanted)?;
+        // After the groups, so that the files have every item that their snapshots list.
+        let bytes = copy_segments(
+            &from.directory().join(segments::DIRECTORY),
+            &to.join(segments::DIRECTORY),
+            wanted,
+        )?;
+        copy_beside(from.directory(), to, beside)?;
+        Ok(bytes)
     }
 
     fn take_all(&mut self, from: &Shared, wanted: &dyn Fn() -> bool) -> Result<(), StoreError> {
@@ -352,18 +374,30 @@ impl Copy {
         if let Some(stopped) = from.stopped(group) {
             return Err(stopped);
         }
-        let Some(record) = record else { return Ok(()) };
+        record.map_or(Ok(()), |record| self.put_group(group, &record))
+    }
+
+    /// Returns the key prefixes for the next group that [`Self::put_group`] gets.
+    pub(super) fn free_spaces(&self) -> [Space; 3] {
+        [0, 1, 2].map(|offset| Space(self.next_space + offset))
+    }
+
+    pub(super) fn put_group(
+        &mut self,
+        group: GroupId,
+        record: &GroupRecord,
+    ) -> Result<(), StoreError> {
         let spaces = [record.log, record.chunks, record.staging];
         let [Space(log), Space(chunks), Space(staging)] = spaces;
         self.next_space = self.next_space.max(log.max(chunks).max(staging) + 1);
         self.copied.groups += 1;
-        let value = record::encode_group(&group, &record, &mut Vec::new()).to_vec();
+        let value = record::encode_group(&group, record, &mut Vec::new()).to_vec();
         self.waiting_bytes += value.len();
         self.waiting_groups.push((record::group_key(&group), value));
         self.flush_if_large()
     }
 
-    fn put(&mut self, key: RecordKey, value: &[u8]) -> Result<(), StoreError> {
+    pub(super) fn put(&mut self, key: RecordKey, value: &[u8]) -> Result<(), StoreError> {
         self.waiting.push((key, value.to_vec()));
         self.waiting_bytes += value.len();
         self.copied.records += 1;

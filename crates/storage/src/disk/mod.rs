@@ -12,10 +12,12 @@
 
 mod ahead;
 mod applier;
+mod assembly;
 mod claim;
 mod copy;
 mod database;
 mod frame;
+mod frozen;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod group;
@@ -39,7 +41,9 @@ mod view;
 mod writer;
 
 pub use {
+    assembly::Parts,
     copy::{BackUp, BackUpError, BackUpFailure},
+    frozen::{Export, Frozen},
     lock::{OpenError, create_private},
     medium::{FileMedium, Media, Medium, SyncObserver},
     shortage::Shortage,

@@ -15,7 +15,10 @@ use {
     std::{
         collections::{BTreeMap, BTreeSet},
         path::Path,
-        sync::{Arc, Mutex, OnceLock},
+        sync::{
+            Arc, Mutex, OnceLock,
+            atomic::{AtomicU64, Ordering},
+        },
         thread,
         time::{Duration, Instant},
     },
@@ -30,6 +33,8 @@ pub(super) struct Shared {
     /// The open database. `None` after the store has stopped, or after a full disk until the
     /// applier reopens the file.
     database: Mutex<Option<Arc<Database>>>,
+    /// How often a full disk has forced the file to be reopened.
+    reopenings: AtomicU64,
     status: Mutex<Status>,
     pub(super) queue: Queue,
     pub(super) pipeline: Pipeline,
@@ -71,6 +76,7 @@ impl Shared {
         Self {
             file: database.file().to_owned(),
             database: Mutex::new(Some(Arc::new(database))),
+            reopenings: AtomicU64::new(0),
             status: Mutex::default(),
             queue,
             pipeline,
@@ -142,6 +148,11 @@ impl Shared {
             .is_some_and(|current| Arc::ptr_eq(current, database))
     }
 
+    /// While this stays the same, an instance that a scrub has replaced can still be read.
+    pub(super) fn reopenings(&self) -> u64 {
+        self.reopenings.load(Ordering::Acquire)
+    }
+
     pub(super) fn directory(&self) -> &Path {
         Path::new(&self.file).parent().unwrap_or(Path::new(""))
     }
@@ -161,6 +172,7 @@ impl Shared {
         // Hold the lock throughout, so that reads wait until the file is open again.
         let mut current = lock(&self.database);
         *current = None;
+        self.reopenings.fetch_add(1, Ordering::AcqRel);
         let open = || Database::open(&lock(&self.medium), &self.file, self.cache_bytes);
         let mut is_released = false;
         let opened = match (open(), &self.home.reserve) {

@@ -277,12 +277,30 @@ impl DiskStore {
         beside: &[&str],
         wanted: &dyn Fn() -> bool,
     ) -> Result<BackUp, BackUpError> {
-        let (to, from) = (directory.as_ref(), self.shared.directory());
+        let to = directory.as_ref();
+        self.write_copy(to, beside, wanted, |copy| {
+            copy.take_store(&self.shared, to, beside, wanted)
+        })
+    }
+
+    pub(super) const fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
+    /// Writes a store that counts as a copy of this one. See [`copy::copy`].
+    pub(super) fn write_copy(
+        &self,
+        to: &Path,
+        beside: &[&str],
+        wanted: &dyn Fn() -> bool,
+        content: impl FnOnce(&mut copy::Copy) -> Result<u64, StoreError>,
+    ) -> Result<BackUp, BackUpError> {
+        let from = self.shared.directory();
         let origin = Origin {
             store: self.place.origin.store,
             copy: random_number(),
         };
-        let copied = copy::copy(&self.shared, origin, to, beside, wanted);
+        let copied = copy::copy(&self.shared, origin, to, beside, wanted, content);
         copied.map_err(|reason| refused(from, to, reason))
     }
 
