@@ -163,6 +163,11 @@ const fn state(group: &KeptGroup) -> &'static str {
     }
 }
 
+fn has_registry_leader(node: &NodeOverview, registry: &KeepersOverview) -> bool {
+    let mut groups = node.groups.iter();
+    groups.any(|group| Some(group.id) == registry.registry && group.leader.is_some())
+}
+
 impl Asked {
     /// Returns the best keeper of this machine to ask, or `only` that one.
     async fn find(args: &KeeperArgs, only: Option<Digest>) -> Result<Self, Failure> {
@@ -199,8 +204,15 @@ impl Asked {
                     .nodes
                     .iter()
                     .any(|it| it.is_listed && Some(it.node.id) == node.node);
+                // In a spread cluster, only a holder can recover a group.
+                let can_recover = matches!(args.command, Command::Recover { .. })
+                    && has_registry_leader(node, registry)
+                    && node.groups.iter().any(|group| {
+                        group.joined && group.lineage.is_some() && group.not_alone.is_none()
+                    });
                 (
                     registry.problem.is_none(),
+                    can_recover,
                     is_listed,
                     node.groups.iter().filter_map(|it| it.last).sum::<u64>(),
                 )
@@ -421,11 +433,7 @@ impl Asked {
         if self.registry.is_refused {
             return self.check();
         }
-        let has_majority = self
-            .node
-            .groups
-            .iter()
-            .any(|it| Some(it.id) == self.registry.registry && it.leader.is_some());
+        let has_majority = has_registry_leader(&self.node, &self.registry);
         if self.registry.is_superseded && has_majority {
             say!(
                 "other servers have continued this cluster. Every write that they have acknowledged since will be lost."

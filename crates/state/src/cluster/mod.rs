@@ -15,6 +15,7 @@ pub mod names;
 pub mod namesakes;
 pub mod placement;
 pub mod planner;
+mod recoveries;
 pub mod registry;
 pub mod roster;
 mod shard;

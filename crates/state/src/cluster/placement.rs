@@ -49,6 +49,8 @@ pub struct Placement {
     pub transferred: BTreeSet<Digest>,
     /// The tag that the holders of a name or prefix need.
     pub tags: BTreeMap<String, String>,
+    /// Where the registry has recorded the latest recovery of each object's group, while it was spread.
+    pub recovered: BTreeMap<Digest, Generation>,
 }
 
 /// Changes a unit's holders, if they are still `from`.

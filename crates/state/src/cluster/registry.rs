@@ -737,10 +737,7 @@ impl State {
                 group,
                 keeper,
                 count,
-            } => {
-                self.origins.get(&group)?;
-                directory.recoveries.insert(group, (keeper, count));
-            }
+            } => self.record_recovery(group, keeper, count)?,
             Command::Grants(change) => self.grants.apply(change, now, directory.epoch.id)?,
             Command::AmendGrants(change) => self.grants.apply(change, now, self.grants.epoch)?,
             Command::Purge => {
@@ -898,6 +895,7 @@ impl State {
         self.origins.remove(group);
         self.descriptions.remove(group);
         self.directory.recoveries.remove(group);
+        self.placement.recovered.remove(group);
         self.directory.tentative.remove(group);
         self.logs.remove(group, self.directory.index);
         let directory = &mut self.directory;

@@ -188,7 +188,8 @@ impl Keeper {
         if expected.is_none() {
             self.check_oldest()?;
         }
-        let mut own = identity.stamp(copy.map(|(_, generation)| generation));
+        let stamped = copy.map(|(object, generation)| self.stamped_generation(object, generation));
+        let mut own = identity.stamp(stamped.transpose()?);
         if let Some(expected) = &expected {
             own.meets(expected, is_handshake)?;
         }

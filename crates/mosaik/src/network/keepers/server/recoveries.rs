@@ -1,14 +1,17 @@
 //! Keeps the copies from before a group's recovery from serving.
 //!
 //! Lost keepers that return may follow the recovered registry, and still have a majority of another
-//! group among themselves.
+//! group among themselves. In a spread cluster, a recovery also changes its objects' stamps (ADR 72).
 
 use {
     super::{Keeper, Refusal, kept_of, registry::Command},
-    crate::groups::{Overview, sweep::Scope},
+    crate::{
+        groups::{Overview, sweep::Scope},
+        util::GroupId,
+    },
     futures::future::try_join_all,
     mosaik_protocol::consensus::Term,
-    mosaik_state::cluster::Fate,
+    mosaik_state::cluster::{Fate, Generation},
 };
 
 /// Returns how often the group has been recovered. Each recovery begins a new range of terms.
@@ -26,6 +29,28 @@ impl Keeper {
             "this server's copy is from before the group's recovery, and does not serve",
             "Start the server that was recovered. If this lasts, give each returned server an empty data directory, one at a time.",
         ))
+    }
+
+    /// Returns the generation for the stamps of a copy. Fails between the recovery of its group and
+    /// the registry's record of that, when clients could not tell that the data has gone back.
+    pub(super) fn stamped_generation(
+        &self,
+        object: &GroupId,
+        stored: Generation,
+    ) -> Result<Generation, Refusal> {
+        let group = Some(self.state.borrow()).filter(|state| state.is_spread());
+        let group = group.map(|state| state.group_of(object));
+        let recoveries = group.and_then(|id| {
+            let member = kept_of(&self.node.groups, &Scope::Only([id].into())).pop()?;
+            Some((id, count(&member)))
+        });
+        let state = self.state.borrow();
+        if recoveries.is_some_and(|(group, count)| state.misses_recovery(&group, count)) {
+            return Err(Refusal::temporary(
+                "the object's recovery is being recorded",
+            ));
+        }
+        Ok(state.stamped_generation(object, stored))
     }
 
     pub(super) async fn record_recoveries(&self, scope: &Scope) -> Result<(), Refusal> {
@@ -47,7 +72,9 @@ impl Keeper {
                 let is_news = state.is_upgraded()
                     && state.origins.contains_key(&group)
                     && state.holders(&group).contains(&self.id)
-                    && (count > state.recoveries(&group) || has_merged);
+                    && (count > state.recoveries(&group) || has_merged)
+                    // A restored server recovers groups of which it is no holder.
+                    || state.misses_recovery(&group, count);
                 (is_news && state.fate(&group, self.copies.generation(&group)) != Fate::Dropped)
                     .then_some(Command::Recovered {
                         group,

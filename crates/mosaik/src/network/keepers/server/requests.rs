@@ -116,6 +116,7 @@ impl Keeper {
             return Ok(reply.deferring(refusal));
         }
         let used = request.stamp.and_then(|stamp| stamp.generation);
+        let used = used.map(|seen| self.state.borrow().stored_generation(&id, seen));
         let copy = used.or(request
             .existing
             .contains(&id)
