@@ -139,6 +139,13 @@ async fn blocking<T: Send + 'static>(
         .map_err(io::Error::other)?
 }
 
+/// Returns why a backup may lack writes, including those to the objects that it has no copy of.
+fn doubts_of(verified: mosaik::network::control::Verified) -> Vec<String> {
+    let absent = verified.absent.into_iter();
+    let absent = absent.map(|object| format!("{object} is not in the backup"));
+    absent.chain(verified.doubts).collect()
+}
+
 /// Removes a file or a whole directory, if it exists.
 async fn remove(path: PathBuf) -> Result<(), Failure> {
     blocking(move || {

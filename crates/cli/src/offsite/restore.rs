@@ -4,7 +4,7 @@ use {
     super::{
         CONCURRENT, INTERVAL, blocking,
         catalog::{Backup, Epoch},
-        directory,
+        directory, doubts_of,
         location::Location,
         manifest::{CHUNK_BYTES, Manifest, StoredFile},
         pin::TENTATIVE,
@@ -143,7 +143,7 @@ async fn stage(
     fs::rename(store, data_dir.join(RESTORED))?;
     Ok(Restored {
         manifest,
-        doubts: verified.doubts,
+        doubts: doubts_of(verified),
         has_identity: copied.identity,
         is_running,
     })

@@ -4,6 +4,7 @@ use {
     super::{
         Backups, INTERVAL, blocking,
         catalog::{Backup, Catalog, Epoch},
+        doubts_of,
         location::Mode,
         manifest::Manifest,
         remove,
@@ -342,7 +343,7 @@ impl Schedule<'_> {
             blocking(move || Ok(verify_backup(&copy, &|| wanted.strong_count() > 0)?)).await?;
         match verified.missing.first() {
             Some(items) => Err(Failure::new(format!("this server's copy lacks {items}"))),
-            None => Ok(verified.doubts),
+            None => Ok(doubts_of(verified)),
         }
     }
 

@@ -54,6 +54,7 @@ mod watcher;
 mod when;
 
 pub(crate) use {
+    driver::holding::{Hold, MAX_HOLD},
     driver::problems::log_problem,
     driver::setup::Shared,
     registry::Overview,

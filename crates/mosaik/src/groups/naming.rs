@@ -29,6 +29,8 @@ pub(crate) const ERRANDS: &str = "mosaik.servers.errands";
 pub(crate) const RELAYED_EXPORT: &str = "mosaik.servers.errands.export";
 /// The function through which servers offer each other the leadership of groups.
 pub(crate) const LEADERS: &str = "mosaik.servers.leaders";
+/// The function through which a server gathers the backup of a spread cluster.
+pub(crate) const BACKUPS: &str = "mosaik.servers.backups";
 /// The functions through which objects are listed, dropped, imported and exported.
 pub(crate) const ADMIN: &str = "mosaik.servers.admin";
 pub(crate) const EXPORT: &str = "mosaik.servers.export";

@@ -38,10 +38,13 @@ struct Content {
 
 impl Content {
     fn read(path: &Path) -> io::Result<Self> {
-        let bytes = match fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            bytes => bytes?,
-        };
+        match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            bytes => Self::decode(&bytes?),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> io::Result<Self> {
         let checked = bytes
             .split_first_chunk()
             .filter(|(hash, body)| Digest::hash(body).as_bytes() == *hash);
@@ -58,6 +61,11 @@ impl Content {
     fn write(mut self, path: &Path, store: &mut DiskStore, own: &GroupId) -> io::Result<()> {
         let stored = BTreeSet::from_iter(store.groups().map_err(io::Error::other)?);
         self.groups.retain(|id, _| id == own || stored.contains(id));
+        replace_file(path, &self.encode()?)
+    }
+
+    /// Leaves out the shapes that no group uses.
+    fn encode(mut self) -> io::Result<Vec<u8>> {
         let used: BTreeSet<_> = self
             .groups
             .values()
@@ -65,7 +73,7 @@ impl Content {
             .collect();
         self.shapes.retain(|hash, _| used.contains(hash));
         let body = postcard::to_allocvec(&self).map_err(io::Error::other)?;
-        replace_file(path, &[&Digest::hash(&body).as_bytes()[..], &body].concat())
+        Ok([&Digest::hash(&body).as_bytes()[..], &body].concat())
     }
 
     fn conflict(&self, shape: &Shape, versions: &[Digest]) -> Option<String> {
@@ -73,6 +81,22 @@ impl Content {
             shape.positional_conflict(&Shape::from_wire(self.shapes.get(hash)?).ok()?)
         })
     }
+}
+
+/// Returns one file with the records of some groups from each of several files. An empty one has none.
+pub(crate) fn merge<'a>(
+    files: impl Iterator<Item = (&'a [u8], BTreeSet<GroupId>)>,
+) -> io::Result<Vec<u8>> {
+    let mut merged = Content::default();
+    for (bytes, wanted) in files.filter(|(bytes, _)| !bytes.is_empty()) {
+        let content = Content::decode(bytes);
+        let mut content =
+            content.map_err(|error| io::Error::other(format!("`{FILE}`: {error}")))?;
+        content.groups.retain(|id, _| wanted.contains(id));
+        merged.groups.append(&mut content.groups);
+        merged.shapes.append(&mut content.shapes);
+    }
+    merged.encode()
 }
 
 /// Lets one opening group at a time use the file.

@@ -213,17 +213,19 @@ impl Overview {
         });
     }
 
+    /// Returns the lineage and term in which this node believes that it leads.
+    pub(crate) fn led_term(&self) -> Option<(Digest, super::Term)> {
+        let status = self.shared.status.lock();
+        status
+            .lineage
+            .zip((status.role == super::Role::Leader).then_some(status.term))
+    }
+
     /// Returns the lineage and term in which this node leads, if a majority confirms that it does.
     pub(crate) async fn confirmed_term(&self) -> Option<(Digest, super::Term)> {
-        let leading = || {
-            let status = self.shared.status.lock();
-            status
-                .lineage
-                .zip((status.role == super::Role::Leader).then_some(status.term))
-        };
-        let before = leading()?;
+        let before = self.led_term()?;
         self.catch_up().await.then_some(())?;
-        leading().filter(|now| *now == before)
+        self.led_term().filter(|now| *now == before)
     }
 
     /// Waits until this member has every acknowledged command. Returns `false` if there is no majority.

@@ -100,12 +100,24 @@ fn report_cut(verified: &Verified, backup: &Path) -> Result<(), Failure> {
         None => say!(
             "the node was stopped or ran an earlier release, so the groups in the backup may be from different moments"
         ),
-        Some(_) if verified.doubts.is_empty() => say!("the backup is one cut through all groups"),
+        Some(_) if verified.doubts.is_empty() && verified.absent.is_empty() => {
+            say!("the backup is one cut through all groups");
+        }
         Some(_) => {}
     }
     let heading =
         "these groups may be from another moment than the others, and lack acknowledged writes";
     warn_of(heading, &verified.doubts);
+    // All are listed, because no other command can tell what a backup lacks.
+    if !verified.absent.is_empty() {
+        warn(format_args!(
+            "warning: the backup lacks {}, which only other servers hold. For a whole backup, back up a running server while those run too:",
+            units::counted(verified.absent.len(), "object")
+        ));
+    }
+    for object in &verified.absent {
+        warn(format_args!("  {}", safe(object)));
+    }
     Ok(())
 }
 

@@ -235,6 +235,7 @@ pub(crate) enum Command {
     },
     /// An older process with this node's key is running (`Some`) or has stopped (`None`).
     DuplicateIdentity(Option<SharedKey>),
+    Hold(super::holding::HoldRequest),
     /// Leave all groups, then reply.
     Close(oneshot::Sender<()>),
 }

@@ -15,6 +15,7 @@
 mod backlog;
 pub(super) mod blocked;
 mod health;
+pub(super) mod holding;
 mod inbox;
 mod io;
 mod lanes;

@@ -3,6 +3,7 @@
 use {
     super::{
         backlog::Backlog,
+        holding::HoldRequest,
         inbox::{Action, Command, Inbox, Propose, Slot},
         io::Io,
         lanes,
@@ -75,6 +76,8 @@ pub(crate) struct Driver {
     pub(super) gated: BTreeSet<Slot>,
     catalog: watch::Receiver<Catalog>,
     closing: Closing,
+    /// The hold that begins after the current round.
+    next_hold: Option<HoldRequest>,
     /// An older process with this node's key, which prevents groups from running here.
     duplicate_identity: Option<SharedKey>,
 }
@@ -134,6 +137,7 @@ impl Driver {
             backlog: Backlog::default(),
             gated: BTreeSet::new(),
             closing: Closing::No,
+            next_hold: None,
             duplicate_identity: None,
         }
     }
@@ -152,6 +156,10 @@ impl Driver {
         let mut busy = false;
         let mut alarm = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
+            let mut stored = match self.next_hold.take() {
+                Some(request) => Box::pin(self.hold(request)).await,
+                None => Vec::new(),
+            };
             let (wake_at, clock) = (self.io.wake_at(), self.io.clock());
             if let Some(at) = wake_at {
                 // Reset a pending timer only if the new deadline is earlier. If the deadline is
@@ -162,12 +170,12 @@ impl Driver {
             }
             let is_gathering = !self.io.gathering.is_empty();
             self.dirty.extend(self.io.gathering.drain(..));
-            let mut stored = Vec::new();
+            let has_work = is_gathering || !stored.is_empty();
             let catalog_changed = tokio::select! {
                 biased;
                 // The inbox comes last, so that constant requests cannot starve the other branches.
                 done = stored_by(self.io.disk.as_mut(), clock) => {
-                    stored = done;
+                    stored.extend(done);
                     false
                 }
                 changed = self.catalog.changed() => {
@@ -182,7 +190,7 @@ impl Driver {
                 }
                 () = alarm.as_mut(), if wake_at.is_some() => false,
                 () = inbox.ready() => false,
-                () = std::future::ready(()), if is_gathering => false,
+                () = std::future::ready(()), if has_work => false,
             };
             self.io.update_now();
             self.review_space();
@@ -303,6 +311,7 @@ impl Driver {
             }
             Command::Permit { request, granted } => self.on_permit(request, granted),
             Command::DuplicateIdentity(by) => self.duplicate_identity(by),
+            Command::Hold(request) => self.next_hold = Some(request),
             Command::Close(done) => self.close(done),
         }
     }

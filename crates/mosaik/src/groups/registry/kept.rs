@@ -4,6 +4,7 @@ use {
     super::{Groups, Overview},
     crate::{
         groups::{
+            Hold,
             driver::{Action, Command},
             peer_policy::{Intent, PeerPolicy},
         },
@@ -95,6 +96,11 @@ impl Overview {
 }
 
 impl Groups {
+    /// Holds all groups still. Returns `None` if the node is closing.
+    pub(crate) async fn hold(&self) -> Option<Hold> {
+        Hold::begin(&self.0.inbox).await
+    }
+
     /// Runs `work` on the store, where it may block. Closing the node waits for that.
     pub(crate) async fn with_store<T: Send + 'static>(
         &self,

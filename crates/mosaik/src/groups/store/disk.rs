@@ -193,6 +193,15 @@ impl Disk {
         }
     }
 
+    /// Waits until every queued batch has completed, and adds the results to `done`. Can be cancelled.
+    pub(crate) async fn drain(&mut self, now: impl Fn() -> Instant, done: &mut Vec<Done>) {
+        self.flush();
+        while !(self.waiting.is_empty() && self.queued.is_empty() && self.refused.is_empty()) {
+            done.extend(self.done(&now).await);
+            self.flush();
+        }
+    }
+
     /// Waits for flushed batches to complete.
     pub(crate) async fn done(&mut self, now: impl Fn() -> Instant) -> Vec<Done> {
         let mut completions = Vec::new();

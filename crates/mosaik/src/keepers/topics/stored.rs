@@ -8,7 +8,9 @@ use {
         topic_names,
     },
     crate::{
-        collections::service::Sink, groups::replay, network::keepers::stored_registry,
+        collections::service::Sink,
+        groups::{has_history, replay},
+        network::keepers::stored_registry,
         util::GroupId,
     },
     core::ops::Range,
@@ -108,6 +110,11 @@ pub(crate) fn missing_items(
 ) -> io::Result<Vec<String>> {
     let (registry, mut logs, mut missing) = (stored_registry(store)?, Logs::default(), Vec::new());
     for name in topic_names(&registry.descriptions) {
+        // The caller names the topics whose logs only other servers have.
+        let log = registry.group_of(&topic_id(&name));
+        if registry.is_spread() && !has_history(store, log).map_err(io::Error::other)? {
+            continue;
+        }
         let Some(topic) = logs.topic(store, &registry, &name)? else {
             continue;
         };

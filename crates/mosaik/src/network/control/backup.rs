@@ -19,6 +19,10 @@ const BESIDE: [&str; 4] = [
     crate::groups::naming::GENERATIONS_FILE,
 ];
 
+/// Those of [`BESIDE`] that a spread cluster's backup takes from its coordinator alone.
+#[cfg(unix)]
+pub(super) const OF_COORDINATOR: [&str; 2] = [crate::util::IDENTITY_FILE, super::names::FILE];
+
 /// A summary of the data that a backup or restore copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackUp {
@@ -50,6 +54,12 @@ fn check_target(from: &Path, to: &Path) -> Result<(), Refused> {
     }
 }
 
+/// Refuses a bad target, and an identity that a node could not start with.
+pub(super) fn check(from: &Path, to: &Path) -> Result<(), Refused> {
+    check_target(from, to)?;
+    identity::check(from).map_err(Refused::new)
+}
+
 /// Copies a store and its identity into a new directory, unless cancelled.
 pub(super) fn write(
     store: &DiskStore,
@@ -57,9 +67,7 @@ pub(super) fn write(
     to: &Path,
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
-    check_target(from, to)?;
-    // Refuse to copy an identity that a node could not start with.
-    identity::check(from).map_err(Refused::new)?;
+    check(from, to)?;
     done(store.back_up_while(to, &BESIDE, wanted), to)
 }
 
@@ -88,14 +96,16 @@ pub(super) fn restore(
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
     stopped::expect_directory(from)?;
-    check_target(from, directory)?;
-    identity::check(from).map_err(Refused::new)?;
+    check(from, directory)?;
     let copied = DiskStore::restore_while(from, directory, &BESIDE, wanted);
     done(copied, directory)
 }
 
 fn done(copied: Result<mosaik_storage::BackUp, BackUpError>, to: &Path) -> Result<BackUp, Refused> {
-    let copied = copied.map_err(Refused::new)?;
+    summary(copied.map_err(Refused::new)?, to)
+}
+
+pub(super) fn summary(copied: mosaik_storage::BackUp, to: &Path) -> Result<BackUp, Refused> {
     let identity = to.join(crate::util::IDENTITY_FILE).try_exists();
     Ok(BackUp {
         groups: copied.groups,

@@ -353,6 +353,16 @@ impl Control {
         };
         let (mut store, from, target) = (disk.store.clone(), disk.directory.clone(), to.clone());
         if let Some(keeper) = &self.keeper
+            && keeper.state.borrow().is_spread()
+        {
+            blocking(tasks, move || backup::check(&from, &target)).await?;
+            let gathered = Box::pin(keeper.back_up_cluster(&to, &backup::OF_COORDINATOR));
+            let (copied, outside) = gathered.await.map_err(Refused::new)?;
+            let finish =
+                move || cut::record(&to, &outside).and_then(|()| backup::summary(copied, &to));
+            return blocking(tasks, finish).await;
+        }
+        if let Some(keeper) = &self.keeper
             && let Err(why) = keeper.shed(false).await
         {
             tracing::warn!("the backup may contain values that were deleted: {why}");

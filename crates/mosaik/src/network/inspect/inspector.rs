@@ -96,6 +96,7 @@ impl Inspector {
             naming::RELAYED_EXPORT.into(),
             naming::CLUSTER.into(),
             naming::SURVEY.into(),
+            naming::BACKUPS.into(),
             naming::ADMIN.into(),
             naming::EXPORT.into(),
         ];

@@ -68,15 +68,16 @@ impl Notes {
         Ok(notes)
     }
 
-    fn write(&self, store: &DiskStore) -> io::Result<()> {
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
         let mut body = postcard::to_allocvec(self).map_err(io::Error::other)?;
         if !self.erased_logs.is_empty() {
             body = postcard::to_extend(&self.erased_logs, body).map_err(io::Error::other)?;
         }
-        replace_file(
-            &store.directory().join(GENERATIONS_FILE),
-            &[&Digest::hash(&body).as_bytes()[..], &body].concat(),
-        )
+        Ok([&Digest::hash(&body).as_bytes()[..], &body].concat())
+    }
+
+    fn write(&self, store: &DiskStore) -> io::Result<()> {
+        replace_file(&store.directory().join(GENERATIONS_FILE), &self.encode()?)
     }
 
     /// Rebuilds the notes from the stored registry, so that a keeper that has lost the file does

@@ -163,6 +163,7 @@ impl Keeper {
                 this.write(of),
                 this.watch_conflicts(),
                 this.spread_leaders(leader_location),
+                this.serve_backups(),
                 this.repair(),
                 this.follow_placement(),
                 this.follow_grants(),

@@ -7,11 +7,13 @@
 //! | repairs under `server:N` | `survey`, `planning`, `plan`, `readiness` |
 //! | placement | `holding`, `releasing` |
 //! | background tasks | `keeper`, `machines`, `erasing`, `logs`, `noting`, `recoveries`, `conflicts`, `spreading` |
+//! | backups of a spread cluster | `cut` |
 //! | reports | `problems`, `offsite` |
 
 mod backoff;
 mod cluster;
 mod conflicts;
+mod cut;
 mod describing;
 mod erasing;
 mod grants;
