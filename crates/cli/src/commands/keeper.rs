@@ -479,6 +479,14 @@ impl Asked {
              those keepers still run elsewhere, the groups will exist twice.",
             stalled.len()
         );
+        if has_majority {
+            say!("the registry has a majority, and stays as it is. This keeper continues:");
+            for group in &stalled {
+                let topics = group.topics.iter().map(|topic| topic.name.as_str());
+                let names: Vec<_> = [group.name.as_str()].into_iter().chain(topics).collect();
+                say!("  {} {}", group.id.short(), safe(&names.join(", ")));
+            }
+        }
         if !is_confirmed {
             confirm("continue the groups from this keeper").await?;
         }
