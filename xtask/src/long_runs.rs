@@ -58,6 +58,7 @@ pub(crate) fn variations(root: &Path) -> Result<()> {
             ])
             .args([
                 "a_swap_is_atomic",
+                "a_backup_of_many_servers",
                 "congestion::",
                 "random_messages_and_exports",
                 "changed_messages_entries",

@@ -6,6 +6,7 @@ mod churn;
 mod clients;
 mod clusters;
 mod credentials;
+mod cuts;
 mod drops;
 mod embedded;
 mod exports;
