@@ -28,6 +28,7 @@ const NOT_METRICS: [&str; 23] = [
     "mosaik.clients.topics",
     "mosaik.clients.topics.bundles",
     "mosaik.servers.admin",
+    "mosaik.servers.backups",
     "mosaik.servers.cluster",
     "mosaik.servers.disks",
     "mosaik.servers.errands",
