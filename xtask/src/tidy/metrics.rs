@@ -21,7 +21,7 @@ const STATES: &str = "crates/state/src/";
 const HTTP: &str = "crates/http/src/metrics.rs";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 23] = [
+const NOT_METRICS: [&str; 24] = [
     "mosaik.features",
     "mosaik.clients.call",
     "mosaik.clients.scan",
