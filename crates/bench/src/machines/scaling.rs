@@ -46,10 +46,22 @@ pub(super) async fn member(network: &Network) -> Result<()> {
     Err(Sums::member(network)?.stopped().await.into())
 }
 
+/// When the shards' commands arrive. Those that arrive together share a server's wake-up and sync.
+#[derive(Clone, Copy, Debug)]
+enum Arrival {
+    Together,
+    InTurn,
+}
+
+const ARRIVALS: [Arrival; 2] = [Arrival::Together, Arrival::InTurn];
+
 /// Gives each shard a steady load for `time`, and returns the number of commands.
-async fn load(shards: &[ClientOf<Sum>], time: Duration) -> Result<u32> {
+async fn load(shards: &[ClientOf<Sum>], arrival: Arrival, time: Duration) -> Result<u32> {
     let count = time.div_duration_f64(COMMAND_INTERVAL) as u32;
-    let loads = shards.iter().map(async |shard| {
+    let loads = (0..).zip(shards).map(async |(index, shard)| {
+        if let Arrival::InTurn = arrival {
+            sleep(COMMAND_INTERVAL * index / shards.len() as u32).await;
+        }
         let mut ticks = interval(COMMAND_INTERVAL);
         for _ in 0..count {
             ticks.tick().await;
@@ -77,15 +89,23 @@ fn times(servers: &Servers) -> Result<Vec<Duration>> {
         .collect()
 }
 
-async fn busiest(servers: &Servers, shards: &[ClientOf<Sum>]) -> Result<Duration> {
-    load(shards, WARM_UP).await?;
-    let (before, commands) = (times(servers)?, load(shards, WINDOW).await?);
-    let spent = times(servers)?.into_iter().zip(before);
-    let each: Vec<_> = spent
-        .map(|(after, before)| after.saturating_sub(before) / commands)
-        .collect();
-    println!("{} servers, for each command: {each:.0?}", each.len());
-    Ok(each.into_iter().max().ok_or("no server")?)
+/// Returns the busiest server's time for each command, for each kind of arrival.
+async fn busiest(servers: &Servers, shards: &[ClientOf<Sum>]) -> Result<Vec<Duration>> {
+    load(shards, Arrival::Together, WARM_UP).await?;
+    let mut longest = Vec::new();
+    for arrival in ARRIVALS {
+        let (before, commands) = (times(servers)?, load(shards, arrival, WINDOW).await?);
+        let spent = times(servers)?.into_iter().zip(before);
+        let each: Vec<_> = spent
+            .map(|(after, before)| after.saturating_sub(before) / commands)
+            .collect();
+        println!(
+            "{arrival:?}, {} servers, for each command: {each:.0?}",
+            each.len()
+        );
+        longest.push(each.into_iter().max().ok_or("no server")?);
+    }
+    Ok(longest)
 }
 
 pub(super) async fn measure() -> Result<()> {
@@ -97,7 +117,10 @@ pub(super) async fn measure() -> Result<()> {
     while !has_spread(&cluster.plan().await?, SERVERS) {
         sleep(Duration::from_millis(200)).await;
     }
-    let ratio = busiest(&servers, &shards).await?.div_duration_f64(on_three);
-    println!("ratio of the busiest servers: {ratio:.2} (goal: at most 0.45)");
+    let on_nine = busiest(&servers, &shards).await?;
+    for ((nine, three), arrival) in on_nine.into_iter().zip(on_three).zip(ARRIVALS) {
+        let ratio = nine.div_duration_f64(three);
+        println!("{arrival:?}: ratio of the busiest servers {ratio:.2} (goal: at most 0.45)");
+    }
     Ok(())
 }
