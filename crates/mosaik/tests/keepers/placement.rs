@@ -171,10 +171,13 @@ impl Fleet {
         }
     }
 
-    /// Returns the size of the files of a server's topics, which the server may be erasing.
+    /// Returns the size of the files of a server's topics, which the server may be creating or erasing.
     fn item_bytes(&self, name: &str) -> u64 {
-        let topics = std::fs::read_dir(self.site.directory.file(name).join("topics")).unwrap();
-        let topics = topics.filter_map(|topic| std::fs::read_dir(topic.unwrap().path()).ok());
+        let topics = std::fs::read_dir(self.site.directory.file(name).join("topics"));
+        let topics = topics
+            .into_iter()
+            .flatten()
+            .filter_map(|topic| std::fs::read_dir(topic.unwrap().path()).ok());
         let files = topics
             .flatten()
             .filter_map(|file| file.ok()?.metadata().ok());
@@ -248,12 +251,13 @@ async fn three_servers_grow_to_six_and_shrink_again_under_load() {
     let (rounds, mut counted) = watch::channel(0);
     let changes = async {
         counted.wait_for(|round| *round > 0).await.unwrap();
-        let total = fleet.item_bytes("a");
         fleet.start(&["d", "e", "f"]).await;
         greet_all(&fleet.machine(), 1).await;
         let plan = fleet.settles_on(6).await;
         for server in &plan.servers {
-            let share = || fleet.item_bytes(&server.name) as f64 / total as f64;
+            let all_copies = || fleet.servers.keys().map(|name| fleet.item_bytes(name));
+            let share =
+                || 3.0 * fleet.item_bytes(&server.name) as f64 / all_copies().sum::<u64>() as f64;
             until("a server has about half of the items", || {
                 (0.3..0.7).contains(&share())
             })

@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 55] = [
+const SIMULATOR_ONLY: [&str; 56] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -47,6 +47,7 @@ const SIMULATOR_ONLY: [&str; 55] = [
     "kept-demotes-early",
     "kept-client-drops-its-vote",
     "kept-adds-beside-the-dead",
+    "kept-promotes-erased",
     "kept-spares-expect-votes",
     "kept-shrinks",
     "kept-leaves",
