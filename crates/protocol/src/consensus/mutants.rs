@@ -34,6 +34,14 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "founded-by-few",
         "a majority of the genesis voters bootstraps, even below min_voters",
     ),
+    (
+        "former-voter-waits",
+        "a voter stops campaigning before the loss of its vote is committed",
+    ),
+    (
+        "rests-unanswered",
+        "an idle leader pauses its heartbeats while a voter's answers are missing",
+    ),
     ("count-observers", "observers count as voters"),
     ("count-learners", "learners count as voters"),
     (

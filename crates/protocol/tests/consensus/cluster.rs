@@ -270,11 +270,9 @@ impl Cluster {
                 "two leaders in term {} of {}",
                 status.term, status.lineage
             );
+            // A leader steps down once the loss of its vote is committed.
             assert!(
-                status
-                    .membership
-                    .standing(&status.me)
-                    .is_none_or(|s| { s == mosaik_protocol::consensus::Standing::Voter })
+                status.membership.is_voter(&status.me) || status.membership_index > status.commit
             );
         }
     }

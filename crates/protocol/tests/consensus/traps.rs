@@ -5,7 +5,7 @@ use {
     core::time::Duration,
     mosaik_protocol::consensus::{
         Body, Core, Entry, EntryBody, Genesis, GroupKeyId, Input, LogIndex, Member, Membership,
-        Message, Outcome, Position, Preference, ReadOutcome, RoleName, Term,
+        Message, Outcome, Position, Preference, ReadOutcome, RoleName, Standing, Term,
         message::{Forward, ForwardAnswer, Verdict},
     },
 };
@@ -333,6 +333,59 @@ fn membership_changes_run_one_at_a_time() {
     cluster.until("both are admitted", |c| c.membership(leader).len() == 5);
 }
 
+/// The two other voters need the vote of the member whose log alone has the change.
+#[test]
+fn a_leader_is_elected_when_only_one_voter_has_stored_the_loss_of_its_vote() {
+    for standing in [None, Some(Standing::Learner)] {
+        let mut cluster = Cluster::formed([1, 2, 3, 4]);
+        let leader = cluster.lead();
+        let others = cluster.others(leader);
+        cluster.run(SECOND);
+        let status = cluster.nodes[&others[0]].status();
+        let entry = Entry {
+            index: status.last.index.next(),
+            term: status.term,
+            body: EntryBody::Membership(status.membership.with(status.me, standing)).encode(),
+        };
+        let append = Body::Append {
+            prev: status.last,
+            commit: status.commit,
+            entries: vec![entry],
+        };
+        cluster.filter = Some(Box::new(move |message| message.to.peer != peer(leader)));
+        say(&mut cluster, leader, others[0], status.term, append);
+        assert!(!cluster.membership(others[0]).is_voter(&status.me));
+        cluster.kill_silently(leader);
+        cluster.until("a remaining voter leads", |cluster| {
+            let leads = |id: &Id| cluster.nodes[id].status().role == RoleName::Leader;
+            others[1..].iter().any(leads)
+        });
+        cluster.execute(others[1], "a");
+        cluster.all_applied_by(&others[1..], 1);
+    }
+}
+
+#[test]
+fn an_idle_group_reports_its_strength_whichever_answers_were_lost() {
+    for (first, count) in (0..5).flat_map(|first| (1..5).map(move |count| (first, count))) {
+        let mut cluster = Cluster::configured([1, 2, 3], |config| config.quiesce = true);
+        let leader = cluster.lead();
+        cluster.run(SECOND * 10);
+        let (lossy, mut answers) = (peer(cluster.others(leader)[0]), 0);
+        cluster.filter = Some(Box::new(move |message| {
+            if message.from.peer != lossy || !matches!(message.body, Body::HeartbeatAck { .. }) {
+                return true;
+            }
+            answers += 1;
+            !(first..first + count).contains(&(answers - 1))
+        }));
+        cluster.execute(leader, "a");
+        cluster.run(SECOND * 10);
+        let strength = cluster.nodes[&leader].status().strength.unwrap();
+        assert_eq!(strength.spare, 1, "{count} answers from number {first}");
+    }
+}
+
 #[test]
 fn retries_are_deduplicated_after_a_snapshot_install() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -583,6 +636,8 @@ pub(crate) const ALL: &[(&str, fn())] = named![
     a_new_leader_changes_no_membership_before_it_has_committed,
     learners_and_observers_are_not_counted,
     membership_changes_run_one_at_a_time,
+    an_idle_group_reports_its_strength_whichever_answers_were_lost,
+    a_leader_is_elected_when_only_one_voter_has_stored_the_loss_of_its_vote,
     retries_are_deduplicated_after_a_snapshot_install,
     leadership_is_not_handed_to_a_member_that_lags,
     heartbeat_does_not_commit_unmatched_entries,

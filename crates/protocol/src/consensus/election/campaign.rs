@@ -257,8 +257,22 @@ impl Core {
         self.reset_election_timer();
     }
 
+    /// Returns whether this member may start an election.
+    ///
+    /// A voter may until it knows that the loss of its vote is committed (Ongaro's dissertation,
+    /// §4.2.2). If only that voter has the change, the others still need its vote, which it refuses
+    /// to their shorter logs. Its own vote does not count, and it steps down once the change commits.
+    fn may_campaign(&self) -> bool {
+        let is_losing_vote = || {
+            let committed = self.log.membership_at(self.commit);
+            committed.is_some_and(|membership| membership.is_voter(&self.me()))
+                && !mutant!("former-voter-waits")
+        };
+        (self.is_voter() || is_losing_vote()) && !self.is_observer() && !self.is_in_doubt()
+    }
+
     fn ask_for_pre_votes(&mut self, out: &mut Outputs) {
-        if !self.is_voter() || self.is_observer() || self.is_in_doubt() {
+        if !self.may_campaign() {
             if matches!(self.role, Role::Candidate(_)) {
                 // This member is no longer a voter. Become a follower, because a candidate would
                 // keep retrying the election in a busy loop.
@@ -293,7 +307,7 @@ impl Core {
     }
 
     pub(crate) fn campaign(&mut self, transfer: bool, out: &mut Outputs) {
-        if !self.is_voter() || self.is_observer() || self.is_in_doubt() {
+        if !self.may_campaign() {
             return;
         }
         self.lose_leader(out);

@@ -453,16 +453,18 @@ impl Core {
         }
     }
 
-    pub(crate) fn step_down_when_removed(&mut self, out: &mut Outputs) {
+    /// Ends the leadership of a member once the loss of its vote is committed.
+    pub(crate) fn step_down_without_vote(&mut self, out: &mut Outputs) {
         let index: LogIndex = self.log.membership_index();
-        if index > self.commit || self.log.membership().standing(&self.me()).is_some() {
+        if index > self.commit || self.is_voter() {
             return;
         }
+        let is_removed = self.log.membership().standing(&self.me()).is_none();
         if let Some((leader, mut cx)) = self.leading() {
             leader.heartbeat(false, &mut cx, out);
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);
-            if self.is_leaving() {
+            if is_removed && self.is_leaving() {
                 self.left(out);
             }
         }

@@ -94,7 +94,7 @@ impl Core {
         );
         self.commit = commit;
         self.storing.note_commit(commit);
-        self.step_down_when_removed(out);
+        self.step_down_without_vote(out);
     }
 
     /// Emits committed entries, then completes the proposals and reads that waited for them.

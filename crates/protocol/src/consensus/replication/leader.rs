@@ -508,7 +508,12 @@ impl Core {
         // Followers trust the reported fault tolerance only from the second heartbeat on, so send
         // it twice before pausing heartbeats.
         let announced = leader.strength_sent >= 2 && leader.strength == leader.strength_now(&cx);
-        if idle && announced && leader.all_present(&cx, |progress| progress.quiesced) {
+        // A member whose latest answers were lost would count as failed until the group wakes.
+        let checked_at = leader.liveness_checked_at;
+        let rests = |progress: &Progress| {
+            progress.quiesced && (progress.heard > checked_at || mutant!("rests-unanswered"))
+        };
+        if idle && announced && leader.all_present(&cx, rests) {
             leader.quiet = true;
             for progress in leader.peers.values_mut() {
                 progress.shrink();
