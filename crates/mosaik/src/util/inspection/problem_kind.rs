@@ -110,7 +110,7 @@ kinds! {
             severity: "error",
             meaning: "The group [refuses writes](operating.md), although it has not lost its \
                 majority. The group cannot commit for another reason, such as a [restored \
-                backup](operating.md#backup-and-restore) beside the original.",
+                backup](backups.md#single-backups) beside the original.",
             remedy: "Follow the remedy in the message.",
         }
         HALTED_GROUP = "halted group" {
@@ -494,7 +494,7 @@ kinds! {
         MISSING_ITEMS = "missing items" {
             severity: "error",
             meaning: "No running server has an intact copy of some items.",
-            remedy: "See [lost items](topics.md#lost-items).",
+            remedy: "See [lost items](operating.md#lost-items).",
         }
         FAILED_DISK = "failed disk" {
             severity: "error",
@@ -504,7 +504,7 @@ kinds! {
         }
         CLOCK_AHEAD = "clock ahead" {
             severity: "warning",
-            meaning: "A topic's [time](topics.md#times) is more than a minute ahead of its \
+            meaning: "A topic's [time](operating.md#times) is more than a minute ahead of its \
                 leader's clock.",
             remedy: "Correct the servers' clocks. The difference shrinks by only 3 hours a day, \
                 so start readers by offset meanwhile.",
@@ -743,7 +743,7 @@ Messages that belong to a problem are listed with it, in the later sections.
     each process its own. |
 | `is damaged, and nothing in it was changed` | The data directory is corrupt. | If the other \
     members have their data, start with an empty directory. Otherwise [restore a \
-    backup](operating.md#backup-and-restore). |
+    backup](backups.md#single-backups). |
 | `Bind error` | The port is taken, or the address is not this machine's. | Change `with_port` \
     or `with_addresses`. |
 | `Prometheus exporter error` | The metrics port is taken, or the program has installed another \
