@@ -66,9 +66,9 @@ kinds! {
                 Warning: otherwise, and on the producer or handler. Logs and errors say \
                 `this consumer's type cannot read the producer's` or `the caller's types do \
                 not match this handler's`.",
-            remedy: "See the rules for [streams](streams.md#changing-the-item-type), \
-                [functions](functions.md#two-versions-side-by-side) and \
-                [collections](collections.md#two-versions-side-by-side).",
+            remedy: "See the rules for [streams](migrations.md#streams-and-functions), \
+                [functions](migrations.md#streams-and-functions) and \
+                [collections](migrations.md#collections).",
         }
         NO_PRODUCERS = "no producers" {
             severity: "warning",
