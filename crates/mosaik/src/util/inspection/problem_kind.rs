@@ -3,7 +3,7 @@
 //! Scripts and other versions compare kinds as text, so a released kind never changes. The code that
 //! raises a problem sets its severity, and words a remedy for the case at hand.
 //!
-//! After changing the table, regenerate `docs/problems.md`:
+//! After changing the table, regenerate the end of `docs/problems.md`:
 //!
 //! ```sh
 //! UPDATE_MANUAL=1 cargo test -p mosaik --lib problem_kind
@@ -629,140 +629,23 @@ kinds! {
 mod tests {
     use std::{env, fs};
 
-    const INTRODUCTION: &str = "\
-# Troubleshooting
-
-<!-- Generated from crates/mosaik/src/util/inspection/problem_kind.rs, which says how. -->
-
-Start with these commands, on the machine and as the user of the affected program:
-
-| command | shows |
-|---|---|
-| `mosaik inspect` | the problems that running nodes [report](inspecting.md), each with a remedy |
-| `mosaik doctor --network NAME` | why nodes do not [find each other](finding-peers.md) |
-| `mosaik group status` | the leader and the missing voters of each group |
-
-Search this page for the problem's name, or for the message in your log. An *error* means that a \
-    node cannot do part of its work. What a peer's mistake causes on a working node is a \
-    *warning*.
-
-The library logs through `tracing`, so a program shows mosaik's warnings only if it [installs a \
-    subscriber](production.md#clients). For more detail from the tool, set \
-    `RUST_LOG=mosaik=debug`. A producer, consumer, caller or group that has waited for 3 s logs \
-    what it sees.
-
-## Symptoms
-
-| symptom | what to do |
-|---|---|
-| The tool misses a node. | Run it as the node's user, with the same [runtime \
-    directory](inspecting.md#the-runtime-directory). For another machine, pass a [wider \
-    preset](tool.md#joining-a-network), and [allow inspection](inspecting.md#other-machines). In \
-    a secured network, commands that join need [credentials](credentials.md) or [a \
-    ticket](tickets.md#the-tool) too. |
-| A connected consumer receives nothing. | Check whether its \
-    [criteria](streams.md#selecting-items) name a field that the items lack. |
-| A consumer group's lag grows. | An item keeps failing, and holds up its key. Find it with \
-    [`mosaik topic pending`](repairs.md). |
-| A member's lag grows. | Its state machine applies commands more slowly than the group commits \
-    them. Keep I/O and other slow work out of `apply`, and see [snapshots](groups.md#snapshots) \
-    if the lag comes in bursts. |
-| All writes are slow. | To see whether the disk is the cause, compare the \
-    [metrics](metrics.md#groups) `mosaik_groups_commit_seconds` and \
-    `mosaik_groups_store_sync_seconds`. |
-| A collection is empty right after opening. | Wait for `when().online()` before reading. |
-| Collections are empty, and `mosaik ls` shows a new cluster id. | All servers have started with \
-    empty directories. Start them with their data, and [pin the \
-    cluster](keepers.md#one-cluster). |
-| Entries are missing. | `mosaik inspect problems` shows forks, diverged replicas and unfinished \
-    migrations. |
-| The servers' memory or disk use grows. | `mosaik ls` shows each object's size and last use. \
-    [Drop](objects.md#dropping) those that you no longer need, including `migrated` ones. Even \
-    an empty data directory holds a [reserve](operating.md#full-disk). |
-
-## Messages
-
-Messages that belong to a problem are listed with it, in the later sections.
-
-| message | cause | what to do |
-|---|---|---|
-| `no peers were found` | The network names differ, or the nodes cannot reach each other. | Run \
-    [`mosaik doctor`](finding-peers.md) on both machines. Check the preset and [the \
-    firewall](production.md#ports-and-firewalls). |
-| `multicast DNS is not available` | No socket for multicast could be opened. | Give the node a \
-    [seed](finding-peers.md#seeds). |
-| `the peer's clock is … ahead of this node's` | One of the clocks is wrong. | Correct it. The \
-    nodes need no restart. |
-| `several nodes answer there, as behind a load balancer` | A seed is one address for several \
-    nodes, so meeting them depends on chance. | Use a name that lists every address, such as a \
-    headless Service. |
-| `the only producer is on this node`, or consumer, or handler | Streams connect only different \
-    nodes. So do functions, by default. | Use a second node, or give the caller \
-    `include_local(true)`. |
-| `waiting for consumers of …` | `send` waits until a consumer is connected. | Start one, or \
-    change [`online_when`](streams.md#backpressure). |
-| `peers produce it, but this consumer is not subscribed` | A ticket, predicate or type is \
-    refused. | Run `mosaik inspect refusals`. |
-| `a consumer missed items`, `ConsumerEvent::Missed` | The producer disconnected a consumer that \
-    fell behind. | Enlarge the buffer, or make the stream [lossless](streams.md#slow-consumers). |
-| `a consumer missed items: its resume window has ended` | The consumer was away too long, or \
-    restarted. | Lengthen the resume window, or use a [topic](topics.md). |
-| `the network was dropped before its consumers had everything` | The producer's program exited \
-    with items in its buffer. | [Wait for them](streams.md#ending-a-stream). |
-| `serves the function with other ticket requirements` | The two sides state different ticket \
-    rules. | See [tickets for functions](functions.md#tickets). |
-| `process … on this machine holds its state but does not answer` | That process is busy or \
-    suspended, or refuses this node. | Wait, or resume it. Ending it loses what only it holds in \
-    memory. [Recovering](operating.md#recovering-without-a-majority) starts a second side, which \
-    merges when the process answers. |
-| `the topic is unavailable` | No server could serve the topic in time. The message has the \
-    reason. | Start or reconnect a majority of the [servers](keepers.md). |
-| `the topic is full` | A consumer group has not finished the oldest items. | Run its workers, \
-    delete the group, or change the [retention](topics.md#retention). |
-| `the servers keep this name …` | The name is in use with other types, settings or rules. | \
-    Compare with `mosaik ls`, and see [names](objects.md#names). |
-| `wrong cluster` | The servers in reach are foreign or have started empty, or the pinned id is \
-    wrong. | Check their volumes and `MOSAIK_CLUSTER`; see [one \
-    cluster](keepers.md#one-cluster). |
-| `the cluster runs twice`, `this server is superseded`, `outdated servers` | Servers from \
-    before a recovery or restore are running. | [Keep one side](keepers.md#one-cluster). If that \
-    is the earlier one, restart the clients that still refuse it. |
-| another `NotKept` | The servers refuse the collection, or it was \
-    [dropped](objects.md#dropping). | See [what servers refuse](keepers.md#what-servers-refuse). |
-| `Offline` | No leader accepted the write, which had no effect. | If `status().stall` is set, \
-    follow its remedy. Otherwise wait for `when().online()`, and retry. |
-| `The outcome of the write is not known` | The write was not confirmed in time, and may still \
-    be applied. | Retry only if repeating the write is harmless. |
-| `the group's state ends with this node` | No member had a data directory. | Use \
-    [servers](keepers.md), or make the voters [durable](groups.md#durability). |
-| `it is left out` | Another version of the program wrote a value that this one cannot decode. | \
-    See [unreadable entries](migrations.md#unreadable-entries). |
-| `this node's ticket could not be renewed` | The renewal callback failed or timed out. It is \
-    retried. | Check the issuer. |
-| `is in use by another store`, `Locked` | Another process has the data directory open. | Give \
-    each process its own. |
-| `is damaged, and nothing in it was changed` | The data directory is corrupt. | If the other \
-    members have their data, start with an empty directory. Otherwise [restore a \
-    backup](backups.md#single-backups). |
-| `Bind error` | The port is taken, or the address is not this machine's. | Change `with_port` \
-    or `with_addresses`. |
-| `Prometheus exporter error` | The metrics port is taken, or the program has installed another \
-    recorder. | See [metrics](metrics.md). |
-| `the group's log keeps growing because it cannot be compacted` | The state machine cannot be \
-    saved. | Implement [`save` and `restore`](groups.md#snapshots). |
-";
+    /// The line of the page after which everything is generated.
+    const MARKER: &str = "<!-- The rest is generated from \
+        crates/mosaik/src/util/inspection/problem_kind.rs, which says how. -->";
 
     #[test]
     fn the_manual_lists_the_kinds_of_the_table() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/problems.md");
-        let expected = [INTRODUCTION, super::SECTIONS].concat();
-        if env::var_os("UPDATE_MANUAL").is_some() {
-            fs::write(path, &expected).unwrap();
-        }
         let page = fs::read_to_string(path).unwrap();
-        assert!(
-            page.lines().eq(expected.lines()),
-            "docs/problems.md differs from the table; run this test with UPDATE_MANUAL=1"
-        );
+        let (prose, _) = page.split_once(MARKER).expect(MARKER);
+        let expected = [prose, MARKER, "\n", super::SECTIONS].concat();
+        if env::var_os("UPDATE_MANUAL").is_some() {
+            fs::write(path, expected).unwrap();
+        } else {
+            assert!(
+                page.lines().eq(expected.lines()),
+                "docs/problems.md differs from the table; run this test with UPDATE_MANUAL=1"
+            );
+        }
     }
 }
