@@ -3,7 +3,7 @@
 //! Scripts and other versions compare kinds as text, so a released kind never changes. The code that
 //! raises a problem sets its severity, and words a remedy for the case at hand.
 //!
-//! After changing the table, regenerate `docs/problems.md`:
+//! After changing the table, regenerate the end of `docs/problems.md`:
 //!
 //! ```sh
 //! UPDATE_MANUAL=1 cargo test -p mosaik --lib problem_kind
@@ -66,9 +66,9 @@ kinds! {
                 Warning: otherwise, and on the producer or handler. Logs and errors say \
                 `this consumer's type cannot read the producer's` or `the caller's types do \
                 not match this handler's`.",
-            remedy: "See the rules for [streams](streams.md#changing-the-item-type), \
-                [functions](functions.md#two-versions-side-by-side) and \
-                [collections](collections.md#two-versions-side-by-side).",
+            remedy: "See the rules for [streams](migrations.md#streams-and-functions), \
+                [functions](migrations.md#streams-and-functions) and \
+                [collections](migrations.md#collections).",
         }
         NO_PRODUCERS = "no producers" {
             severity: "warning",
@@ -110,7 +110,7 @@ kinds! {
             severity: "error",
             meaning: "The group [refuses writes](operating.md), although it has not lost its \
                 majority. The group cannot commit for another reason, such as a [restored \
-                backup](operating.md#backup-and-restore) beside the original.",
+                backup](backups.md#single-backups) beside the original.",
             remedy: "Follow the remedy in the message.",
         }
         HALTED_GROUP = "halted group" {
@@ -494,7 +494,7 @@ kinds! {
         MISSING_ITEMS = "missing items" {
             severity: "error",
             meaning: "No running server has an intact copy of some items.",
-            remedy: "See [lost items](topics.md#lost-items).",
+            remedy: "See [lost items](operating.md#lost-items).",
         }
         FAILED_DISK = "failed disk" {
             severity: "error",
@@ -504,7 +504,7 @@ kinds! {
         }
         CLOCK_AHEAD = "clock ahead" {
             severity: "warning",
-            meaning: "A topic's [time](topics.md#times) is more than a minute ahead of its \
+            meaning: "A topic's [time](operating.md#times) is more than a minute ahead of its \
                 leader's clock.",
             remedy: "Correct the servers' clocks. The difference shrinks by only 3 hours a day, \
                 so start readers by offset meanwhile.",
@@ -629,27 +629,23 @@ kinds! {
 mod tests {
     use std::{env, fs};
 
-    const INTRODUCTION: &str = "\
-# Problems
-
-<!-- Generated from crates/mosaik/src/util/inspection/problem_kind.rs, which says how. -->
-
-These are the kinds of problem that `mosaik inspect` and `Network::inspect` [report](inspecting.md).
-An error means that a node cannot do part of its work. What a peer's mistake causes on a working
-node is a warning. [Troubleshooting](troubleshooting.md) covers other symptoms.
-";
+    /// The line of the page after which everything is generated.
+    const MARKER: &str = "<!-- The rest is generated from \
+        crates/mosaik/src/util/inspection/problem_kind.rs, which says how. -->";
 
     #[test]
     fn the_manual_lists_the_kinds_of_the_table() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/problems.md");
-        let expected = [INTRODUCTION, super::SECTIONS].concat();
-        if env::var_os("UPDATE_MANUAL").is_some() {
-            fs::write(path, &expected).unwrap();
-        }
         let page = fs::read_to_string(path).unwrap();
-        assert!(
-            page.lines().eq(expected.lines()),
-            "docs/problems.md differs from the table; run this test with UPDATE_MANUAL=1"
-        );
+        let (prose, _) = page.split_once(MARKER).expect(MARKER);
+        let expected = [prose, MARKER, "\n", super::SECTIONS].concat();
+        if env::var_os("UPDATE_MANUAL").is_some() {
+            fs::write(path, expected).unwrap();
+        } else {
+            assert!(
+                page.lines().eq(expected.lines()),
+                "docs/problems.md differs from the table; run this test with UPDATE_MANUAL=1"
+            );
+        }
     }
 }
