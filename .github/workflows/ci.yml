@@ -35,7 +35,7 @@ jobs:
         steps:
           - fmt tidy manual receipts
           - python outside demo examples sdk simulator
-          - test
+          - deploy test
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
