@@ -65,9 +65,11 @@ pub(crate) fn get(server: &Process, path: &str) -> String {
 /// Waits until `count` groups, including the registry and any shared log, have exactly the keepers as voters.
 pub(crate) fn wait_kept(shell: &Shell, servers: &[Process], count: usize) {
     for server in servers {
-        until("the server is ready", || {
-            get(server, "/readyz").starts_with("HTTP/1.1 200")
-        });
+        let is_ready = || get(server, "/readyz").starts_with("HTTP/1.1 200");
+        if testkit::poll(seconds(60), 20, || is_ready().then_some(())).is_none() {
+            let logs: Vec<_> = servers.iter().map(Process::said).collect();
+            panic!("not ready: {}\n{logs:#?}", get(server, "/readyz"));
+        }
     }
     until("all groups are kept", || {
         let mut list = shell.start("keeper list");

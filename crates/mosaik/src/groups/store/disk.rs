@@ -1,11 +1,13 @@
 //! Stores the groups' logs and snapshots in the node's disk store.
 
 use {
+    super::ChunkReader,
+    crate::groups::Cursor,
     bytes::Bytes,
     core::{future::poll_fn, task::Poll, time::Duration},
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{
-        self, Entry, HardState, LogIndex, Position, Restored, Term, Token, Write,
+        self, Entry, EntryBody, HardState, LogIndex, Position, Restored, Term, Token, Write,
     },
     mosaik_storage::{
         Completion, DiskStore, GroupState, Incarnation, LogStore, Sealed, Shortage, SnapshotMeta,
@@ -294,7 +296,7 @@ pub(crate) fn open(
         hard_state: state.hard_state,
         is_suspect: false,
     };
-    let restored = Restored {
+    let mut restored = Restored {
         backup: 0,
         hard_state,
         snapshot,
@@ -302,11 +304,44 @@ pub(crate) fn open(
         place: 0,
     };
     let chunks = state.snapshot.map_or(0, |snapshot| snapshot.chunks);
+    commit_saved_commands(&mut restored, || {
+        // If the snapshot cannot be read, restoring it reports the cause.
+        Some(ChunkReader::new(store, group, chunks).ok()?.1)
+    });
     Ok(Opened {
         log,
         restored,
         chunks,
     })
+}
+
+/// Marks the entries as committed that the saved state includes, which ends at `saved()`.
+///
+/// The machine keeps applying commands until it saves, so the state can be ahead of both the snapshot's
+/// metadata and the stored commit index. The core would otherwise feel free to replace those entries.
+fn commit_saved_commands(restored: &mut Restored, saved: impl FnOnce() -> Option<Cursor>) {
+    let (Some(hard), Some(meta)) = (&mut restored.hard_state, &restored.snapshot) else {
+        return;
+    };
+    let entries = &restored.entries;
+    let later = &entries[entries.partition_point(|entry| entry.index <= meta.last.index)..];
+    let has_uncommitted = later.last().is_some_and(|last| last.index > hard.commit);
+    let Some(saved) = has_uncommitted.then(saved).flatten() else {
+        return;
+    };
+    let mut commands = meta.commands.0;
+    for entry in later {
+        if commands >= saved.index().into() {
+            return;
+        }
+        if let Ok(EntryBody::Commands(batch)) = entry.decode() {
+            commands += u64::from(batch.count);
+            // A state from another member can be ahead of the log. Only an entry of the same term is part of it.
+            if entry.term.0 == u64::from(saved.term()) {
+                hard.commit = hard.commit.max(entry.index);
+            }
+        }
+    }
 }
 
 fn read_all(

@@ -4,8 +4,8 @@ use {
     super::*,
     mosaik_primitives::time::UnixMillis,
     mosaik_protocol::consensus::{
-        Core, EntryBody, Genesis, GroupKeyId, Index, Lineage, Member, Membership, OpRun, Origin,
-        Output, PeerKey, SnapshotMeta as Meta, entry::encode_commands,
+        Core, Genesis, GroupKeyId, Index, Lineage, Member, Membership, OpRun, Origin, Output,
+        PeerKey, SnapshotMeta as Meta, entry::encode_commands,
     },
     mosaik_storage::MemoryStore,
 };
@@ -224,6 +224,37 @@ fn crash_during_snapshot_install_leaves_the_old_or_new_state() {
         store.write(batch).expect("it follows");
     }
     assert_eq!(restarted(&mut store, &log).0, [90, 91, 90]);
+}
+
+#[test]
+fn the_commands_in_a_saved_state_are_committed_after_a_restart() {
+    // The last command of the state, as its term and number, and the resulting commit index.
+    for (term, commands, commit) in [
+        (1, 9, 10),
+        (1, 10, 11),
+        (1, 14, 15),
+        (1, 30, 20),
+        (2, 14, 10),
+    ] {
+        let (mut store, mut log) = holding(20);
+        let mut hard = open(&mut store, log.group, 1)
+            .unwrap()
+            .restored
+            .hard_state
+            .unwrap();
+        hard.commit = LogIndex(10);
+        for batch in log.batches(vec![Write::HardState(hard.encode())]) {
+            store.write(batch).expect("written");
+        }
+        let saved = Cursor::new(term.into(), commands.into());
+        let writer = crate::groups::store::ChunkWriter::new(&mut store, log.group, saved);
+        writer.finish().expect("saved");
+        store
+            .write(install(&log, &snapshot(10)))
+            .expect("installed");
+        let hard = open(&mut store, log.group, 1).unwrap().restored.hard_state;
+        assert_eq!(hard.unwrap().commit, LogIndex(commit), "{saved:?}");
+    }
 }
 
 #[test]
