@@ -108,6 +108,39 @@ async fn commands_of_one_handle_are_applied_in_the_order_of_the_calls() {
     }
 }
 
+/// Delays and leases count from a command's time.
+#[tokio::test]
+async fn a_command_gets_no_time_from_before_its_call_while_the_leader_is_busy() {
+    const PAUSE: Duration = Duration::from_millis(100);
+    let nodes = nodes(network_id(), 1).await;
+    let group = formed(&nodes).await.remove(0);
+    let mut called_at = Vec::new();
+    // Blocks the only thread at each of the points where the driver can be after a burst.
+    for turns in 1..6 {
+        let mut calls = Vec::new();
+        for is_late in [false, false, true] {
+            if is_late {
+                std::thread::sleep(PAUSE);
+            }
+            for _ in 0..16 {
+                called_at.push(SystemTime::now());
+                calls.push(group.execute(Vec::new()));
+            }
+            for _ in 0..turns {
+                tokio::task::yield_now().await;
+            }
+        }
+        for call in calls {
+            within("executed", call).await.expect("executed");
+        }
+    }
+    let seen = seen(&group).await;
+    assert_eq!(seen.len(), called_at.len());
+    for ((_, _, time), called_at) in seen.iter().zip(called_at) {
+        assert!(*time + PAUSE / 2 > called_at, "{time:?} < {called_at:?}");
+    }
+}
+
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_members_see_the_same_position_and_time_for_each_command() {

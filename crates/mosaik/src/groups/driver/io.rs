@@ -149,12 +149,12 @@ impl Io {
         self.now + self.discounted
     }
 
-    /// Counts the round that began at `now` as at most [`MAX_ROUND`] (ADR 52).
+    /// Counts the time since a round `began` as at most [`MAX_ROUND`] (ADR 52).
     ///
     /// In real time, an overloaded node would miss its timeouts, and the retries and elections would keep it overloaded.
     /// Consensus has no leases, so a slow clock only delays it.
-    pub(super) fn discount_overload(&mut self) {
-        let excess = self.clock()().since(self.now).saturating_sub(MAX_ROUND);
+    pub(super) fn discount_overload(&mut self, began: Instant) {
+        let excess = self.clock()().since(began).saturating_sub(MAX_ROUND);
         self.origin += excess;
         self.discounted += excess;
     }

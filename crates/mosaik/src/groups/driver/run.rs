@@ -193,6 +193,7 @@ impl Driver {
                 () = std::future::ready(()), if has_work => false,
             };
             self.io.update_now();
+            let began = self.io.now;
             self.review_space();
             if catalog_changed {
                 self.catalog.mark_unchanged();
@@ -209,6 +210,9 @@ impl Driver {
                 tokio::task::yield_now().await;
             }
             inbox.take(&mut commands);
+            // A command that has just arrived must not get an earlier time, or its delay would end early.
+            self.discount_overload(began);
+            self.io.update_now();
             busy = commands.len() >= YIELD_THRESHOLD;
             for command in commands.drain(..) {
                 self.on_command(command);
@@ -219,9 +223,13 @@ impl Driver {
             self.copy_in_turn();
             self.watch_space();
             self.io.flush();
-            if self.members.len() > WAKING {
-                self.io.discount_overload();
-            }
+            self.discount_overload(began);
+        }
+    }
+
+    fn discount_overload(&mut self, began: mosaik_primitives::time::Instant) {
+        if self.members.len() > WAKING {
+            self.io.discount_overload(began);
         }
     }
 
