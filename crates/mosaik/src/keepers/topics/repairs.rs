@@ -58,15 +58,17 @@ impl Replica {
         let latest = self.with_group(name, |_, group| {
             group.dead().map(|letter| letter.token).max()
         })?;
-        let is_over = |(): &()| {
+        let is_over = || {
             let left = self.with_group(name, |_, group| {
                 group.dead().any(|letter| Some(letter.token) <= latest)
             });
             !left.unwrap_or(false)
         };
         let mut changed = self.store.subscribe();
-        match timeout(POLL, changed.wait_for(is_over)).await {
-            Ok(_) => Ok(()),
+        // `wait_for` would lock the state inside the watch's lock, and the store takes them in the other order.
+        let over = async { while !is_over() && changed.changed().await.is_ok() {} };
+        match timeout(POLL, over).await {
+            Ok(()) => Ok(()),
             Err(_) => Err(Refusal::offline(
                 "the group's latest dead letters have not reached their topic yet",
             )),

@@ -139,13 +139,13 @@ impl Neighbour {
 
     /// Returns the neighbour's side of its pair with `own`, and whether the neighbour is in reach.
     pub(super) fn pair(&self, own: &Host) -> (Pair, bool) {
-        match &*self.latest.lock() {
-            Some((pair, _)) if !self.is_local() => (*pair, true),
-            _ => (
-                self.host.status.borrow().pair(own.shard.index),
-                self.host.online().is_ok(),
-            ),
+        let latest = self.latest.lock().as_ref().map(|(pair, _)| *pair);
+        if let Some(pair) = latest.filter(|_| !self.is_local()) {
+            return (pair, true);
         }
+        // The borrow must end first: `online` borrows the status too, and would wait behind a writer.
+        let pair = self.host.status.borrow().pair(own.shard.index);
+        (pair, self.host.online().is_ok())
     }
 
     /// Returns the messages after `received`, or `None` if the neighbour cannot tell now.

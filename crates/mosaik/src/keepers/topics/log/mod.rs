@@ -126,6 +126,7 @@ impl Log {
     }
 
     fn open(local: &Node, key: GroupKey, (name, kind): (&str, &str), table: Arc<Table>) -> Self {
+        let is_upgraded = local.keeper.state.borrow().is_upgraded();
         let group = local
             .groups
             .with_key(key)
@@ -133,7 +134,7 @@ impl Log {
             .with_kind(kind, Default::default())
             // Servers of 0.6.0 find each other's topics only in their discovery entries. A further shared
             // log is listed there too, because most servers do not have it.
-            .unlisted(local.keeper.state.borrow().is_upgraded() && table.number == 0)
+            .unlisted(is_upgraded && table.number == 0)
             .with_consensus_config(consensus())
             .with_state_machine(Machine::new(Arc::clone(&table)))
             .join_gated(&local.keeper.rules);

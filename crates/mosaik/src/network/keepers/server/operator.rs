@@ -38,7 +38,11 @@ impl Keeper {
         let fork =
             fork.map(|problem| format!("the keepers' registry exists twice: {}", problem.detail));
         let plan = self.role.copies().map(|_| self.plan());
-        let open = kept(&self.node.groups);
+        // A topic's state is locked before the registry's, never after it.
+        let open = kept(&self.node.groups).into_iter();
+        let open: Vec<_> = open
+            .map(|group| (group.shared.topic_summaries(), group))
+            .collect();
         let catalog = self.node.discovery.catalog();
         let state = self.state.borrow();
         let nodes = state.nodes.iter().cloned().map(|(id, name)| KeeperNode {
@@ -65,9 +69,8 @@ impl Keeper {
             .filter(|id| state.assigns(&self.id, id))
             .map(|id| unopened(*id, true))
             .collect();
-        for Overview { config, shared, .. } in open {
+        for (topics, Overview { config, shared, .. }) in open {
             let exists = shared.has_history() || groups.contains_key(config.group_id());
-            let topics = shared.topic_summaries();
             let (status, holders) = (shared.status.lock(), state.holders(config.group_id()));
             let is_settled = status.leader.is_some()
                 && status.is_membership_committed

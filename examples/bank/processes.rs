@@ -1,0 +1,171 @@
+//! Runs the bank's servers as processes. Three grow to six and shrink to four, and are killed with
+//! SIGKILL while their shards move.
+
+#[allow(dead_code, reason = "the test is only a client of the bank")]
+mod accounts;
+
+use {
+    accounts::{Accounts, Command, GIFT, Query, Transfer},
+    mosaik::{
+        Digest, Network,
+        futures::future::join_all,
+        keepers::{Cluster, Plan, PlanState, Role, Selection},
+        machines::ClientOf,
+        network::Preset,
+    },
+    std::{
+        cell::{Cell, RefCell},
+        collections::BTreeMap,
+        time::Duration,
+    },
+    testkit::{Process, TempDir, piped, seconds, without_proxies},
+    tokio::time::{sleep, timeout},
+};
+
+mosaik::machine!(Bank = Accounts, "bank", shards: 16);
+
+const ACCOUNTS: u64 = 32;
+const PAUSE: Duration = Duration::from_millis(100);
+
+struct Servers {
+    processes: BTreeMap<usize, Process>,
+    client: Network,
+    directory: TempDir,
+}
+
+impl Servers {
+    /// Starts a server, which finds the others through the client.
+    fn start(&mut self, number: usize) {
+        let address = self.client.local().addr();
+        let seed = address.ip_addrs().find(|address| address.is_ipv4());
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_bank"));
+        command
+            .arg("node")
+            .env("MOSAIK_PRESET", "isolated")
+            .env("MOSAIK_PEERS", seed.unwrap().to_string())
+            .env("MOSAIK_ROLE", "server:3")
+            .env("MOSAIK_DATA_DIR", self.directory.file(number.to_string()));
+        let process = Process::start(piped(without_proxies(&mut command)));
+        self.processes.insert(number, process);
+    }
+
+    fn kill_and_restart(&mut self, number: usize) {
+        self.processes.remove(&number).unwrap().kill();
+        self.start(number);
+    }
+
+    async fn wait(&self, what: &str, holds: impl AsyncFn(Cluster) -> bool) {
+        let found = timeout(seconds(60), async {
+            while !holds(Cluster::new(&self.client)).await {
+                sleep(PAUSE).await;
+            }
+        });
+        if found.await.is_err() {
+            let logs: Vec<_> = self.processes.values().map(Process::said).collect();
+            let plan = Cluster::new(&self.client).plan().await;
+            panic!("timed out: {what}: {plan:#?} {logs:#?}");
+        }
+    }
+
+    async fn wait_for_a_move(&self) {
+        self.wait("a shard moves", async |cluster| {
+            let listing = cluster.list(Selection::all()).await;
+            listing.is_ok_and(|listing| listing.objects.iter().any(|object| object.is_moving))
+        })
+        .await;
+    }
+
+    async fn wait_for_holders(&self, count: usize) {
+        self.wait("the shards are at rest", async |cluster| {
+            let plan = cluster.plan().await;
+            plan.is_ok_and(|plan| plan.state == PlanState::Steady && holders(&plan).len() == count)
+        })
+        .await;
+    }
+}
+
+fn holders(plan: &Plan) -> Vec<Digest> {
+    let holders = plan.servers.iter().filter(|server| server.is_holder);
+    holders.map(|server| server.id).collect()
+}
+
+fn name(account: u64) -> String {
+    format!("account {account}")
+}
+
+async fn execute(bank: &ClientOf<Accounts>, account: u64, command: Command) {
+    let shard = bank.shard(&name(account)).await.unwrap();
+    assert_eq!(shard.execute(command).await, Ok(Ok(())));
+}
+
+async fn balances(bank: &ClientOf<Accounts>) -> Vec<u64> {
+    let balances = (0..ACCOUNTS).map(async |account| {
+        let shard = bank.shard(&name(account)).await.unwrap();
+        shard.query(Query::Balance(name(account))).await.unwrap()
+    });
+    join_all(balances).await
+}
+
+// Guarantees: M6, R10
+#[tokio::test]
+async fn every_balance_is_exact_after_kills_and_moves() {
+    let builder = Network::builder("bank").with_preset(Preset::Isolated);
+    let client = builder.with_role(Role::Client).build().await.unwrap();
+    let bank = Bank::client(&client).with_timeout(seconds(120));
+    let mut servers = Servers {
+        processes: BTreeMap::new(),
+        client,
+        directory: TempDir::new("bank"),
+    };
+    (0..3).for_each(|number| servers.start(number));
+    join_all((0..ACCOUNTS).map(|account| execute(&bank, account, Command::Open(name(account)))))
+        .await;
+
+    let (expected, is_done) = (
+        RefCell::new(vec![GIFT; ACCOUNTS as usize]),
+        Cell::new(false),
+    );
+    let payers = (0..4).map(async |payer| {
+        for turn in (payer..).step_by(4).take_while(|_| !is_done.get()) {
+            // One receiver does not exist, so its money comes back.
+            let (from, to) = (turn % ACCOUNTS, turn * 7 % (ACCOUNTS + 1));
+            let transfer = Transfer {
+                from: name(from),
+                to: name(to),
+                amount: 1 + turn % 3,
+            };
+            execute(&bank, from, Command::Pay(transfer.clone())).await;
+            if to < ACCOUNTS {
+                expected.borrow_mut()[from as usize] -= transfer.amount;
+                expected.borrow_mut()[to as usize] += transfer.amount;
+            }
+            sleep(PAUSE).await;
+        }
+    });
+    let changes = async {
+        (3..6).for_each(|number| servers.start(number));
+        // One that gives shards away, and one that gets them.
+        servers.wait_for_a_move().await;
+        servers.kill_and_restart(0);
+        servers.kill_and_restart(4);
+        servers.wait_for_holders(6).await;
+
+        let cluster = Cluster::new(&servers.client);
+        for server in &holders(&cluster.plan().await.unwrap())[..2] {
+            cluster.retire_server(*server).await.unwrap();
+        }
+        servers.wait_for_a_move().await;
+        (0..6).for_each(|number| servers.kill_and_restart(number));
+        servers.wait_for_holders(4).await;
+        is_done.set(true);
+    };
+    tokio::join!(join_all(payers), changes);
+
+    let expected = expected.into_inner();
+    assert!(expected.iter().any(|balance| *balance != GIFT));
+    servers
+        .wait("all transfers have arrived, each once", async |_| {
+            balances(&bank).await == expected
+        })
+        .await;
+}
