@@ -12,6 +12,7 @@ use {
     super::{
         Generation, MachineDescription,
         grants::{MAX_PATTERN_BYTES, Target, check_pattern},
+        planner::ADMISSION_TIME,
         registry::{State, TOPIC_PREFIX, name_of},
     },
     crate::{
@@ -101,6 +102,12 @@ pub fn are_same(one: &[Digest], other: &[Digest]) -> bool {
 }
 
 impl Placement {
+    /// Returns whether the first moves to newly admitted servers may still be unplanned. Until then,
+    /// a former spare keeps its copies, because it would have to fetch many of them again.
+    pub const fn awaits_first_moves(&self, now: u64) -> bool {
+        now.abs_diff(self.admitted_at) < 2 * ADMISSION_TIME
+    }
+
     /// Returns whether `log` is the new log of a split. It moves only with the old log, whose holders
     /// have the topics' files.
     pub(super) fn is_offshoot(&self, log: &Digest) -> bool {

@@ -227,7 +227,8 @@ impl Run {
     fn consider_closing(&mut self, id: usize, group: usize) -> Checked {
         let now = self.now();
         self.member(id, group).due_at = now + SECOND;
-        if !self.is_surplus(id, group) {
+        let placement = &self.process(id).replica.state.placement;
+        if placement.awaits_first_moves(self.wall_clock()) || !self.is_surplus(id, group) {
             return Ok(());
         }
         self.tell(|| format!("{} CLOSES group {group}", node_name(id)));

@@ -5,7 +5,9 @@
 //! could otherwise regain its vote, and confirm again. Only then is the copy erased.
 
 use {
-    super::{INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of},
+    super::{
+        INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of, objects::wall_clock,
+    },
     crate::{
         groups::{Overview, keeping::HeldTopics, sweep::Scope},
         util::{GroupId, remove_directory},
@@ -257,8 +259,11 @@ impl Keeper {
                     failure.map(|why| format!("a moved group cannot be erased: {why}")),
                 );
             }
-            let may_release = self.state.borrow().is_spread() && self.item_files.try_read().is_ok();
-            if may_release && self.serving().is_ok() {
+            let is_planned = {
+                let state = self.state.borrow();
+                state.is_spread() && !state.placement.awaits_first_moves(wall_clock())
+            };
+            if is_planned && self.item_files.try_read().is_ok() && self.serving().is_ok() {
                 self.release().await;
             }
         }
