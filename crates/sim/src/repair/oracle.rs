@@ -5,6 +5,7 @@ use {
         Checked, GROUPS, MACHINES, PROGRAM, REGISTRY, Run, TOPIC,
         server::{Kind, index},
         steps::Steps,
+        survey::HANG_NOTICED,
     },
     crate::{
         chronicle::membership_of,
@@ -18,6 +19,9 @@ use {
 
 /// How long the servers may take to notice that something has begun or ended.
 pub(super) const NOTICED: Nanos = 6 * SECOND;
+/// How long after a disk hangs its server can still gain a vote: until the server notices, a round of
+/// questions has timed out, and the step that was planned on its earlier answer has committed.
+const HANG_KNOWN: Nanos = HANG_NOTICED + 2 * SECOND;
 
 #[derive(Default)]
 pub(super) struct Oracle {
@@ -180,15 +184,24 @@ impl Run {
                 *lost_at.unwrap_or(&self.oracle.worked_at[Node::of_key(voter.peer)])
             };
             // A failure that nobody could know of counts as one that follows the change.
-            let is_known = before
-                .counted()
-                .chain(next.counted())
-                .all(|voter| worked_at(voter) == now || worked_at(voter) + NOTICED < appended_at);
+            let is_known = before.counted().chain(next.counted()).all(|voter| {
+                let hangs = self.servers[Node::of_key(voter.peer)].hung_at.is_some();
+                let delay = if hangs { HANG_KNOWN } else { NOTICED };
+                worked_at(voter) == now || worked_at(voter) + delay < appended_at
+            });
+            let keeps = |lives: &dyn Fn(&Member) -> bool| {
+                margin(&next, lives)
+                    >= margin(before, lives)
+                        .min(margin(&log.before_step, lives))
+                        .min(self.copies.div_ceil(2))
+            };
             let lives = |voter: &Member| worked_at(voter) == now;
-            let is_kept = margin(&next, lives)
-                >= margin(before, lives)
-                    .min(margin(&log.before_step, lives))
-                    .min(self.copies.div_ceil(2));
+            // To a majority, a voter behind a partition has failed like any other.
+            let is_with_majority = |voter: &Member| {
+                let id = Node::of_key(voter.peer);
+                lives(voter) && before.is_quorum(|other| self.reaches(id, Node::of_key(other.peer)))
+            };
+            let is_kept = keeps(&lives) || keeps(&is_with_majority);
             self.require(
                 is_kept || !is_known || self.oracle.is_recovering,
                 "R8: a change of voters does not lower the failures that a group survives",
