@@ -337,7 +337,13 @@ impl Asked {
         {
             return self.await_relief(server.id).await;
         }
-        let retired = retired?;
+        let retired = match (retired, old) {
+            // A spare is about to get data, so whoever scales down retires it too.
+            (Err(unknown), Some(text)) if added.is_none() && self.is_automatic() => {
+                Some(self.resolve(text, false).map_err(|_| unknown)?)
+            }
+            (retired, _) => retired?,
+        };
         let mut now = self.target.keepers(added, retired).await?;
         if let Some(retired) = retired.filter(|_| self.is_automatic()) {
             return self.await_relief(retired).await;

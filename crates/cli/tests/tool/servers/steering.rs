@@ -82,6 +82,11 @@ fn every_view_says_why_a_retirement_waits_and_none_misses_the_replaced_server() 
     says(&retire, "may be stopped now");
     shell.fails("keeper retire old", 0, "may be stopped now");
 
+    let mut spare = start("spare", "127.0.0.1:0");
+    shell.fails("keeper retire nobody", 1, "no keeper has the name");
+    shell.fails("keeper retire spare", 0, "may be stopped now");
+    spare.kill();
+
     old.kill();
     assert_eq!(shell.output("map ls MAP"), ["tea\t1"]);
     for command in ["keeper list", "inspect servers"] {
