@@ -25,7 +25,7 @@ struct World {
 
 impl World {
     fn new(random: &mut Prng) -> Self {
-        let (count, locations) = (2 + random.below(6), 1 + random.below(3));
+        let (count, locations) = (2 + random.below(11), 1 + random.below(3));
         let (groups, leading) = (random.below(100) as u8, 1 + random.below(count));
         let leaders: BTreeMap<_, _> = (0..groups)
             .map(|number| (Digest::from_bytes([number; 32]), random.below(leading)))
@@ -48,10 +48,27 @@ impl World {
             };
             (server, report)
         });
-        Self {
+        let mut world = Self {
             servers: servers.collect(),
             overlooked,
             leaders,
+        };
+        if random.below(2) == 0 {
+            world.place(random);
+        }
+        world
+    }
+
+    /// Gives each group up to three holders, as in a spread cluster. The other servers decline it.
+    fn place(&mut self, random: &mut Prng) {
+        let count = self.servers.len();
+        for (group, leader) in &self.leaders {
+            let holders = [*leader, random.below(count), random.below(count)];
+            for (server, report) in &mut self.servers {
+                if !holders.contains(server) {
+                    report.declined.insert(*group);
+                }
+            }
         }
     }
 

@@ -25,7 +25,7 @@ pub(super) struct Fleet {
     pub(super) sizes: BTreeMap<Digest, u64>,
     /// The bytes that new holders have copied.
     pub(super) moved: u64,
-    timers: Timers,
+    pub(super) timers: Timers,
     now: u64,
 }
 
