@@ -21,7 +21,9 @@ use {
         world::{Ended, Evidence, Filter, Habits, World},
     },
     core::time::Duration,
-    mosaik_protocol::consensus::{Config, Horizon, Input, Member, MergePolicy, Preference},
+    mosaik_protocol::consensus::{
+        Config, Founding, Horizon, Input, Keeping, Member, MergePolicy, Preference,
+    },
 };
 
 /// The timeout, in virtual time, of an assertion that starts with `Soon`.
@@ -82,6 +84,12 @@ const PREMISES: &[Premise] = &[
             .nodes
             .iter_mut()
             .for_each(|node| node.config.cache_bytes = bytes);
+    }),
+    ("idle leaders pause", |world, _| {
+        world
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.config.quiesce = true);
     }),
     ("nothing is stored on disk", |world, _| {
         world.nodes.iter_mut().for_each(|node| node.durable = false);
@@ -270,6 +278,13 @@ const ACTIONS: &[Action] = &[
         each(stage, holes, |world, node| {
             world.input(node, Input::Recover)
         })
+    }),
+    ("{nodes} become|becomes the keepers", |stage, holes| {
+        let mut keeping = Keeping::default();
+        keeping.keepers = holes.nodes[0].iter().copied().map(Node::key).collect();
+        keeping.founding = Founding::Adopted;
+        (0..stage.world.nodes.len())
+            .try_for_each(|node| stage.world.input(node, Input::Keeping(keeping.clone())))
     }),
     ("{nodes} compact|compacts", |stage, holes| {
         each(stage, holes, |world, node| {
