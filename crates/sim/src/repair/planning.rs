@@ -150,7 +150,10 @@ impl Run {
         let decision = view.decide(&planning.timers);
         planning.has_handed_over = process.signalled_at.is_some_and(|at| at < round.asked_at)
             && !view.is_handing_over(&local);
-        planning.may_stop = self.is_leaving(id) && view.may_stop(&local);
+        // A server whose registry lags does not know that it is retired, and so gives no permission.
+        let is_leaving =
+            process.signalled_at.is_some() || view.state.roster.retired.contains(&local);
+        planning.may_stop = is_leaving && self.is_leaving(id) && view.may_stop(&local);
         let gets_ready = !process.is_ready
             && process.signalled_at.is_none()
             && process.facts.iter().all(|facts| facts.is_online)

@@ -114,8 +114,11 @@ impl Run {
             let complete = keepers
                 .iter()
                 .filter(|listed| self.is_recent(steps.pasts[index(listed)].had_items_at));
+            // A placed group may still list a member that was lost with the server's disk.
+            let mut kept = GROUPS.into_iter().chain(self.servers[id].copies.clone());
+            let votes = kept.any(|group| self.voters(group).any(|voter| voter == id));
             self.require(
-                !self.votes(id) && 2 * complete.count() > self.copies,
+                !votes && 2 * complete.count() > self.copies,
                 "R8: a server may stop only when no group needs it",
             )?;
         }
