@@ -66,7 +66,7 @@ Logs go to standard error. Choose them with RUST_LOG, for example RUST_LOG=mosai
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run several nodes in this process and watch them find each other and stream.
+    /// Run several nodes in this process and watch them find each other, stream, and replace a destroyed server.
     Demo(demo::DemoArgs),
     /// Publish standard input on a stream. Each line or frame is one item.
     #[command(after_help = publish::HELP)]

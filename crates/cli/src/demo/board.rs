@@ -81,6 +81,8 @@ pub(crate) struct Board {
     pub(crate) curve: VecDeque<u64>,
     pub(crate) group: Option<GroupSample>,
     pub(crate) map: MapSample,
+    /// What has happened to the servers so far, oldest first.
+    pub(crate) repair: Vec<String>,
     past: VecDeque<Sample>,
 }
 
@@ -100,6 +102,7 @@ impl Board {
             curve: VecDeque::new(),
             group: None,
             map: MapSample::default(),
+            repair: Vec::new(),
             past: VecDeque::new(),
         }
     }

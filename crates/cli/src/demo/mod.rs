@@ -1,8 +1,9 @@
 //! `mosaik demo`: several nodes in one process find each other on loopback, and one streams
 //! readings to the others. Three consumers form a group that counts the readings, and its leader is
 //! killed during the run. The producer also records its progress in a map that all nodes share.
+//! Meanwhile, three servers lose one of their number for good, and a blank one replaces it.
 //!
-//! `nodes`, `group` and `map` run the workload, `runtime` makes nodes killable, and `reading`
+//! `nodes`, `group`, `map` and `repair` run the workload, `runtime` makes nodes killable, and `reading`
 //! verifies delivery. `board` holds the statistics, `view` draws them, and `screen` shows them in
 //! the terminal. With `--dashboard`, the nodes are inspected like those of any program.
 
@@ -11,6 +12,7 @@ mod group;
 mod map;
 mod nodes;
 mod reading;
+mod repair;
 mod runtime;
 mod screen;
 mod view;
@@ -27,7 +29,7 @@ use {
     },
     board::Board,
     clap::Args,
-    core::time::Duration,
+    core::{cell::RefCell, time::Duration},
     group::GroupReport,
     mosaik_toolkit::logging::mute_warnings,
     nodes::{Nodes, Report},
@@ -81,7 +83,7 @@ impl DemoArgs {
 }
 
 /// Runs the demo. Fails unless all surviving consumers received every item in order, no count was
-/// lost, and all copies of the map agree.
+/// lost, all copies of the map agree, and the servers have repaired themselves without a loss.
 pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
     let nodes = Nodes::start(usize::from(args.nodes)).await?;
     // The full-screen view tells nodes apart by two letters, for which only ids will do.
@@ -96,7 +98,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
     } else {
         show(&nodes, &mut board, &args).await
     };
-    let outcome = report.and_then(|report| conclude(&board, &report));
+    let outcome = report.and_then(|(report, repaired)| conclude(&board, &report).and(repaired));
     if outcome.is_ok() {
         // The nodes would warn that their state ends, and that the killed consumer missed items.
         mute_warnings();
@@ -111,11 +113,14 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The result of the stream, and that of the servers' repair.
+type Results = (Report, Result<(), Failure>);
+
 async fn show_with_dashboard(
     nodes: &Nodes,
     board: &mut Board,
     args: &DemoArgs,
-) -> Result<Report, Failure> {
+) -> Result<Results, Failure> {
     let server = Server::bind(None).await?;
     // Written directly, so that the URL precedes the first line of progress.
     write!(io::stdout(), "{}", server.invite()?)?;
@@ -127,13 +132,15 @@ async fn show_with_dashboard(
 }
 
 /// Runs the workload and displays its progress. Restores the terminal before returning.
-async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Report, Failure> {
+async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Results, Failure> {
     let mut screen = if args.draws() {
         Some(Screen::open()?)
     } else {
         None
     };
     let (stop, stopped) = watch::channel(false);
+    let news = RefCell::new(Vec::new());
+    let mut repairing = std::pin::pin!(repair_until(&nodes.network_name, &news, stopped.clone()));
     let mut work = std::pin::pin!(nodes.stream(args.length(), args.rate, stopped));
     let mut interrupt = std::pin::pin!(interrupted());
     let mut unread = std::pin::pin!(output::reader_left());
@@ -145,17 +152,27 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Repor
         LINE_INTERVAL
     });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    loop {
+    let (mut report, mut repaired) = (None, None);
+    while report.is_none() || repaired.is_none() {
         tokio::select! {
-            report = &mut work => {
+            done = &mut work, if report.is_none() => {
                 board.update(nodes.sample());
-                return report;
+                report = Some(done?);
             }
+            done = &mut repairing, if repaired.is_none() => repaired = Some(done),
             _ = ticks.tick() => {
-                board.update(nodes.sample());
-                match &mut screen {
-                    Some(screen) => screen.draw(board)?,
-                    None => writeln!(io::stdout(), "{}", board.line())?,
+                // The stream's figures stand still once it has ended.
+                if report.is_none() {
+                    board.update(nodes.sample());
+                }
+                if let Some(screen) = &mut screen {
+                    board.repair.extend(news.take());
+                    screen.draw(board)?;
+                } else {
+                    if report.is_none() {
+                        writeln!(io::stdout(), "{}", board.line())?;
+                    }
+                    print_repair(&news.take())?;
                 }
             }
             () = &mut unread => return Err(Failure::unread()),
@@ -163,6 +180,34 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Repor
             () = &mut interrupt, if !*stop.borrow() => { stop.send_replace(true); }
         }
     }
+    drop(screen);
+    // These lines precede the final report, which scripts find at the end of the output.
+    print_repair(&board.repair)?;
+    print_repair(&news.take())?;
+    Ok(report.zip(repaired).expect("both have ended"))
+}
+
+/// Runs the servers' repair and adds its lines to `news`. Being stopped early is no failure.
+async fn repair_until(
+    network_name: &str,
+    news: &RefCell<Vec<String>>,
+    mut stopped: watch::Receiver<bool>,
+) -> Result<(), Failure> {
+    let tell = |line| news.borrow_mut().push(line);
+    tokio::select! {
+        repaired = Box::pin(repair::run(network_name, tell)) => repaired,
+        _ = stopped.wait_for(|stopped| *stopped) => {
+            tell("stopped before it was checked".to_owned());
+            Ok(())
+        }
+    }
+}
+
+fn print_repair(lines: &[String]) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    lines
+        .iter()
+        .try_for_each(|line| writeln!(out, "repair  {line}"))
 }
 
 /// Prints the final report, and fails if it contains a fault.

@@ -2,14 +2,14 @@
 
 use {
     crate::failure::Failure,
-    core::future::Future,
+    core::{future::Future, time::Duration},
     std::{
         io,
         sync::{Mutex, PoisonError},
     },
     tokio::{
         runtime::{Builder, Handle, Runtime},
-        task::JoinHandle,
+        task::{JoinHandle, block_in_place},
     },
 };
 
@@ -59,6 +59,15 @@ impl NodeRuntime {
         let mut runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(runtime) = runtime.take() {
             runtime.shutdown_background();
+        }
+    }
+
+    /// Cancels all tasks, and blocks until those that are running have ended.
+    pub(crate) fn kill_and_wait(&self) {
+        const TIMEOUT: Duration = Duration::from_secs(5);
+        let mut runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(runtime) = runtime.take() {
+            block_in_place(|| runtime.shutdown_timeout(TIMEOUT));
         }
     }
 }

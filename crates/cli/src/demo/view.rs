@@ -128,6 +128,9 @@ pub(super) fn draw(board: &Board, buffer: &mut Buffer) {
             .into_iter()
             .take(height / 8),
     );
+    if let Some(latest) = board.repair.last() {
+        notes.extend(note(" repair ", latest, width).into_iter().take(height / 8));
+    }
     // The height that remains for the panels.
     let room = height.saturating_sub(2 + notes.len());
     heading(board, width).render(take(&mut free, 1), buffer);

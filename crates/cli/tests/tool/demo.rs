@@ -6,16 +6,28 @@ use {
         inspect::row,
         tool::{Place, create, wait_id},
     },
-    std::process::Stdio,
+    std::{fs, process::Stdio},
     testkit::{Process, seconds},
 };
 
+/// Starts the demo with `temporary` as the place for its servers' data.
+fn start_demo(place: &Place, args: &[&str]) -> Process {
+    Process::start(place.command(args).env("TMPDIR", place.file("temporary")))
+}
+
+fn temporary_entries(place: &Place) -> usize {
+    let entries = fs::read_dir(place.file("temporary"));
+    entries.expect("a directory").count()
+}
+
 #[test]
-fn demo_delivers_and_counts_everything_despite_a_killed_leader() {
+fn demo_loses_nothing_despite_a_killed_leader_and_destroyed_servers() {
     let place = Place::new();
     let args = ["demo", "--nodes", "5", "--seconds", "3", "--rate", "2000"];
-    let mut demo = place.run(&args);
-    demo.succeed(seconds(60));
+    fs::create_dir(place.file("temporary")).expect("a directory");
+    let mut demo = start_demo(&place, &args);
+    demo.succeed(seconds(180));
+    assert_eq!(temporary_entries(&place), 0);
     let said = demo.said().join("\n");
     assert!(!said.contains("ERROR"), "{said}");
     assert!(!said.contains("state ends with this node"), "{said}");
@@ -42,11 +54,51 @@ fn demo_delivers_and_counts_everything_despite_a_killed_leader() {
         lines.iter().any(|line| line.contains("20/20 acquainted")),
         "{lines:#?}"
     );
+    // The final report has a line for each consumer, the group, the map and the summary.
+    let before_report = &lines[..lines.len() - 7];
+    for step in [
+        "repair  server-4 replaced server-1 after ",
+        "repair  server-2 was destroyed too; server-3 and server-4 accept writes, and have all ",
+    ] {
+        let is_told = before_report.iter().any(|line| line.starts_with(step));
+        assert!(is_told, "{step}: {lines:#?}");
+    }
     let end = lines.last().expect("a last line");
     assert!(
         end.starts_with("5 nodes, 20 of 20 pairs knew each other"),
         "{end}"
     );
+}
+
+#[test]
+fn an_interrupted_demo_deletes_its_servers_data() {
+    let place = Place::new();
+    fs::create_dir(place.file("temporary")).expect("a directory");
+    let args = ["demo", "--nodes", "2", "--seconds", "600", "--rate", "20"];
+    let mut demo = start_demo(&place, &args);
+    // The demo fails if it is stopped before it has sent anything.
+    let has_begun = |lines: Vec<String>| {
+        let is_sending = |line: &String| line.contains("  sent ") && !line.contains("  sent 0 ");
+        lines.iter().any(is_sending)
+            && lines
+                .iter()
+                .any(|line| line.starts_with("repair  3 servers "))
+    };
+    assert!((1..10_000).any(|count| has_begun(demo.wait_lines(count))));
+    demo.signal("INT");
+    demo.succeed(seconds(60));
+    assert_eq!(temporary_entries(&place), 0);
+}
+
+#[test]
+fn demo_needs_no_writable_directory() {
+    let place = Place::new();
+    let args = ["demo", "--nodes", "2", "--seconds", "1", "--rate", "20"];
+    let mut demo = start_demo(&place, &args);
+    demo.succeed(seconds(60));
+    let lines = demo.lines();
+    let is_skipped = |line: &String| line.starts_with("repair  skipped: cannot write to ");
+    assert!(lines.iter().any(is_skipped), "{lines:#?}");
 }
 
 #[test]
