@@ -15,6 +15,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+import growth
+
 
 class Platform:
     """Replaces machines as an autoscaling group does, which knows only their readiness."""
@@ -66,14 +68,17 @@ class Platform:
         time.sleep(self.rng.triangular(1, 15, 12))
 
 
-def extend() -> None:
+def extend(may_retire: bool, old_package: Path | None) -> None:
     """Changes the role of the rig's servers, and adds the faults."""
-    rig_type = importlib.import_module("rig").Rig
+    module = importlib.import_module("rig")
+    rig_type = module.Rig
     spawn = rig_type.spawn
 
     def spawn_with_role(rig: Any, host: str, holder: str, *command: object, **more: Any) -> Any:
         words = [str(word) for word in command]
-        if words[1] == "keeper":
+        if old_package and host in module.CLIENTS[1:] and words[0] == sys.executable:
+            more["env"] = {"PYTHONPATH": old_package.resolve()}
+        if words[1] == "keeper" and not (may_retire and words[2] in ("retire", "list")):
             raise RuntimeError(f"this fault needs an operator: {' '.join(words)}")
         if words[1] == "server":
             role = words.index("--role") + 1
@@ -98,7 +103,13 @@ def main() -> int:
         nargs="?",
         default="destroy",
         help="destroy (the default), destroy_twice, destroy_in_trouble, or those of the rig that "
-        "need no operator, separated by commas",
+        "need no operator, separated by commas. With grow, which shrink reverses, the cluster "
+        "begins with three servers and keeps three copies",
+    )
+    parser.add_argument(
+        "--old-package",
+        type=Path,
+        help="a directory with an earlier release's mosaik_net, for two of the three clients",
     )
     parser.add_argument("--seconds", type=int, default=0, help="repeat the faults for this long")
     parser.add_argument("--inside", help=argparse.SUPPRESS)
@@ -106,13 +117,18 @@ def main() -> int:
     if not (given.rig / "run.py").is_file():
         parser.error(f"{given.rig} has no run.py")
     tool = shutil.which(os.environ.get("MOSAIK", "mosaik"))
+    if given.old_package and not (given.old_package / "mosaik_net").is_dir():
+        parser.error(f"{given.old_package} has no mosaik_net")
     if tool is None:
         parser.error("set MOSAIK to the path of the tool")
 
     if given.inside:
         os.environ["MOSAIK"] = tool
         sys.path.insert(0, str(given.rig.resolve()))
-        extend()
+        grows = "grow" in given.faults.split(",")
+        extend(grows, given.old_package)
+        if grows:
+            growth.extend()
         run = importlib.import_module("run").main
         is_clean = run(
             given.inside, given.config, str(given.seed), str(given.seconds), given.faults
