@@ -273,7 +273,8 @@ async fn a_backup_of_many_servers_restores_onto_three_as_one_cut() {
 
     site.restore("backup", "restored").await;
     control::order_recovery(&site.directory.file("restored")).unwrap();
-    let mut servers = vec![Program::start(&site, "restored".to_owned(), SOON).await];
+    // The server serves every object at once, although the lost servers still count as the holders.
+    let restored = Program::start(&site, "restored".to_owned(), NEVER).await;
     let client = site.client().await;
     let ring = Object::ring(&client).await;
     let found = within("reads", join_all(ring.iter().map(Object::read))).await;
@@ -283,6 +284,8 @@ async fn a_backup_of_many_servers_restores_onto_three_as_one_cut() {
         "{found:?}"
     );
 
+    restored.stop().await;
+    let mut servers = vec![Program::start(&site, "restored".to_owned(), SOON).await];
     servers.extend(Program::start_all(&site, "blank", COPIES - 1, SOON).await);
     planned(
         &Cluster::new(&client),

@@ -223,6 +223,11 @@ impl GroupOverview {
     }
 
     pub(in crate::network) fn joined(group: &Overview, local: &PeerId) -> Self {
+        Self::joined_after(group, local, Duration::ZERO)
+    }
+
+    /// Like [`Self::joined`], if the silent voters are known to have been absent for at least `absence`.
+    pub(super) fn joined_after(group: &Overview, local: &PeerId, absence: Duration) -> Self {
         let status = group.shared.status.lock().clone();
         let id = *group.config.group_id();
         let member = |member: &GroupMember| {
@@ -232,7 +237,7 @@ impl GroupOverview {
                 is_self,
                 silent_ms: silence
                     .filter(|_| !is_self)
-                    .map(|silence| silence.as_millis() as u64),
+                    .map(|silence| silence.max(absence).as_millis() as u64),
                 is_lost: status.lost_voters.contains(&member.peer)
                     || is_self && member.incarnation != status.incarnation,
                 ..MemberOverview::of(member)

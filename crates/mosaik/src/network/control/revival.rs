@@ -16,6 +16,7 @@ use {
         fs, io,
         path::{Path, PathBuf},
     },
+    tokio::time::Instant,
 };
 
 const FILE: &str = "recover";
@@ -62,15 +63,18 @@ async fn obey(
         .copied()
         .map(GroupId::from_bytes)
         .collect();
+    // A server opens most groups only after its registry's recovery, and has by then waited for the others.
+    let (started, mut absence) = (Instant::now(), Duration::ZERO);
     while !pending.is_empty() {
         tokio::time::sleep(INTERVAL).await;
         let before = pending.len();
         for group in groups.overview() {
-            let now = GroupOverview::joined(&group, local);
+            let now = GroupOverview::joined_after(&group, local, absence);
             if now.leader.is_some() {
                 pending.retain(|id| *id != now.id);
             } else if now.stall.is_some() && now.not_alone.is_none() && pending.contains(&now.id) {
                 group.recover();
+                absence = started.elapsed();
             }
         }
         if pending.len() < before {

@@ -114,6 +114,21 @@ impl Keeper {
         }
     }
 
+    /// Returns the servers that clients are to use for a group. These are its holders, unless all are absent
+    /// and this server leads the group, as after a restore. The planner waits for absent holders.
+    pub(super) fn servers_of(&self, group: &GroupId) -> Vec<Digest> {
+        let holders = self.holders(group);
+        let leads = || {
+            let open = self.node.groups.overview_of(&Scope::Only([*group].into()));
+            open.iter().any(|member| member.led_term().is_some())
+        };
+        let is_foreign = !holders.is_empty() && !holders.contains(&self.id);
+        if is_foreign && self.connected_holders(group).is_empty() && leads() {
+            return vec![self.id];
+        }
+        holders
+    }
+
     /// Names the holders of an object, unless all servers have a copy.
     pub(crate) fn holder_names(&self, object: &GroupId) -> Vec<String> {
         let state = self.state.borrow();

@@ -182,7 +182,7 @@ impl Keeper {
         if let Err(refusal) = self.check_keeps(&id) {
             return Ok(reply.deferring(refusal));
         }
-        reply.keepers = self.holders(&id);
+        reply.keepers = self.servers_of(&id);
         let is_open = self.node.groups.has_joined(&id);
         let state = self.state.borrow();
         let (directory, object) = (&state.directory, state.directory.objects.get(&id));
