@@ -269,39 +269,57 @@ impl<'a> Layout<'a> {
 
     /// Returns whether a server could become a further holder of `item`.
     pub(super) fn accepts(&self, at: usize, item: &Item<'_>, is_optional: bool) -> bool {
+        self.servers[at].has_tags(item) && self.has_room(at, item, is_optional)
+    }
+
+    /// Like [`Self::accepts`], whatever the server's tags.
+    fn has_room(&self, at: usize, item: &Item<'_>, is_optional: bool) -> bool {
         let (server, margin) = (
             &self.servers[at],
             item.bytes / 4 + HEADROOM * u64::from(is_optional),
         );
         server.condition == Condition::Sound
             && !item.holders.contains(&at)
-            && server.has_tags(item)
             && (server.room >= item.lacking(at).saturating_add(margin) || planted("ignores-room"))
     }
 
-    pub(super) fn targets<'s>(
-        &'s self,
-        item: &'s Item<'_>,
-        is_optional: bool,
-    ) -> impl Iterator<Item = (usize, &'s Server<'a>)> {
-        let servers = self.servers.iter().enumerate();
-        servers.filter(move |(at, _)| self.accepts(*at, item, is_optional))
-    }
-
-    /// Returns the best server to take the place of `leaving`. One that still has a copy needs no other.
+    /// Returns the best server with the item's tags to take the place of `leaving`.
     pub(super) fn successor(
         &self,
         item: &Item<'_>,
         leaving: Option<usize>,
         is_optional: bool,
     ) -> Option<usize> {
-        let best = self.targets(item, is_optional).min_by_key(|(at, server)| {
+        self.best(item, leaving, |at| self.accepts(at, item, is_optional))
+    }
+
+    /// Like [`Self::successor`], for a repair. Unless that is optional, a copy matters more than a tag.
+    pub(super) fn replacement(
+        &self,
+        item: &Item<'_>,
+        leaving: Option<usize>,
+        is_optional: bool,
+    ) -> Option<usize> {
+        let untagged = |at| !is_optional && self.has_room(at, item, false);
+        self.successor(item, leaving, is_optional)
+            .or_else(|| self.best(item, leaving, untagged))
+    }
+
+    /// Chooses among the servers that are `eligible`. One that still has a copy needs no other.
+    fn best(
+        &self,
+        item: &Item<'_>,
+        leaving: Option<usize>,
+        eligible: impl Fn(usize) -> bool,
+    ) -> Option<usize> {
+        let candidates = (0..self.servers.len()).filter(|at| eligible(*at));
+        candidates.min_by_key(|at| {
+            let server = &self.servers[*at];
             let has_copy = item.stored.iter().any(|(other, _)| other == at);
             let count = server.counts[usize::from(item.is_machine)];
             let bytes = if item.is_small() { 0 } else { server.bytes };
             (self.crowding(item, leaving, *at), !has_copy, bytes, count)
-        });
-        best.map(|(at, _)| at)
+        })
     }
 
     /// Replaces one holder of an item, or adds or removes one.

@@ -63,6 +63,16 @@ impl View<'_> {
         scarce.collect()
     }
 
+    /// Returns a problem if a holder lacks the unit's tag, and the servers that have it lack the room.
+    fn lacks_tagged_room(layout: &Layout<'_>, item: &Item<'_>) -> Option<String> {
+        let has_tags = |at: &usize| layout.servers[*at].has_tags(item);
+        let is_candidate = |at: usize| !item.holders.contains(&at) && has_tags(&at);
+        let is_stuck = !item.holders.iter().all(has_tags)
+            && layout.sound().any(|(at, _)| is_candidate(at))
+            && layout.successor(item, None, false).is_none();
+        is_stuck.then(|| "no further server with the required tag has the room".to_owned())
+    }
+
     /// Returns why a unit keeps a holder that is to go.
     fn obstacle(&self, layout: &Layout<'_>, item: &Item<'_>) -> Option<String> {
         let holders = || item.holders.iter().map(|at| &layout.servers[*at]);
@@ -87,18 +97,21 @@ impl View<'_> {
         let purpose = match with(&[Condition::Missing, Condition::Retired, Condition::Full]) {
             Some(leaving) => format!("take the place of {leaving}"),
             None if item.holders.len() < copies => format!("make {copies} copies"),
-            None => return None,
+            None => return Self::lacks_tagged_room(layout, item),
         };
         let is_optional = with(&[Condition::Missing, Condition::Retired]).is_none()
             && item.holders.len() >= copies;
-        if layout.targets(item, is_optional).next().is_some() {
+        if layout.replacement(item, None, is_optional).is_some() {
             return None;
         }
         let others = layout.servers.iter().enumerate().filter(|(at, server)| {
             let is_full = self.reports.get(&server.id).is_some_and(|own| own.is_full);
             !item.holders.contains(at) && (server.condition == Condition::Sound || is_full)
         });
-        let lack = match others.map(|(_, other)| other.has_tags(item)).max() {
+        let lack = match others
+            .map(|(_, other)| !is_optional || other.has_tags(item))
+            .max()
+        {
             None => "is running",
             Some(false) => "has the required tag",
             Some(true) => "has the room",

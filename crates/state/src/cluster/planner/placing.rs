@@ -154,7 +154,7 @@ impl View<'_> {
             leavers.extend(full);
             for from in leavers {
                 let (item, is_optional) = (&layout.items[at], Some(from) == full);
-                let to = layout.successor(item, Some(from), is_optional);
+                let to = layout.replacement(item, Some(from), is_optional);
                 if to.is_some() || item.holders.len() > copies {
                     let to = to.filter(|_| item.holders.len() <= copies);
                     causes.insert(Some(from));
@@ -163,7 +163,7 @@ impl View<'_> {
             }
             let item = &layout.items[at];
             let (from, to) = if item.holders.len() < copies {
-                (None, layout.successor(item, None, false))
+                (None, layout.replacement(item, None, false))
             } else {
                 let holders = item.holders.iter().copied();
                 let surplus = holders.filter(|_| item.holders.len() > copies && item.is_settled);

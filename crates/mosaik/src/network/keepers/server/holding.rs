@@ -86,9 +86,18 @@ pub(super) struct Holdings {
     pub(super) releases: Mutex<Releases>,
 }
 
-/// Returns a server's name, or else the start of its id.
+/// Returns a server's name, or else the start of its id. Servers of one name get both.
 fn label(state: &State, server: &Digest) -> String {
+    let is_shared = |name: &str| {
+        state
+            .nodes
+            .iter()
+            .any(|(id, other)| id != server && other == name)
+    };
     match state.nodes.iter().find(|(id, _)| id == server) {
+        Some((_, name)) if !name.is_empty() && is_shared(name) => {
+            format!("{}#{:.4}", name.escape_debug(), server.short().to_string())
+        }
         Some((_, name)) if !name.is_empty() => name.escape_debug().to_string(),
         _ => server.short().to_string(),
     }

@@ -309,3 +309,44 @@ fn new_units_get_the_tag_different_locations_and_the_fewest_groups() {
     assert_eq!(chosen("slow"), [6, 7, 8].map(id).into());
     assert_eq!(chosen("fast"), [1, 2, 3].map(id).into());
 }
+
+/// Returns six servers at rest, of which the first `tagged` have the tag that all units require.
+fn with_tag_on(tagged: u8) -> Fleet {
+    let mut fleet = spread(6);
+    for server in 0..tagged {
+        fleet.report(&id(server)).tags.insert(Digest::from("ssd"));
+    }
+    let rule = Amendment::RequireTag("c*".to_owned(), Some("ssd".to_owned()));
+    fleet.apply(Command::Roster(rule));
+    fleet.rest();
+    fleet
+}
+
+fn is_holder(fleet: &Fleet, server: u8) -> bool {
+    let mut units = fleet.state.placement.units.values();
+    units.any(|unit| unit.holders.contains(&id(server)))
+}
+
+#[test]
+fn a_scarce_tag_costs_no_copy_and_holds_up_no_retirement() {
+    let losses: [fn(&mut Fleet); 2] = [|fleet| fleet.kill(&id(2)), |fleet| retire(fleet, 2)];
+    for (tagged, lose) in (0..=3).flat_map(|tagged| losses.map(|lose| (tagged, lose))) {
+        let mut fleet = with_tag_on(tagged);
+        lose(&mut fleet);
+        fleet.wait(MISSED);
+        fleet.rest();
+        assert!(!is_holder(&fleet, 2), "{tagged} servers have the tag");
+        let problems = fleet.plan().problems.concat();
+        assert!(problems.contains("the tag \"ssd\""), "{problems}");
+    }
+}
+
+#[test]
+fn tagged_servers_without_room_are_a_problem() {
+    let mut fleet = with_tag_on(2);
+    let report = fleet.report(&id(5));
+    report.tags.insert(Digest::from("ssd"));
+    report.free_bytes = Some(MIB);
+    let problems = fleet.plan().problems.concat();
+    assert!(problems.contains("tag has the room"), "{problems}");
+}
