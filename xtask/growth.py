@@ -51,7 +51,8 @@ class Operator:
         asked = self.operations.some(1, [old])[0]
 
         def retire(seconds: int) -> bool:
-            return bool(rig.tool(asked, "keeper", "retire", rig.names[old], seconds=seconds)[0] == 0)
+            code, _ = rig.tool(asked, "keeper", "retire", rig.names[old], seconds=seconds)
+            return bool(code == 0)
 
         retire(self.rng.randint(1, 3))
         self.harm_for_a_while(self.operations.some(1, [asked])[0])
