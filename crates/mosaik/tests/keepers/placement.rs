@@ -171,6 +171,29 @@ impl Fleet {
         }
     }
 
+    /// Waits until each topic has files on its holders only. A purge would miss any others.
+    async fn has_no_stray_files(&self) {
+        let objects = self.objects().await;
+        let topics: Vec<_> = objects
+            .iter()
+            .filter(|object| object.kind == "topic")
+            .collect();
+        for name in self.servers.keys() {
+            let held = topics
+                .iter()
+                .filter(|topic| topic.servers.contains(name))
+                .count();
+            let stored = || {
+                std::fs::read_dir(self.site.directory.file(name).join("topics"))
+                    .map_or(0, Iterator::count)
+            };
+            until("a server has only the files of its topics", || {
+                stored() <= held
+            })
+            .await;
+        }
+    }
+
     /// Returns the size of the files of a server's topics, which the server may be creating or erasing.
     fn item_bytes(&self, name: &str) -> u64 {
         let topics = std::fs::read_dir(self.site.directory.file(name).join("topics"));
@@ -254,6 +277,7 @@ async fn three_servers_grow_to_six_and_shrink_again_under_load() {
         fleet.start(&["d", "e", "f"]).await;
         greet_all(&fleet.machine(), 1).await;
         let plan = fleet.settles_on(6).await;
+        fleet.has_no_stray_files().await;
         for server in &plan.servers {
             let all_copies = || fleet.servers.keys().map(|name| fleet.item_bytes(name));
             let share =
@@ -318,6 +342,7 @@ async fn every_request_works_although_no_server_has_every_object() {
 
     fleet.start(&["b", "c"]).await;
     fleet.settles_on(3).await;
+    fleet.has_no_stray_files().await;
     let (cluster, after) = (fleet.cluster(), fleet.objects().await);
     assert_eq!(rows(&after), rows(&before));
     for server in ["a", "b", "c"] {

@@ -341,10 +341,14 @@ impl Keeper {
             timeout(COMPACT_TIMEOUT, group.compact())
                 .await
                 .map_err(|_| io::Error::other(format!("the state of {label} cannot be saved")))?;
-            let _no_backup = self.item_files.read().await;
+            let (_no_backup, drops) = (self.item_files.read().await, self.drops());
             self.node
                 .groups
                 .with_store(move |_| {
+                    // This also finds a topic that was dropped just after it had left this server.
+                    if let Some(log) = group.shared.shared_log() {
+                        log.erase_files(&drops)?;
+                    }
                     group
                         .shared
                         .topics

@@ -19,7 +19,7 @@ use {
     std::{
         collections::{BTreeMap, BTreeSet},
         fs, io,
-        path::Path,
+        path::{Path, PathBuf},
         sync::Arc,
     },
     tokio::time::{Instant, sleep},
@@ -49,23 +49,22 @@ impl Releases {
     }
 }
 
-/// Removes the directories of the topics that are `unwanted`. Their names begin with the topic's id.
-fn remove_topics(directory: &Path, unwanted: impl Fn(&GroupId) -> bool) -> io::Result<()> {
+/// Lists the topics' directories, whose names begin with the topic's id. Blocks.
+fn topic_directories(directory: &Path) -> io::Result<Vec<(GroupId, PathBuf)>> {
     let entries = match fs::read_dir(directory.join(segments::DIRECTORY)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
+    let mut found = Vec::new();
     for entry in entries {
         let entry = entry?;
         let name = entry.file_name();
         let id = name
             .to_str()
             .and_then(|name| Digest::from_hex(name.split('-').next()?));
-        if id.is_some_and(|id| unwanted(&id)) {
-            remove_directory(&entry.path())?;
-        }
+        found.extend(id.map(|id| (id, entry.path())));
     }
-    Ok(())
+    Ok(found)
 }
 
 impl Keeper {
@@ -138,26 +137,76 @@ impl Keeper {
             .collect()
     }
 
-    /// Removes the files of the topics in these released logs, and of any others that have left this
-    /// server. After a split, another log may have taken some of them over. Blocks.
-    fn remove_items(&self, directory: &Path, released: &[&dyn HeldTopics]) -> io::Result<()> {
+    /// Returns whether the registry lists a topic, and only other servers keep its log.
+    fn has_left(&self, topic: &GroupId) -> bool {
+        let state = self.state.borrow();
+        state.descriptions.contains_key(topic) && !self.keeps_by(&state, topic)
+    }
+
+    /// Removes the files of the `unwanted` topics, unless an open log has them, as after a split. Blocks.
+    fn remove_topics(
+        &self,
+        directory: &Path,
+        unwanted: impl Fn(&GroupId) -> bool,
+    ) -> io::Result<()> {
         let open = self.node.groups.overview();
         let open = open.iter().filter(|log| !*log.shared.ended.borrow());
         let logs = open.filter_map(|log| log.shared.topics.get());
         let used: BTreeSet<_> = logs.flat_map(|log| log.topics()).collect();
+        topic_directories(directory)?
+            .iter()
+            .filter(|(topic, _)| !used.contains(topic) && unwanted(topic))
+            .try_for_each(|(_, path)| remove_directory(path))
+    }
+
+    /// Removes the files of the topics in these released logs, and of any others that have left this
+    /// server. Blocks.
+    fn remove_items(&self, directory: &Path, released: &[&dyn HeldTopics]) -> io::Result<()> {
         let own: BTreeSet<_> = released.iter().flat_map(|log| log.topics()).collect();
         released
             .iter()
             .try_for_each(|log| log.erase_files(&self.drops()))?;
-        remove_topics(directory, |topic| {
-            let state = self.state.borrow();
-            let has_left = if state.descriptions.contains_key(topic) {
-                !self.keeps_by(&state, topic)
-            } else {
-                own.contains(topic)
-            };
-            has_left && !used.contains(topic)
+        self.remove_topics(directory, |topic| {
+            self.has_left(topic)
+                || own.contains(topic) && !self.state.borrow().descriptions.contains_key(topic)
         })
+    }
+
+    /// Returns whether the registry is current and all logs are open. A log that is not open yet could have
+    /// topics in the directories that are to be removed.
+    async fn knows_its_topics(&self) -> bool {
+        self.barrier().await.is_ok() && self.unopened(b"").is_none()
+    }
+
+    /// Removes the files of the topics that a split has moved to a log which this server never had. That
+    /// happens to a server that follows the old log without holding it. Returns whether there were no such files.
+    async fn erase_split_off(self: &Arc<Self>) -> io::Result<bool> {
+        let groups = &self.node.groups;
+        let stored = groups.with_store(|store| topic_directories(store.directory()));
+        let left = stored
+            .await?
+            .into_iter()
+            .filter(|(topic, _)| self.has_left(topic));
+        let blank_copies: BTreeMap<_, _> = left
+            .map(|(topic, _)| (self.state.borrow().group_of(&topic), Holding::default()))
+            .collect();
+        if blank_copies.is_empty() || !self.knows_its_topics().await {
+            return Ok(blank_copies.is_empty());
+        }
+        let ask = |logs| Question::Groups(Some(logs));
+        let confirmed = self.surplus(&blank_copies, ask).await;
+        let _lifecycle = self.lifecycle.lock().await;
+        if let Ok(_no_backup) = self.item_files.try_read() {
+            let keeper = Arc::clone(self);
+            let removed = groups.with_store(move |store| {
+                keeper.remove_topics(store.directory(), |topic| {
+                    let log = keeper.state.borrow().group_of(topic);
+                    confirmed.contains(&log) && keeper.has_left(topic)
+                })
+            });
+            removed.await?;
+        }
+        Ok(false)
     }
 
     async fn erase_copies(self: &Arc<Self>, members: Vec<Arc<Overview>>) -> io::Result<()> {
@@ -215,9 +264,7 @@ impl Keeper {
             logs.for_each(|log| log.close_files());
         })
         .await;
-        // A log that is not open yet could have topics in the same directories.
-        let is_certain = self.barrier().await.is_ok() && self.unopened(b"").is_none();
-        let mut surplus = if is_certain {
+        let mut surplus = if self.knows_its_topics().await {
             self.surplus(&closed, Question::Departed).await
         } else {
             BTreeSet::new()
@@ -251,20 +298,30 @@ impl Keeper {
 
     pub(super) async fn release_copies(self: &Arc<Self>) {
         let mut had_failed = false;
+        // The registry's position when no topic that has left had files here.
+        let mut clean_at = None;
         loop {
             sleep(INTERVAL + self.node.groups.pause_after_pass()).await;
-            let failure = self.erase_released().await.err();
+            let mut failure = self.erase_released().await.err();
+            let (position, is_planned) = {
+                let state = self.state.borrow();
+                let is_planned =
+                    state.is_spread() && !state.placement.awaits_first_moves(wall_clock());
+                (Some(state.directory.position()), is_planned)
+            };
+            if is_planned && self.item_files.try_read().is_ok() && self.serving().is_ok() {
+                self.release().await;
+                if clean_at != position {
+                    match self.erase_split_off().await {
+                        Ok(is_clean) => clean_at = position.filter(|_| is_clean),
+                        Err(error) => failure = Some(error),
+                    }
+                }
+            }
             if core::mem::replace(&mut had_failed, failure.is_some()) || had_failed {
                 self.show_disk_failure(
                     failure.map(|why| format!("a moved group cannot be erased: {why}")),
                 );
-            }
-            let is_planned = {
-                let state = self.state.borrow();
-                state.is_spread() && !state.placement.awaits_first_moves(wall_clock())
-            };
-            if is_planned && self.item_files.try_read().is_ok() && self.serving().is_ok() {
-                self.release().await;
             }
         }
     }
