@@ -24,7 +24,7 @@ case " $* " in
     # Optimising turns assertions off by default.
     if [[ " $* " != *" debug-assertions="* ]]; then set -- "$@" -C debug-assertions=on; fi
     ;;
-*" opt-level="*) ;;
+*" opt-level="* | *" --target "*) ;;
 *" --test "* | *" --crate-type bin "*)
     # The tests start thousands of processes, and each would relocate megabytes.
     if [ "$(uname)" = Linux ]; then set -- "$@" -C relocation-model=static; fi

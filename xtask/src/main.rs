@@ -20,6 +20,7 @@ mod long_runs;
 mod manual;
 mod notices;
 mod outside;
+mod platforms;
 mod python;
 mod release;
 mod soak;
@@ -36,7 +37,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | placements [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | upgrade OLD_TOOL \
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | placements [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | platforms [arm | windows | cluster] [FILTER...] | upgrade OLD_TOOL \
      | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
@@ -114,6 +115,7 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
         ["types", ..] if words.len() <= 3 => {
             types::run(root, number(first, TYPES)?, number(second, 0)?)
         }
+        ["platforms", ref part @ ..] => platforms::run(root, part),
         ["variations"] => long_runs::variations(root),
         ["upgrade", old] => long_runs::upgrade(root, old),
         ["image"] | ["image", _] => image::run(root, number(first, STARTS)?),

@@ -13,7 +13,7 @@ use {
         fs,
         io::{self, BufRead, BufReader},
         path::Path,
-        process::{Command, Stdio},
+        process::Stdio,
         sync::atomic::{AtomicBool, AtomicU64, Ordering},
         thread,
         time::Duration,
@@ -142,7 +142,7 @@ fn kill_during_a_backup(
     rng: &mut SplitMix,
 ) -> Vec<[u64; GROUPS as usize]> {
     let mut writer = ChildGuard::spawn(
-        Command::new(env!("CARGO_BIN_EXE_crash_writer"))
+        testkit::own_program(env!("CARGO_BIN_EXE_crash_writer"))
             .arg(directory)
             .args([SEED.to_string(), GROUPS.to_string()])
             .arg(backups)

@@ -9,7 +9,7 @@ use {
         env,
         io::{BufRead, BufReader},
         path::Path,
-        process::{Command, Stdio},
+        process::Stdio,
     },
     testkit::{ChildGuard, TempDir},
 };
@@ -22,7 +22,7 @@ const IN_FLIGHT: u64 = 8;
 /// Kills the writer after `acknowledgements` batches. Returns each group's last acknowledged batch.
 fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as usize] {
     let mut writer = ChildGuard::spawn(
-        Command::new(env!("CARGO_BIN_EXE_crash_writer"))
+        testkit::own_program(env!("CARGO_BIN_EXE_crash_writer"))
             .arg(directory)
             .args([SEED.to_string(), GROUPS.to_string()])
             .stdout(Stdio::piped()),

@@ -2,6 +2,7 @@
 
 use std::{
     env,
+    ffi::OsStr,
     io::{BufRead, BufReader, Read},
     ops::{Deref, DerefMut},
     process::{Child, Command, ExitStatus, Stdio},
@@ -10,19 +11,31 @@ use std::{
     time::Duration,
 };
 
+/// The environment variable that names the emulator under which the tests run, if any.
+pub const EMULATOR: &str = "MOSAIK_TEST_EMULATOR";
+
+/// Returns a command that runs a program of the tests' own build.
+pub fn own_program(path: impl AsRef<OsStr>) -> Command {
+    // Wine runs the children of its programs by itself, and QEMU does not.
+    let Some(emulator) = env::var_os(EMULATOR).filter(|_| cfg!(unix)) else {
+        return Command::new(path);
+    };
+    let mut command = Command::new(emulator);
+    command.arg(path);
+    command
+}
+
 /// Returns a command that runs one test of the current test binary, without capturing its output.
 ///
 /// A `launcher`, such as [`Namespace::enter`](crate::Namespace::enter), receives that command as
 /// its last arguments.
 pub fn test_command(launcher: Option<Command>, test: &str) -> Command {
     let binary = env::current_exe().expect("the test binary has a path");
-    let mut command = match launcher {
-        Some(mut launcher) => {
-            launcher.arg(binary);
-            launcher
-        }
-        None => Command::new(binary),
-    };
+    let mut command = own_program(binary);
+    if let Some(mut launcher) = launcher {
+        launcher.arg(command.get_program()).args(command.get_args());
+        command = launcher;
+    }
     command.args(["--exact", test, "--nocapture"]);
     without_proxies(&mut command);
     command

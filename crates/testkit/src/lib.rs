@@ -26,7 +26,9 @@ pub mod web;
 #[cfg(target_os = "linux")]
 pub use long_link::{Bandwidth, LinkSettings, LongLink};
 pub use {
-    child::{ChildGuard, for_each_line, piped, test_command, without_proxies},
+    child::{
+        ChildGuard, EMULATOR, for_each_line, own_program, piped, test_command, without_proxies,
+    },
     directory::TempDir,
     environment::{
         ALL_VARIATIONS, NO_SKIP, all_variations, load, log_filter, or_skip, released, seconds,

@@ -6,6 +6,7 @@ use {
         bft,
         cargo::{self, stdout},
         python::{self, Environment},
+        soak,
     },
     serde_json::Value,
     std::{
@@ -30,8 +31,28 @@ pub(super) struct Test {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Runner {
-    Binary(PathBuf),
+    Binary(Binary),
     Python(Environment),
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Binary {
+    path: PathBuf,
+    /// The program that runs the binary, if the binary is for another platform.
+    emulator: Option<PathBuf>,
+}
+
+impl Binary {
+    fn command(&self) -> Command {
+        let Some(emulator) = &self.emulator else {
+            return Command::new(&self.path);
+        };
+        let mut command = Command::new(emulator);
+        soak::extend_timeouts(&mut command)
+            .arg(&self.path)
+            .env(testkit::EMULATOR, emulator);
+        command
+    }
 }
 
 impl Test {
@@ -45,7 +66,7 @@ impl Test {
 
     pub(super) fn command(&self) -> Command {
         let mut command = match &self.runner {
-            Runner::Binary(binary) => cargo::without_package(Command::new(binary)),
+            Runner::Binary(binary) => cargo::without_package(binary.command()),
             Runner::Python(python) => return python.pytest(&self.target, &self.name),
         };
         // Pass `--nocapture`, because captured output is lost if the test is killed on timeout.
@@ -86,7 +107,7 @@ const LIBRARY: [&str; 8] = [
 ];
 
 /// Returns a Cargo command for the tests' build. The caller's environment overrides its settings.
-fn tuned(root: &Path, verb: &str) -> Command {
+pub(crate) fn tuned(root: &Path, verb: &str) -> Command {
     let mut command = cargo::fresh();
     command.args([verb, "--locked"]).current_dir(root);
     let mut default = |name: &str, value: &OsStr| {
@@ -162,22 +183,27 @@ pub(crate) fn messages(build: &mut Command) -> Result<Vec<Value>> {
     printed.lines().map(|line| Ok(line.parse()?)).collect()
 }
 
-pub(super) fn build(root: &Path, options: &[&str]) -> Result<Vec<Test>> {
+/// Lists the tests of the binaries among Cargo's `artifacts`.
+pub(super) fn tests(artifacts: &[Value], emulator: Option<&Path>) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
-    for artifact in artifacts(root, options)? {
+    for artifact in artifacts {
         if artifact["profile"]["test"] == true
             && let Some(binary) = artifact["executable"].as_str()
             && let Some(target) = artifact["target"]["name"].as_str()
             && let Some(manifest) = artifact["manifest_path"].as_str()
         {
-            let listed = stdout(Command::new(binary).args(["--list", "--format=terse"]))?;
+            let binary = Binary {
+                path: binary.into(),
+                emulator: emulator.map(Path::to_owned),
+            };
+            let listed = stdout(binary.command().args(["--list", "--format=terse"]))?;
             let names = listed.lines().filter_map(|one| one.strip_suffix(": test"));
             tests.extend(names.map(|name| Test {
                 package: Path::new(manifest).with_file_name(""),
                 target: target.to_owned(),
                 name: name.to_owned(),
                 path: None,
-                runner: Runner::Binary(binary.into()),
+                runner: Runner::Binary(binary.clone()),
             }));
         }
     }

@@ -9,7 +9,7 @@ mod costs;
 mod execute;
 mod list;
 
-pub(crate) use list::{artifacts, cargo_test, messages, workspace};
+pub(crate) use list::{artifacts, cargo_test, messages, tuned, workspace};
 
 use {
     crate::bft,
@@ -21,6 +21,7 @@ use {
         env,
         io::{Error, Result},
         path::Path,
+        process::Command,
         thread,
         time::{Duration, Instant},
     },
@@ -62,7 +63,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
     let mut tests = if only_python {
         Vec::new()
     } else {
-        list::build(root, &options)?
+        list::tests(&artifacts(root, &options)?, None)?
     };
     tests.retain(|test| is_wanted(&test.to_string()));
     let mut skipped = 0;
@@ -100,26 +101,49 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
         failed = run_without_programs(&results, processors)?;
         costs.end_step("repeats without programs");
     }
-    let repeats = failed.len();
-    let total = results.len() + skipped + repeats;
-    for (test, outcome) in &results {
+    let cost = |(test, outcome): &(&Test, Outcome)| (test.to_string(), outcome.cost.as_secs_f64());
+    costs.report(&results.iter().map(cost).collect::<Vec<_>>())?;
+    if !doctests_pass {
+        failed.push("the doctests".to_owned());
+    }
+    conclude(&results, failed, skipped)
+}
+
+/// Runs the tests that `build` compiles for another platform, and whose binary or name contains one of the `filters`.
+pub(crate) fn run_emulated(build: &mut Command, emulator: &Path, filters: &[&str]) -> Result<()> {
+    let mut tests = list::tests(&messages(build)?, Some(emulator))?;
+    tests.retain(|test| filters.iter().any(|part| test.to_string().contains(part)));
+    if tests.is_empty() {
+        return Err(Error::other("no test matches"));
+    }
+    let processors = thread::available_parallelism()?.get();
+    let (timed, others): (Vec<_>, Vec<_>) = tests.iter().partition(|test| test.is_timed());
+    let mut results = run_all(&timed, processors, &TIMED);
+    results.extend(run_all(&others, processors, &ORDINARY));
+    conclude(&results, Vec::new(), 0)
+}
+
+/// Prints the counts, and fails if any test has. `failed` and `skipped` are for tests outside of `results`.
+fn conclude(
+    results: &[(&Test, Outcome)],
+    mut failed: Vec<String>,
+    mut skipped: usize,
+) -> Result<()> {
+    let mut passed = 0;
+    for (test, outcome) in results {
         if outcome.failure.is_some() {
             failed.push(test.to_string());
         } else if let Some(skip) = outcome.skip() {
             println!("{skip}");
             skipped += 1;
+        } else {
+            passed += 1;
         }
     }
-    let cost = |(test, outcome): &(&Test, Outcome)| (test.to_string(), outcome.cost.as_secs_f64());
-    costs.report(&results.iter().map(cost).collect::<Vec<_>>())?;
-    let passed = total - failed.len() - skipped;
     println!(
         "{passed} passed, {} failed, {skipped} skipped",
         failed.len()
     );
-    if !doctests_pass {
-        failed.push("the doctests".to_owned());
-    }
     if failed.is_empty() {
         Ok(())
     } else {

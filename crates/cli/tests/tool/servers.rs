@@ -12,6 +12,7 @@ mod one_truth;
 mod oversight;
 #[cfg(unix)]
 mod placement;
+mod platforms;
 mod spread_backups;
 mod steering;
 mod surroundings;
