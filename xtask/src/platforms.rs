@@ -152,6 +152,8 @@ impl Toolchain {
                 fs::copy(&path, libraries.join(format!("{name}.lib")))?;
             }
         }
+        // MinGW's C runtime has these functions itself, so an empty archive is enough.
+        fs::write(libraries.join("legacy_stdio_definitions.lib"), "!<arch>\n")?;
         // Wine 8 lacks the library from which Rust takes random numbers, but has an equivalent function.
         call(
             Command::new("lld-link")
@@ -167,42 +169,14 @@ impl Toolchain {
         )
     }
 
-    /// Returns the compiler's flags that link with MinGW's C runtime in place of Microsoft's.
-    fn windows_flags(&self) -> Result<String> {
-        let mut arguments = vec![format!("/libpath:{}", self.directory.join("lib").display())];
-        for file in ["crt2.o", "libgcc.a"] {
-            arguments.push(mingw_file(file)?.display().to_string());
-        }
-        arguments.extend(
-            [
-                "-lldmingw",
-                "/debug:none",
-                "mingw32.lib",
-                "mingwex.lib",
-                "msvcrt.lib",
-                "/alternatename:__chkstk=___chkstk_ms",
-                "/alternatename:__CxxFrameHandler3=__CxxFrameHandler",
-                "/alternatename:__image_base__=__ImageBase",
-                // Only the presence of these two symbols matters.
-                "/alternatename:_fltused=__ImageBase",
-                "/alternatename:??_7type_info@@6B@=__ImageBase",
-            ]
-            .map(str::to_owned),
-        );
-        let flags: Vec<_> = arguments
-            .iter()
-            .map(|argument| format!("-Clink-arg={argument}"))
-            .collect();
-        Ok(flags.join("\x1f"))
-    }
-
     /// Returns the command that builds the tool, and the tests of the library and the store.
-    fn build(&self) -> Result<Command> {
+    fn build(&self) -> Command {
         let target = self.platform.target();
-        let mut build = test::tuned(&self.root, "test");
+        let mut build = test::tuned(&self.root, "build");
         build
             .args([
-                "--no-run",
+                "--keep-going",
+                "--bins",
                 "--tests",
                 "--target",
                 target,
@@ -218,16 +192,16 @@ impl Toolchain {
         match self.platform {
             Platform::Arm => build.env(linker, "aarch64-linux-gnu-gcc"),
             Platform::Windows => build
-                .env(linker, "lld-link")
-                .env("CARGO_ENCODED_RUSTFLAGS", self.windows_flags()?)
+                .env(linker, self.root.join("xtask/link-windows.sh"))
+                .env("MOSAIK_WINDOWS_LIBRARIES", self.directory.join("lib"))
                 .env(format!("CC_{suffix}"), MINGW_GCC)
                 .env(format!("AR_{suffix}"), "llvm-lib"),
         };
-        Ok(build)
+        build
     }
 
     fn run_tests(&self, filters: &[&str]) -> Result<()> {
-        test::run_emulated(&mut self.build()?, &self.emulator(), filters)
+        test::run_emulated(&mut self.build(), &self.emulator(), filters)
     }
 }
 
@@ -247,7 +221,7 @@ fn cluster(root: &Path) -> Result<()> {
     let mut tools = Vec::new();
     for platform in Platform::ALL {
         let toolchain = Toolchain::new(root, platform)?;
-        call(&mut toolchain.build()?)?;
+        call(&mut toolchain.build())?;
         tools.push(toolchain.tool());
     }
     call(

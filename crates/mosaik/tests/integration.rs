@@ -1,6 +1,10 @@
 //! The library's integration tests, in one binary so that they are compiled and linked once.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
+#![cfg_attr(
+    not(unix),
+    allow(unused, reason = "the tests that need Unix sockets are left out")
+)]
 
 #[cfg(all(feature = "tdx", feature = "tee-testing"))]
 mod attestation;

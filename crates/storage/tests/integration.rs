@@ -15,5 +15,6 @@ mod integration {
     mod power_cut;
     mod scrub;
     mod sealed;
+    #[cfg(unix)]
     mod unsynced;
 }

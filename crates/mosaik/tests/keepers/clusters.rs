@@ -5,7 +5,7 @@ use {
     super::{
         Running, Site,
         kinds::{Action, Kinds, Texts, fails},
-        problem, ready, three,
+        launch, problem, ready, three,
         topics::one_server,
     },
     crate::support::{begins, ends, start_node, succeeds, within},
@@ -13,10 +13,9 @@ use {
     mosaik::{
         collections,
         keepers::{Cluster, ClusterId, Role, Selection, Server},
-        network::{NetworkBuilder, control},
+        network::control,
         topics::{Error, Start, Topic},
     },
-    std::sync::Arc,
     testkit::seconds,
     tokio::time::timeout,
 };
@@ -31,14 +30,6 @@ impl Site {
         let [from, to] = [from, to].map(|name| self.directory.file(name));
         succeeds("a restore", control::restore(&from, &to, || true)).await;
     }
-}
-
-/// Starts a server that may never become ready.
-pub(super) async fn launch(builder: NetworkBuilder) -> Running {
-    let node = Arc::new(start_node(builder).await);
-    let shared = Arc::clone(&node);
-    let task = tokio::spawn(async move { panic!("{:?}", Server::new().run(&shared).await) });
-    Running { node, task }
 }
 
 // Guarantees: R1

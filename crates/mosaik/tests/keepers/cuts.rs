@@ -2,7 +2,7 @@
 #![cfg(unix)]
 
 use {
-    super::{Running, Site, clusters::launch, ready, steering::planned},
+    super::{Running, Site, launch, ready, steering::planned},
     crate::{
         machines::shards::{KEYS, SHARDS},
         support::{succeeds, within},

@@ -4,9 +4,8 @@
 use {
     super::{
         Running, Site,
-        clusters::launch,
         kinds::{Action, Jobs, Kinds, Texts, fails},
-        ready, three,
+        launch, ready, three,
         topics::one_server,
     },
     crate::support::{start_node, succeeds, until, within},

@@ -4,10 +4,9 @@
 use {
     super::{
         Running, Site,
-        clusters::launch,
         drops::{PRIVATE, has_traces},
         kinds::fails,
-        problem, ready, three,
+        launch, problem, ready, three,
         topics::one_server,
     },
     crate::{

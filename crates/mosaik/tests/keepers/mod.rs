@@ -103,6 +103,14 @@ impl Running {
     }
 }
 
+/// Starts a server that may never become ready.
+async fn launch(builder: NetworkBuilder) -> Running {
+    let node = Arc::new(start_node(builder).await);
+    let shared = Arc::clone(&node);
+    let task = tokio::spawn(async move { panic!("{:?}", Server::new().run(&shared).await) });
+    Running { node, task }
+}
+
 async fn ready(node: &Network) {
     until("the keeper is ready", || Server::check_ready(node).is_ok()).await;
 }

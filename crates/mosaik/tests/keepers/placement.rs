@@ -3,9 +3,8 @@
 use {
     super::{
         Running, Site,
-        clusters::launch,
         kinds::{Action, Kinds, Texts, fails, version},
-        ready,
+        launch, ready,
         steering::planned,
     },
     crate::{

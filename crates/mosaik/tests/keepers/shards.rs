@@ -4,8 +4,8 @@
 use {
     super::{
         Running,
-        clusters::launch,
         kinds::fails,
+        launch,
         machines::{close, lists, names},
         ready,
         topics::one_server,
