@@ -136,9 +136,15 @@ impl Toolchain {
     fn set_up_wine(&self) -> Result<()> {
         // Without these libraries, Wine does not offer to download its .NET and its browser.
         let script = "export WINEPREFIX=\"${0%/*}/wine\" WINEDEBUG=-all WINEDLLOVERRIDES='mscoree=;mshtml='\n\
-                      export WINEPATH=\"${0%/*}\"\n\
+                      export WINEPATH=\"${0%/*}\" LD_PRELOAD=\"${0%/*}/times.so\"\n\
                       exec wine \"$@\"";
         write_script(&self.emulator(), script)?;
+        call(
+            Command::new("cc")
+                .args(["-shared", "-fPIC", "-o"])
+                .arg(self.directory.join("times.so"))
+                .arg(self.root.join("xtask/wine-times.c")),
+        )?;
         // Rust names import libraries as Microsoft's linker does.
         let libraries = self.directory.join("lib");
         fs::create_dir_all(&libraries)?;

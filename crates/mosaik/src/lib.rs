@@ -40,6 +40,8 @@
 //! # }
 //! ```
 
+#![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has control sockets"))]
+
 pub mod channels;
 pub mod collections;
 mod compat;

@@ -9,11 +9,11 @@ use {
         group::{Attempt, Tables, compacted_through},
         journal::Replay,
         lock::{failed, sync_directory},
-        medium::{Medium, TABLES},
+        medium::Medium,
         pipeline::{Frame, Work},
         place,
         record::{GroupRecord, NodeRecord},
-        scrub::{MAX_RETAINED_BYTES, Order, SCRUBBED, interrupted},
+        scrub::{self, MAX_RETAINED_BYTES, Order, SCRUBBED, interrupted},
         shared::Shared,
     },
     mosaik_protocol::store::{GroupId, StoreError, WriteBatch},
@@ -260,10 +260,8 @@ impl Applier {
         })?;
         assert_eq!(node.applied, self.node.applied, "the copy has every commit");
         let directory = self.shared.directory();
-        let tables = directory.join(TABLES);
         place::mark(directory, place, Some(SCRUBBED))?;
-        std::fs::rename(directory.join(SCRUBBED), &tables)
-            .map_err(|error| failed(&tables, "rename", &error))?;
+        scrub::put_in_place(directory)?;
         self.shared.replace(copy, medium);
         (self.node, self.has_garbage) = (node, true);
         self.groups.clear();

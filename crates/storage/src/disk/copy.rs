@@ -105,7 +105,7 @@ impl From<StoreError> for BackUpFailure {
 struct Target {
     directory: PathBuf,
     is_new: bool,
-    _lock: DirectoryLock,
+    lock: DirectoryLock,
 }
 
 impl Target {
@@ -117,7 +117,7 @@ impl Target {
         Ok(Self {
             directory: directory.to_owned(),
             is_new,
-            _lock: lock,
+            lock,
         })
     }
 
@@ -136,6 +136,8 @@ impl Target {
                 _ => {}
             }
         }
+        // On some file systems, a removed file stays in its directory until it is closed.
+        drop(self.lock);
         if self.is_new {
             fs::remove_dir(&self.directory)?;
         }

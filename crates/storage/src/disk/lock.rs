@@ -136,12 +136,12 @@ impl DirectoryLock {
             let locked = file.try_lock();
             let is_held = matches!(locked, Err(TryLockError::WouldBlock));
             // Retry while readers hold the lock, but fail at once if a writer does. To tell them
-            // apart, try a shared lock, which only a writer blocks.
-            if !is_held || file.try_lock_shared().is_err() || Instant::now() >= deadline {
+            // apart, try a shared lock, which only a writer blocks. Closing the probe releases it.
+            let has_only_readers =
+                || File::open(&path).is_ok_and(|probe| probe.try_lock_shared().is_ok());
+            if !is_held || !has_only_readers() || Instant::now() >= deadline {
                 break locked;
             }
-            let unlocked = file.unlock();
-            unlocked.map_err(|error| failed(&path, "unlock", &error))?;
             waiting = waiting.or_else(|| WaitingWriter::announce(directory));
             thread::sleep(Duration::from_millis(5));
         };

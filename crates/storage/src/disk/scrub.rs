@@ -7,7 +7,7 @@ use {
     super::{
         database::{Database, META, RECORDS, guard},
         lock::{Access, failed, media},
-        medium::{Medium, SyncObserver},
+        medium::{Medium, SyncObserver, TABLES},
         queue::lock,
         shared::Shared,
     },
@@ -22,6 +22,8 @@ use {
 };
 
 pub(super) const SCRUBBED: &str = "groups.redb.scrubbed";
+/// The name of the old tables during [`replace_in_steps`].
+const REPLACED: &str = "groups.redb.replaced";
 /// The most commits that the applier keeps for the copy.
 pub(super) const MAX_RETAINED_BYTES: usize = 256 << 20;
 const TRANSACTION_BYTES: usize = 8 << 20;
@@ -50,15 +52,41 @@ pub(super) fn interrupted(why: &str) -> StoreError {
     }
 }
 
-/// Removes an unfinished copy.
+/// Removes an unfinished copy, and undoes an unfinished [`replace_in_steps`].
 pub(super) fn clear(directory: &Path) -> Result<(), StoreError> {
-    let path = directory.join(SCRUBBED);
-    match fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(failed(&path, "remove", &error))
-        }
-        _ => Ok(()),
+    let (tables, replaced) = (directory.join(TABLES), directory.join(REPLACED));
+    let exists = |path: &Path| (path.try_exists()).map_err(|error| failed(path, "find", &error));
+    if !exists(&tables)? && exists(&replaced)? {
+        fs::rename(&replaced, &tables).map_err(|error| failed(&tables, "rename", &error))?;
     }
+    for path in [directory.join(SCRUBBED), replaced] {
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(failed(&path, "remove", &error));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the tables, which are still open, with the copy.
+pub(super) fn put_in_place(directory: &Path) -> Result<(), StoreError> {
+    let tables = directory.join(TABLES);
+    match fs::rename(directory.join(SCRUBBED), &tables) {
+        Err(error) if cfg!(windows) && error.kind() == io::ErrorKind::PermissionDenied => {
+            replace_in_steps(directory)
+        }
+        renamed => renamed,
+    }
+    .map_err(|error| failed(&tables, "rename", &error))
+}
+
+/// For the file systems of Windows that can rename an open file, but not replace it.
+fn replace_in_steps(directory: &Path) -> io::Result<()> {
+    let tables = directory.join(TABLES);
+    fs::rename(&tables, directory.join(REPLACED))?;
+    fs::rename(directory.join(SCRUBBED), tables)
 }
 
 /// Waits for one of the store's threads, which end without an answer when the store stops.
@@ -99,8 +127,8 @@ pub(super) fn run(
     });
     if replaced.is_err() {
         order(Order::Cancel)?;
-        clear(shared.directory())?;
     }
+    clear(shared.directory())?;
     replaced
 }
 

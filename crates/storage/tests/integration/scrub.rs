@@ -94,3 +94,29 @@ fn writes_during_a_finished_or_cancelled_scrub_survive_a_reopening() {
             .unwrap();
     }
 }
+
+// Guarantees: G6, R3
+#[test]
+fn a_crash_between_the_renames_of_a_scrub_loses_nothing() {
+    for is_copy_in_place in [false, true] {
+        let directory = TempDir::new("scrub");
+        let open = || DiskStore::open_with(directory.path(), small_journal()).unwrap();
+        let mut store = open();
+        let first = batch().create(Incarnation(1)).append([entry(1)]);
+        store.write(first).unwrap();
+        let place = store.place();
+        drop(store);
+        let [tables, replaced, copy] =
+            ["", ".replaced", ".scrubbed"].map(|end| directory.file(format!("groups.redb{end}")));
+        if is_copy_in_place {
+            fs::write(&replaced, "the old tables").unwrap();
+        } else {
+            fs::rename(tables, &replaced).unwrap();
+            fs::write(&copy, "the new tables").unwrap();
+        }
+        let mut store = open();
+        assert_eq!(store.entries(GROUP, 1..=1, usize::MAX).unwrap(), [entry(1)]);
+        assert_eq!(store.place(), place);
+        assert!(!replaced.exists() && !copy.exists());
+    }
+}

@@ -2,7 +2,6 @@
 //!
 //! No running node misses the only keeper of a group. Like the socket, the note outlasts a process
 //! that is killed, and so tells a health check which groups went down with it.
-#![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has control sockets"))]
 
 use {
     crate::{

@@ -2,7 +2,6 @@
 //!
 //! A suspended or killed node cannot answer, so the name of its inspection socket identifies it:
 //! `inspect.<process id>-<network>-<node>-<random>-<name>`.
-#![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has control sockets"))]
 
 use {
     crate::util::{NetworkId, PeerId},

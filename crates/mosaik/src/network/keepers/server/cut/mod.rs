@@ -4,7 +4,6 @@
 //! sources hold their groups still at one moment, and freeze their stores. The coordinator makes its
 //! `choice` among the copies, and `writing` turns those into an ordinary backup. Verifying that is left
 //! to the caller.
-#![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has control sockets"))]
 
 mod choice;
 mod source;
