@@ -1,6 +1,6 @@
 //! Bills an order with a stream, a function, a map and a topic. Needs a `mosaik server` in the network `shop`.
 //!
-//! `BENCHMARKS.md` measures how long this program takes to rebuild.
+//! `docs/internals/measurements.md` measures how long this program takes to rebuild.
 
 use {
     mosaik::{

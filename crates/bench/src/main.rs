@@ -1,8 +1,8 @@
 //! Benchmarks mosaik against raw iroh.
 //!
 //! Nodes communicate over loopback and share this machine's CPUs. The meaningful result is
-//! therefore the ratio to raw iroh, which is measured alongside each benchmark. BENCHMARKS.md
-//! explains the report.
+//! therefore the ratio to raw iroh, which is measured alongside each benchmark.
+//! `docs/internals/measurements.md` explains the report.
 
 mod collections;
 mod end;

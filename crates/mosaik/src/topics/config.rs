@@ -45,7 +45,7 @@ pub struct Config(pub(super) Settings);
 
 impl Config {
     /// Sets the size beyond which the oldest items are removed, from 1 KiB to 1 TiB. Each item
-    /// counts with its key and 31 more bytes. Default: 1 GiB.
+    /// counts with its key, its headers and 31 more bytes. Default: 1 GiB.
     pub const fn with_max_bytes(mut self, max: u64) -> Self {
         self.0.max_bytes = Some(max);
         self

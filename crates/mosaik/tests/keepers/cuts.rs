@@ -344,7 +344,9 @@ async fn recovering_one_group_resets_only_the_clients_of_its_objects() {
                 for group in server.groups(&site).await {
                     if group.not_alone.is_none() {
                         let directory = site.directory.file(&server.name);
-                        succeeds("a recovery", control::recover(&directory, group.id)).await;
+                        let what = format!("a recovery of {group:?} on {}", server.id());
+                        eprintln!("DIAG {what}");
+                        succeeds(&what, control::recover(&directory, group.id)).await;
                     }
                 }
             }

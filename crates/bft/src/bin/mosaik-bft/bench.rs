@@ -1,4 +1,4 @@
-//! Measures four durable validators on this machine. BENCHMARKS.md has the method.
+//! Measures four durable validators on this machine. `docs/internals/measurements.md` has the method.
 
 use {
     crate::{
