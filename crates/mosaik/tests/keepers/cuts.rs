@@ -342,11 +342,11 @@ async fn recovering_one_group_resets_only_the_clients_of_its_objects() {
             sleep(10 * PAUSE).await;
             for server in &servers {
                 for group in server.groups(&site).await {
-                    if group.not_alone.is_none() {
+                    // A former holder can still follow the group, which must continue on one server only.
+                    let is_voter = group.voters().any(|voter| voter.is_self);
+                    if is_voter && group.not_alone.is_none() {
                         let directory = site.directory.file(&server.name);
-                        let what = format!("a recovery of {group:?} on {}", server.id());
-                        eprintln!("DIAG {what}");
-                        succeeds(&what, control::recover(&directory, group.id)).await;
+                        succeeds("a recovery", control::recover(&directory, group.id)).await;
                     }
                 }
             }
