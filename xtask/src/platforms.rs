@@ -14,8 +14,16 @@ use {
     },
 };
 
-/// The tests that run unless the user names others.
-const TESTS: [&str; 4] = [" streams::", " functions::", " groups::", "storage/"];
+/// The tests that run unless the user names others. The tool's tests cannot start an emulated tool.
+const TESTS: [&str; 7] = [
+    "mosaik/integration streams::",
+    "mosaik/integration functions::",
+    "mosaik/integration groups::",
+    "mosaik/mosaik streams::",
+    "mosaik/mosaik functions::",
+    "mosaik/mosaik groups::",
+    "storage/",
+];
 const CLUSTER_TEST: &str = "servers::platforms::";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -147,6 +147,7 @@ async fn run_to_completion_outlives_the_caller() {
     let handler = handler.serve(move |_, context| Arc::clone(&serving).answer(context));
     let handler = handler.unwrap();
     let caller: Caller<u32, u32> = nodes[1].functions().caller().build();
+    within("online", caller.when().online()).await;
     let late = caller
         .call_with_timeout(1, Duration::from_millis(500))
         .await;
