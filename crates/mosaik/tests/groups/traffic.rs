@@ -53,6 +53,8 @@ impl StateMachine for Scale {
 /// Returns a configuration for `members` initial voters, with timeouts that tolerate heavy load.
 fn long_timeouts(members: usize) -> ConsensusConfig {
     ConsensusConfig {
+        // A large command must cross the link well within this time, also under emulation.
+        election_timeout: seconds(0.4),
         forward_timeout: seconds(60),
         query_timeout: seconds(60),
         ..together(members)

@@ -46,6 +46,12 @@ pub(crate) struct Cluster {
     /// The `(from, to)` pairs whose messages are dropped.
     pub(crate) cut: BTreeSet<(Id, Id)>,
     in_flight: BTreeMap<(Instant, u64), Message>,
+    /// If set, each direction of a link carries one message after the other at this rate.
+    pub(crate) bytes_per_second: Option<u32>,
+    /// Until when each `(from, to)` link is busy with earlier messages.
+    busy_until: BTreeMap<(Id, Id), Instant>,
+    /// The bytes sent over links with a limited rate.
+    pub(crate) sent_bytes: usize,
     sequence: u64,
     next_id: u64,
     /// The leader of each lineage and term so far.
@@ -82,6 +88,9 @@ impl Cluster {
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
             in_flight: BTreeMap::new(),
+            bytes_per_second: None,
+            busy_until: BTreeMap::new(),
+            sent_bytes: 0,
             sequence: 0,
             next_id: 0,
             leaders: BTreeMap::new(),
@@ -433,7 +442,20 @@ impl Cluster {
         if self.cut.contains(&(from, to)) || !self.nodes.contains_key(&to) {
             return;
         }
-        let at = self.now + self.nodes[&from].delay;
+        let mut sent_at = self.now;
+        if let Some(rate) = self.bytes_per_second {
+            let bytes = message
+                .clone()
+                .into_parts()
+                .iter()
+                .map(Bytes::len)
+                .sum::<usize>();
+            self.sent_bytes += bytes;
+            let busy_until = self.busy_until.entry((from, to)).or_default();
+            *busy_until = self.now.max(*busy_until) + Duration::from_secs(bytes as u64) / rate;
+            sent_at = *busy_until;
+        }
+        let at = sent_at + self.nodes[&from].delay;
         self.sequence += 1;
         self.in_flight.insert((at, self.sequence), message);
     }

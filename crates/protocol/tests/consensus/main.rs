@@ -8,6 +8,7 @@ macro_rules! named {
     };
 }
 
+mod bandwidth;
 mod basics;
 mod changing;
 mod chaos;

@@ -17,10 +17,15 @@ use {
         window::Seen,
     },
     bytes::Bytes,
-    core::time::Duration,
 };
 
-const MAX_FORWARDS_IN_FLIGHT: usize = 16;
+/// A follower forwards no more while this many proposals or bytes await the leader's answer. Its
+/// acknowledgements wait behind them on the link, and the leader steps down if those are too late.
+const MAX_UNANSWERED_PROPOSALS: usize = 16;
+const MAX_UNANSWERED_BYTES: usize = 1 << 20;
+/// The wait for an answer grows by one heartbeat interval for each multiple of this size. That
+/// limits how much of a slow link the resends can use.
+const RESEND_BYTES_PER_HEARTBEAT: usize = 256 << 10;
 
 impl Core {
     pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, out: &mut Outputs) {
@@ -138,9 +143,10 @@ impl Core {
         if self.proposals.retry_at.is_some() {
             return;
         }
-        let retry: Duration = self.config.heartbeat_interval;
         while self.proposals.sent < self.proposals.pending.len()
-            && self.proposals.waiting() < MAX_FORWARDS_IN_FLIGHT.max(1)
+            && let (proposals, bytes) = self.proposals.unanswered()
+            && proposals < MAX_UNANSWERED_PROPOSALS
+            && bytes < MAX_UNANSWERED_BYTES
         {
             let Some(batch) = self.proposals.next_batch(self.config.batch_bytes, self.now) else {
                 break;
@@ -161,7 +167,13 @@ impl Core {
                 out,
             );
         }
-        self.proposals.resend_at = self.proposals.oldest_sent().map(|at| at + retry);
+        let (_, bytes) = self.proposals.unanswered();
+        let heartbeats = 1 + bytes / RESEND_BYTES_PER_HEARTBEAT;
+        let timeout = self
+            .config
+            .heartbeat_interval
+            .saturating_mul(heartbeats as u32);
+        self.proposals.resend_at = self.proposals.oldest_sent().map(|at| at + timeout);
     }
 
     pub(crate) fn on_forward(&mut self, from: Member, forward: &Forward, out: &mut Outputs) {

@@ -289,12 +289,14 @@ impl Proposals {
         }
     }
 
-    /// Returns how many of the most recently sent proposals still await the leader's answer.
-    pub(crate) fn waiting(&self) -> usize {
+    /// Returns how many of the most recently sent proposals await the leader's answer, and their bytes.
+    pub(crate) fn unanswered(&self) -> (usize, usize) {
         let sent = self.pending.range(..self.sent);
         sent.rev()
             .take_while(|pending| matches!(pending.state, State::Sent(_)))
-            .count()
+            .fold((0, 0), |(count, bytes), pending| {
+                (count + 1, bytes + pending.bytes)
+            })
     }
 
     /// Returns when the oldest unanswered proposal was sent.

@@ -154,6 +154,13 @@ impl Core {
         self.say_hello(known.unwrap_or(Member::new(peer, 0)), true, out);
         if let Role::Leader(leader) = &mut self.role {
             leader.heartbeat_at = leader.heartbeat_at.min(self.now);
+        } else if self
+            .following
+            .leader
+            .is_some_and(|leader| leader.peer == peer)
+        {
+            // The previous link may have lost proposals, and the resend timer is slow for large ones.
+            self.proposals.requeue();
         }
     }
 
