@@ -66,9 +66,8 @@ kinds! {
                 Warning: otherwise, and on the producer or handler. Logs and errors say \
                 `this consumer's type cannot read the producer's` or `the caller's types do \
                 not match this handler's`.",
-            remedy: "See the rules for [streams](migrations.md#streams-and-functions), \
-                [functions](migrations.md#streams-and-functions) and \
-                [collections](migrations.md#collections).",
+            remedy: "See the rules for [streams, functions](migrations.md#streams-and-functions) \
+                and [collections](migrations.md#collections).",
         }
         NO_PRODUCERS = "no producers" {
             severity: "warning",
@@ -88,37 +87,35 @@ kinds! {
         }
         LOST_MAJORITY = "lost majority" {
             severity: "error",
-            meaning: "Too few voters are left to commit. Too many voters are down or cut off. Logs \
-                and errors say `the group cannot continue: 2 of 3 voters missing`.",
+            meaning: "Too many voters are down or cut off to commit. Logs and errors say `the \
+                group cannot continue: 2 of 3 voters missing`.",
             remedy: "Start them with their data directories. Only if they are gone for good, \
                 [recover](operating.md#recovering-without-a-majority).",
         }
         NO_LEADER = "no leader" {
             severity: "error",
-            meaning: "A group has not formed 10 s after it should have. Fewer than `min_voters` \
-                nodes have joined. Logs and errors say `waiting for members of a group that \
-                needs 3 to form`.",
+            meaning: "A group has not formed 10 s after it should have, as when fewer than \
+                `min_voters` nodes have joined. Logs and errors say `waiting for members of a \
+                group that needs 3 to form`.",
             remedy: "Start the others with the same settings.",
         }
         FULL_DISK = "full disk" {
             severity: "error",
-            meaning: "The group refuses writes. The data directory's disk is full. Logs and errors \
-                say `the disk is full, so this node's groups refuse writes`.",
+            meaning: "The data directory's disk is full. Logs and errors say `the disk is full, so \
+                this node's groups refuse writes`.",
             remedy: "[Free space](operating.md#full-disk); do not restart.",
         }
         STALLED_GROUP = "stalled group" {
             severity: "error",
-            meaning: "The group [refuses writes](operating.md), although it has not lost its \
-                majority. The group cannot commit for another reason, such as a [restored \
-                backup](backups.md#single-backups) beside the original.",
+            meaning: "The group has a majority but [refuses writes](operating.md), as when a \
+                [restored backup](backups.md#single-backups) runs beside the original.",
             remedy: "Follow the remedy in the message.",
         }
         HALTED_GROUP = "halted group" {
             severity: "error",
-            meaning: "The group refuses writes. The state machine panicked, or the store failed. \
-                The message says which. In a Byzantine group, the replica has diverged, or \
-                its disk has failed or is full. Logs and errors say `group has stopped on \
-                this node`.",
+            meaning: "The group refuses writes, because the state machine panicked or the store \
+                failed. In a Byzantine group, the replica has diverged, or its disk has failed or \
+                is full. Logs and errors say `group has stopped on this node`.",
             remedy: "Fix the cause, and restart the node. A Byzantine replica then catches up.",
         }
         MISSING_VOTER = "missing voter" {
@@ -156,30 +153,29 @@ kinds! {
         }
         OUTDATED_MEMBER = "outdated member" {
             severity: "warning",
-            meaning: "A member must be [upgraded](upgrading.md). A member runs a version of mosaik \
-                that cannot follow the group, and receives no writes.",
+            meaning: "A member runs a [version of mosaik](upgrading.md) that cannot follow the \
+                group, and receives no writes.",
             remedy: "[Upgrade](production.md#rolling-upgrade) that member.",
         }
         SETTINGS_MISMATCH = "settings mismatch" {
             severity: "warning",
-            meaning: "A peer has a group's key but other settings. The nodes have opened separate \
-                groups under one name. Logs and errors say `a peer uses this group's key \
-                with different settings`.",
+            meaning: "A peer has a group's key but other settings, so the nodes have opened \
+                separate groups. Logs and errors say `a peer uses this group's key with different \
+                settings`.",
             remedy: "Use the same [settings](operating.md#changing-settings) on every node, and \
                 in the tool.",
         }
         EXPIRED_TICKET = "expired ticket" {
             severity: "error or warning",
-            meaning: "The node's ticket has not been renewed. Error: the node's ticket has \
-                expired, and it has no later one from that issuer. Warning: a peer was \
-                refused for an expired ticket.",
+            meaning: "Error: the node's ticket has expired, and it has no later one from that \
+                issuer. Warning: a peer was refused for an expired ticket.",
             remedy: "Add a new ticket, and [renew it \
                 automatically](tickets.md#expiry-and-renewal).",
         }
         EXPIRING_TICKET = "expiring ticket" {
             severity: "warning",
-            meaning: "The last tenth of the ticket's lifetime, or its last day, whichever is \
-                shorter. The node's ticket has not been renewed.",
+            meaning: "The node's ticket is in the last tenth of its lifetime, or its last day, \
+                whichever is shorter.",
             remedy: "Add a new ticket, and [renew it \
                 automatically](tickets.md#expiry-and-renewal).",
         }
@@ -193,9 +189,9 @@ kinds! {
         }
         DUPLICATE_IDENTITY = "duplicate identity" {
             severity: "error",
-            meaning: "Another process has used the node's key in the last 75 s. A data directory \
-                or secret key is used twice. Logs and errors say `another process has \
-                started with this node's key`.",
+            meaning: "Another process has used the node's key in the last 75 s, as when a data \
+                directory is used twice. Logs and errors say `another process has started with \
+                this node's key`.",
             remedy: "Give each node its own.",
         }
         UNREACHABLE_SEED = "unreachable seed" {
@@ -209,15 +205,15 @@ kinds! {
         SECOND_COPY = "second copy" {
             severity: "error",
             meaning: "Without servers, a data directory on this machine holds a separately created \
-                copy of the group, as when a new server started while the old one was down. \
-                A server started empty while the one with the data was down.",
+                copy of the group, as when a writer started empty while the one with the data was \
+                down.",
             remedy: "Start the old one, so that the copies [merge](merging.md), or remove its \
                 directory.",
         }
         NO_RELAY = "no relay" {
             severity: "warning",
-            meaning: "The node cannot use any of its relays. The relay is down, or refuses the \
-                node. Logs and errors say `cannot use the relay`.",
+            meaning: "All of the node's relays are down, or refuse it. Logs and errors say `cannot \
+                use the relay`.",
             remedy: "See [using a relay](relays.md#using-a-relay).",
         }
         UNRESPONSIVE_NODE = "unresponsive node" {
@@ -260,9 +256,8 @@ kinds! {
         }
         CONFLICTING_LOG = "conflicting log" {
             severity: "error",
-            meaning: "The leader lacks an entry that this node had committed, so acknowledged \
-                writes were lost; shown until the node restarts. Another voter's disk has \
-                lost acknowledged writes.",
+            meaning: "The leader lacks an entry that this node had committed, so another voter's \
+                disk has lost acknowledged writes; shown until the node restarts.",
             remedy: "Check the disks, repeat the writes from the data that was set aside, and \
                 restart the node.",
         }
@@ -281,27 +276,25 @@ kinds! {
         MERGED_FORK = "merged fork" {
             severity: "error",
             meaning: "This node's side of a fork had accepted writes, and gave way; shown for 10 \
-                minutes. Two parts of the network each started the collection. Logs and \
-                errors say `a merge displaced writes`.",
+                minutes. Logs and errors say `a merge displaced writes`.",
             remedy: "See [merging](merging.md), and use [servers](keepers.md).",
         }
         STALLED_DISK = "stalled disk" {
             severity: "error",
-            meaning: "The node's disk has stopped completing writes. A voter's volume is frozen or \
-                overloaded.",
+            meaning: "The node's disk has stopped completing writes, because its volume is frozen \
+                or overloaded.",
             remedy: "Check that volume. Stop no other voter meanwhile.",
         }
         VOTER_NOT_STORING = "voter not storing" {
             severity: "warning",
             meaning: "A connected voter stores no entries, and does not count towards `can lose`. \
-                A voter's volume is frozen or overloaded.",
+                Its volume is frozen or overloaded.",
             remedy: "Check that volume. Stop no other voter meanwhile.",
         }
         NO_DURABLE_VOTER = "no durable voter" {
             severity: "error",
-            meaning: "A leader without a data directory has outlived the last writer that had one. \
-                The last writer with a data directory is gone, so new writes are only in \
-                memory.",
+            meaning: "A leader without a data directory has outlived the last writer that had one, \
+                so new writes are only in memory.",
             remedy: "Start a voting writer with a data directory.",
         }
         WAITING_FOR_KEEPERS = "waiting for keepers" {
@@ -392,15 +385,14 @@ kinds! {
         STRANDED_DATA = "stranded data" {
             severity: "error",
             meaning: "The data directory holds the group under [other types or \
-                settings](operating.md#changing-settings), and the program has not opened \
-                that one. A setting that is part of the id has changed. Logs and errors say \
-                `the data directory holds this group or collection with other settings`.",
+                settings](operating.md#changing-settings), and the program has not opened that \
+                one. Logs and errors say `the data directory holds this group or collection with \
+                other settings`.",
             remedy: "See [changing settings](operating.md#changing-settings).",
         }
         INCOMPATIBLE_VALUES = "incompatible values" {
             severity: "error",
-            meaning: "The collection has values of a type that the program's cannot read. A \
-                collection's types have changed.",
+            meaning: "The collection has values of a type that the program's cannot read.",
             remedy: "See [changing types and settings](migrations.md).",
         }
         INCOMPATIBLE_COMMANDS = "incompatible commands" {
