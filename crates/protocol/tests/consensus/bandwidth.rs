@@ -6,6 +6,7 @@ use {
     mosaik_protocol::consensus::{Body, Input, Outcome},
 };
 
+const COMMAND_BYTES: [usize; 4] = [200 << 10, 900 << 10, 1 << 20, 3 << 20];
 /// How many bytes of commands each proposer submits at once.
 const BURST_BYTES: usize = 12 << 20;
 
@@ -14,6 +15,11 @@ enum Proposers {
     Leader,
     Followers,
     All,
+}
+
+/// Returns the least that the manual allows: a command, or 1 MiB, in a third of the election timeout.
+fn slowest_rate(command_bytes: usize) -> u32 {
+    (command_bytes.max(1 << 20) * 3 / 2) as u32
 }
 
 /// Returns a formed group whose links carry `bytes_per_second`, and its leader.
@@ -34,13 +40,11 @@ fn slow_group(voters: Id, bytes_per_second: u32) -> (Cluster, Id) {
 /// the followers' acknowledgements, so each leader stepped down before it committed anything.
 #[test]
 fn a_burst_on_slow_links_keeps_the_leader_and_is_rarely_resent() {
-    for command_bytes in [200 << 10, 900 << 10, 1 << 20, 3 << 20] {
-        // The slowest link that the manual allows: a command, or 1 MiB, in a third of the election timeout.
-        let bytes_per_second = (command_bytes.max(1 << 20) * 3 / 2) as u32;
+    for command_bytes in COMMAND_BYTES {
         for voters in [2, 3] {
             for proposers in [Proposers::Leader, Proposers::Followers, Proposers::All] {
                 let case = format!("{command_bytes} B, {voters} voters, {proposers:?}");
-                let (mut cluster, leader) = slow_group(voters, bytes_per_second);
+                let (mut cluster, leader) = slow_group(voters, slowest_rate(command_bytes));
                 let terms = cluster.leaders.len();
                 let ids = match proposers {
                     Proposers::Leader => vec![leader],
@@ -92,6 +96,66 @@ fn a_lost_forward_is_resent_and_at_once_on_a_new_link() {
                 took < config(follower).heartbeat_interval,
                 has_new_link,
                 "{command_bytes} B: {took:?}"
+            );
+        }
+    }
+}
+
+/// The other ways in which large commands cross a link.
+#[derive(Clone, Copy, Debug)]
+enum Transfer {
+    CatchUp,
+    Failover,
+    Merge,
+}
+
+#[test]
+fn catching_up_failing_over_and_merging_end_on_slow_links() {
+    for command_bytes in COMMAND_BYTES {
+        for transfer in [Transfer::CatchUp, Transfer::Failover, Transfer::Merge] {
+            let (command, count) = ("x".repeat(command_bytes), BURST_BYTES / command_bytes);
+            let (mut cluster, leader) = slow_group(3, slowest_rate(command_bytes));
+            let follower = cluster.others(leader)[0];
+            // How often each command crosses a link if nothing is resent.
+            let crossings = match transfer {
+                Transfer::CatchUp => {
+                    cluster.crash(follower);
+                    for _ in 0..count {
+                        cluster.execute(leader, &command);
+                    }
+                    cluster.sent_bytes = 0;
+                    cluster.start(follower);
+                    1
+                }
+                Transfer::Failover => {
+                    for _ in 0..count {
+                        cluster.propose(follower, &command);
+                    }
+                    cluster.until("half is applied", |c| {
+                        c.nodes[&leader].machine.len() > count / 2
+                    });
+                    cluster.crash(leader);
+                    3
+                }
+                Transfer::Merge => {
+                    // Three voters win against one.
+                    cluster
+                        .cut
+                        .extend((1..=3).flat_map(|id| [(id, 4), (4, id)]));
+                    cluster.add(config(4));
+                    cluster.until("4 leads", |c| c.nodes[&4].status().leader.is_some());
+                    for _ in 0..count {
+                        cluster.execute(4, &command);
+                    }
+                    cluster.heal();
+                    4
+                }
+            };
+            cluster.all_applied(1 + count);
+            let (least, sent) = (crossings * count * command_bytes, cluster.sent_bytes);
+            assert!(
+                sent < 2 * least,
+                "{command_bytes} B, {transfer:?}: {sent} B for {least} B"
             );
         }
     }
