@@ -1,9 +1,9 @@
 //! Tests members that restart with lost state: restored from backups, or with wrong clocks.
 
 use {
-    crate::cluster::{Cluster, Id, committed, config},
+    crate::cluster::{Cluster, Id, committed, config, peer},
     core::time::Duration,
-    mosaik_protocol::consensus::{Event, Input, Outcome, RoleName},
+    mosaik_protocol::consensus::{Event, Input, Keeping, Outcome, RoleName},
     std::collections::BTreeSet,
 };
 
@@ -330,4 +330,57 @@ fn new_member_with_a_slow_clock_is_admitted() {
     let status = cluster.nodes[&3].status();
     assert_eq!(status.role, RoleName::Follower);
     assert!(status.me.incarnation > 1_000, "{}", status.me);
+}
+
+/// Regression test: if the followers returned quickly, their leader still appended the removal of one
+/// of them. It then took the other two for the group's founders, and continued alone.
+// Guarantees: R8
+#[test]
+fn keepers_wait_for_an_operator_however_soon_a_majority_returns_without_its_data() {
+    let keep = |cluster: &mut Cluster, id| {
+        let mut keeping = Keeping::default();
+        keeping.keepers = [1, 2, 3].map(peer).into();
+        cluster.input(id, Input::Keeping(keeping));
+    };
+    // The time between the two failures, and from the second until both return.
+    let times = [0, 700, 1_400, 5_000]
+        .into_iter()
+        .flat_map(|gap_ms| [0, 500, 5_000].map(|downtime_ms| (gap_ms, downtime_ms)));
+    for (is_wiped, (gap_ms, downtime_ms)) in times.flat_map(|times| [(false, times), (true, times)])
+    {
+        let mut cluster = Cluster::formed([1, 2, 3]);
+        (1..=3).for_each(|id| keep(&mut cluster, id));
+        let leader = cluster.lead();
+        execute(&mut cluster, leader, 1..=3);
+        cluster.all_applied(3);
+        let followers = cluster.others(leader);
+        let copies: Vec<_> = followers
+            .iter()
+            .map(|id| cluster.nodes[id].disk.clone())
+            .collect();
+        execute(&mut cluster, leader, 4..=6);
+        let lineage = cluster.nodes[&leader].status().lineage;
+
+        cluster.crash(followers[0]);
+        cluster.run(Duration::from_millis(gap_ms));
+        cluster.crash(followers[1]);
+        cluster.run(Duration::from_millis(downtime_ms));
+        for (id, copy) in followers.into_iter().zip(copies) {
+            if is_wiped {
+                cluster.wipe(id);
+            } else {
+                cluster.put_back(id, copy);
+            }
+            cluster.start(id);
+            keep(&mut cluster, id);
+        }
+        cluster.run(Duration::from_mins(1));
+        let case = format!("wiped: {is_wiped}, {gap_ms} ms apart, down for {downtime_ms} ms");
+        assert_eq!(cluster.nodes[&leader].status().lineage, lineage, "{case}");
+        assert!(reported_majority_lost(&cluster, leader), "{case}");
+
+        cluster.input(leader, Input::Recover);
+        cluster.until("all three vote again", |c| voters(c, 3));
+        cluster.all_applied(6);
+    }
 }

@@ -110,7 +110,14 @@ impl Core {
             return false;
         };
         let present = membership.voters().iter().filter(|it| self.is_present(it));
+        // Until a voter's removal is committed, the earlier voters may commit without this member.
+        let settled = self.commit.max(self.log.membership_index().prev());
+        let is_shrinking = self
+            .log
+            .membership_at(settled)
+            .is_some_and(|earlier| earlier.counted().count() > membership.counted().count());
         membership.voters().len() < keeping.keepers.len()
+            && !is_shrinking
             && membership
                 .counted()
                 .all(|it| keeping.lists(it) && (self.is_present(it) || self.has_restarted(it)))
