@@ -15,7 +15,11 @@ use {
             consumer::{ConsumerEvent, SourceState},
         },
     },
-    std::{thread, time::Duration},
+    std::{
+        sync::{Arc, Mutex},
+        thread,
+        time::Duration,
+    },
 };
 
 async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
@@ -191,8 +195,10 @@ async fn a_paused_consumer_resumes_after_losing_its_connection() {
     let id = network_id();
     let a = node(id).await;
     let addr = a.local().addr();
+    // The consumers whose connections the producer has given up.
+    let lost = Arc::new(Mutex::new(Vec::new()));
     let frozen = [1, 3].map(|every: u64| {
-        let addr = addr.clone();
+        let (addr, lost) = (addr.clone(), Arc::clone(&lost));
         apart(async move {
             let node = introduced(id, addr).await;
             let criteria = Criteria::default().sample(1, every as u32);
@@ -201,9 +207,9 @@ async fn a_paused_consumer_resumes_after_losing_its_connection() {
             let mut got = Vec::new();
             while let Some(item) = within("an item or the end", consumer.recv_until_end()).await {
                 got.push(item);
-                if got.len() == 5_000 {
-                    // Blocking the runtime's only thread freezes the whole node.
-                    thread::sleep(Duration::from_secs(3));
+                // Blocking the runtime's only thread freezes the whole node.
+                while got.len() == 5_000 && !lost.lock().unwrap().contains(&node.local().id()) {
+                    thread::sleep(Duration::from_millis(10));
                 }
             }
             let sources = consumer.sources();
@@ -215,11 +221,17 @@ async fn a_paused_consumer_resumes_after_losing_its_connection() {
     let producer = a.streams().producer::<u64>().disconnect_lagging(false);
     let mut producer = producer.build().unwrap();
     within("both", producer.when().subscribed().minimum_of(2)).await;
-    let breaks = join_all(producer.consumers().map(|channel| channel.disconnected()));
-    for number in 0..ITEMS {
-        succeeds("send", producer.send(number)).await;
-    }
-    within("both connections are lost", breaks).await;
+    let breaks = join_all(producer.consumers().map(|channel| {
+        let (consumer, disconnected) = (*channel.consumer_id(), channel.disconnected());
+        let lost = Arc::clone(&lost);
+        disconnected.map(move |()| lost.lock().unwrap().push(consumer))
+    }));
+    let sending = async {
+        for number in 0..ITEMS {
+            succeeds("send", producer.send(number)).await;
+        }
+    };
+    tokio::join!(sending, within("both connections are lost", breaks));
     let delivered = within("finished", producer.finish()).await;
     assert_eq!(delivered.expect("all arrived").consumers, 2);
     for ended in frozen {

@@ -5,7 +5,7 @@ use {
         consumer_with, lossless_producer, producer_with, succeeds, two_nodes, until, within,
     },
     mosaik::{
-        Criteria, Network, StreamConsumer,
+        Criteria, Digest, Network, StreamConsumer,
         futures::{SinkExt, future::join_all},
         streams::{Consumer, Producer},
     },
@@ -51,6 +51,15 @@ async fn each_name_gets_each_item_once_from_the_first_on() {
     ];
     let mut all = Vec::from(workers.map(|(name, criteria)| worker(&there, name, criteria)));
     all.push(there.streams().consume());
+    // The entry with this tag is newer than the consumers, so it also lists all of them.
+    let tag = Digest::from("ready");
+    there.discovery().add_tags(tag);
+    until("the consumers are announced", || {
+        let catalog = here.discovery().catalog();
+        let entry = catalog.get(&there.local().id());
+        entry.is_some_and(|entry| entry.tags().contains(&tag))
+    })
+    .await;
     let mut producer = lossless_producer(&here);
     let sending = async {
         send(&mut producer, 0..3_000).await;
