@@ -222,6 +222,9 @@ impl View<'_> {
     /// Succeeds if `server` may become ready for the first time, after which a platform stops the
     /// next machine.
     pub fn check_first_readiness(&self, server: &Digest) -> Result<(), String> {
+        if self.state.keepers.is_empty() {
+            return Err("this server does not have the list of servers yet".to_owned());
+        }
         if !self.state.keepers.contains(server) && !planted("ready-while-unfit") {
             self.check_fit(server)
                 .map_err(|why| format!("this spare {why}"))?;

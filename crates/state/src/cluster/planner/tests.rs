@@ -117,6 +117,14 @@ fn check(fault: &'static str, holds: impl Fn(Site) -> bool) {
 }
 
 #[test]
+fn a_server_without_the_list_is_not_called_an_unfit_spare() {
+    let mut site = Site::healthy();
+    site.state = State::default();
+    let why = site.view().check_first_readiness(&id(0)).unwrap_err();
+    assert!(why.contains("the list of servers"), "{why}");
+}
+
+#[test]
 fn no_spare_becomes_ready_while_a_listed_server_lacks_anything() {
     let blocks = |fault, change| {
         check(fault, |site| {

@@ -278,6 +278,17 @@ impl Keeper {
         if status.leader.is_some() && !self.keepers().is_empty() {
             return Ok(());
         }
+        // The status has no incarnation until the member has loaded its store. The missing lineage
+        // then does not mean that the server is blank.
+        if status.incarnation == 0 && !self.started_blank {
+            return Err(match &status.halted {
+                None => Refusal::temporary("the keepers' registry is starting"),
+                Some(halted) => Refusal::unavailable(
+                    format!("the keepers' registry did not start on this node: {halted}"),
+                    "Check this node's data directory and disk.",
+                ),
+            });
+        }
         if status.lineage.is_none()
             && let Some(refusal) = self.location_forbids_founding()
         {

@@ -63,3 +63,80 @@ async fn a_servers_own_fault_ends_its_readiness_at_once_and_stays_in_its_report(
     );
     assert!(keeper.check_ready().is_err());
 }
+
+#[tokio::test]
+async fn a_server_that_has_not_loaded_its_data_does_not_report_itself_as_blank() {
+    use {
+        crate::{
+            groups::{GroupStatus, Halted},
+            network::{
+                Network, NetworkBuilder, Preset,
+                keepers::{
+                    Role,
+                    offsite::{Membership, Offsite, Owner},
+                },
+            },
+        },
+        mosaik_primitives::Digest,
+        tokio::sync::watch,
+    };
+    let (directory, name) = (tempfile::tempdir().unwrap(), Digest::random());
+    let server = || {
+        Network::builder(name)
+            .with_preset(Preset::Local)
+            .with_role(Role::Server { copies: 1 })
+            .with_data_dir(directory.path())
+    };
+    let start = async |builder: NetworkBuilder| {
+        let node = builder.build().await.unwrap();
+        let mut causes = Vec::new();
+        while let Err(cause) = node.keeper().unwrap().check_ready() {
+            causes.push(cause);
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        (node, causes)
+    };
+    let (first, _) = start(server()).await;
+    let cluster = Membership::of(&first).unwrap().cluster;
+    first.close().await;
+
+    let with_location = |owner| {
+        let offsite = watch::channel(Offsite {
+            location: "bucket".to_owned(),
+            owner,
+            is_tentative: false,
+            problem: None,
+            backups: Vec::new(),
+        });
+        server().with_offsite(offsite.1)
+    };
+    for builder in [
+        server(),
+        server().with_cluster(cluster),
+        with_location(Owner::Cluster(cluster)),
+        with_location(Owner::Unknown("it has not answered".to_owned())),
+    ] {
+        let (node, causes) = start(builder).await;
+        for wrong in ["no data", "new cluster", "has not formed", "server:0"] {
+            let found = causes.iter().find(|cause| cause.contains(wrong));
+            assert_eq!(found, None);
+        }
+        // The loop above can miss the moment before the load, so this restores that moment.
+        let keeper = node.keeper().unwrap();
+        let status = &keeper.registry.shared().status;
+        for (halted, expected) in [
+            (None, "is starting"),
+            (Some(Halted::Storage("a bad sector".into())), "a bad sector"),
+        ] {
+            let unloaded = GroupStatus {
+                halted,
+                ..GroupStatus::default()
+            };
+            let loaded = core::mem::replace(&mut *status.lock(), unloaded);
+            let cause = keeper.check_registry().unwrap_err().to_string();
+            *status.lock() = loaded;
+            assert!(cause.contains(expected), "{cause}");
+        }
+        node.close().await;
+    }
+}
