@@ -4,8 +4,7 @@ use {
     crate::cluster::{Cluster, committed, config, peer},
     core::time::Duration,
     mosaik_protocol::consensus::{
-        Body, Index, Input, Keeping, LogIndex, NotDone, Outcome, Preference, ReadOutcome, RoleName,
-        limits,
+        Body, Index, Input, LogIndex, NotDone, Outcome, Preference, ReadOutcome, RoleName, limits,
     },
 };
 
@@ -177,17 +176,12 @@ fn idle_group_quiesces_and_wakes_on_proposal_or_crash() {
 
 #[test]
 fn keepers_rest_while_a_minority_is_away_and_not_without_a_majority() {
-    let keep = |cluster: &mut Cluster, id| {
-        let mut keeping = Keeping::default();
-        keeping.keepers = [1, 2, 3].map(peer).into();
-        cluster.input(id, Input::Keeping(keeping));
-    };
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let [away, other] = cluster.others(leader)[..] else {
         panic!("there are two followers");
     };
-    (1..=3).for_each(|id| keep(&mut cluster, id));
+    (1..=3).for_each(|id| cluster.declare_keepers_to(id));
     cluster.crash(away);
     assert_eq!(cluster.execute(other, "a"), committed(1));
     cluster.until("the others are quiet", |c| {
@@ -200,7 +194,7 @@ fn keepers_rest_while_a_minority_is_away_and_not_without_a_majority() {
     assert_eq!(spare, Some(0));
 
     cluster.start(away);
-    keep(&mut cluster, away);
+    cluster.declare_keepers_to(away);
     cluster.all_applied(1);
     cluster.until("all are quiet", |c| {
         c.nodes.values().all(|n| n.status().quiet)

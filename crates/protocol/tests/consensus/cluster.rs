@@ -7,9 +7,9 @@ use {
     core::time::Duration,
     mosaik_primitives::time::{Instant, UnixMillis},
     mosaik_protocol::consensus::{
-        Config, Core, Entry, EntryBody, Event, GroupKeyId, Index, Input, Lineage, LogIndex, Member,
-        Membership, Message, Outcome, Output, PeerKey, Permit, Proposal, ReadOutcome, Restored,
-        RoleName, SnapshotMeta, Term, Write,
+        Config, Core, Entry, EntryBody, Event, GroupKeyId, Index, Input, Keeping, Lineage,
+        LogIndex, Member, Membership, Message, Outcome, Output, PeerKey, Permit, Proposal,
+        ReadOutcome, Restored, RoleName, SnapshotMeta, Term, Write,
     },
     std::collections::{BTreeMap, BTreeSet, VecDeque},
 };
@@ -216,6 +216,13 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).unwrap();
         node.disk = Disk::default();
         node.config.incarnation += 1_000;
+    }
+
+    /// Tells a member that all nodes of the cluster are keepers.
+    pub(crate) fn declare_keepers_to(&mut self, id: Id) {
+        let mut keeping = Keeping::default();
+        keeping.keepers = self.nodes.keys().copied().map(peer).collect();
+        self.input(id, Input::Keeping(keeping));
     }
 
     pub(crate) fn put_back(&mut self, id: Id, copy: Disk) {

@@ -1,9 +1,9 @@
 //! Tests members that restart with lost state: restored from backups, or with wrong clocks.
 
 use {
-    crate::cluster::{Cluster, Id, committed, config, peer},
+    crate::cluster::{Cluster, Id, committed, config},
     core::time::Duration,
-    mosaik_protocol::consensus::{Event, Input, Keeping, Outcome, RoleName},
+    mosaik_protocol::consensus::{Event, Input, Outcome, RoleName},
     std::collections::BTreeSet,
 };
 
@@ -337,11 +337,6 @@ fn new_member_with_a_slow_clock_is_admitted() {
 // Guarantees: R8
 #[test]
 fn keepers_wait_for_an_operator_however_soon_a_majority_returns_without_its_data() {
-    let keep = |cluster: &mut Cluster, id| {
-        let mut keeping = Keeping::default();
-        keeping.keepers = [1, 2, 3].map(peer).into();
-        cluster.input(id, Input::Keeping(keeping));
-    };
     // The time between the two failures, and from the second until both return.
     let times = [0, 700, 1_400, 5_000]
         .into_iter()
@@ -349,7 +344,7 @@ fn keepers_wait_for_an_operator_however_soon_a_majority_returns_without_its_data
     for (is_wiped, (gap_ms, downtime_ms)) in times.flat_map(|times| [(false, times), (true, times)])
     {
         let mut cluster = Cluster::formed([1, 2, 3]);
-        (1..=3).for_each(|id| keep(&mut cluster, id));
+        (1..=3).for_each(|id| cluster.declare_keepers_to(id));
         let leader = cluster.lead();
         execute(&mut cluster, leader, 1..=3);
         cluster.all_applied(3);
@@ -372,7 +367,7 @@ fn keepers_wait_for_an_operator_however_soon_a_majority_returns_without_its_data
                 cluster.put_back(id, copy);
             }
             cluster.start(id);
-            keep(&mut cluster, id);
+            cluster.declare_keepers_to(id);
         }
         cluster.run(Duration::from_mins(1));
         let case = format!("wiped: {is_wiped}, {gap_ms} ms apart, down for {downtime_ms} ms");
