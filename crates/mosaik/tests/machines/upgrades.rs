@@ -7,7 +7,7 @@ use {
         quick,
     },
     crate::support::{isolated, knowing, network_id, start_node, succeeds},
-    core::time::Duration,
+    core::{pin::pin, time::Duration},
     mosaik::{
         Digest, Network,
         inspect::GroupReport,
@@ -18,7 +18,7 @@ use {
     serde::{Deserialize, Serialize},
     std::{path::PathBuf, process::Stdio},
     testkit::{Process, TempDir, seconds, test_command},
-    tokio::task::block_in_place,
+    tokio::{task::block_in_place, time::timeout},
 };
 
 const SETTINGS: &str = "MOSAIK_TEST_BANK";
@@ -212,6 +212,34 @@ async fn a_second_version_rolls_out_and_back_and_leaves_the_history_unchanged() 
     cluster.replace(2, Build::Later);
     cluster.deposit(58).await;
     assert_eq!(cluster.history(6).await, [10, 20, 30, 40, 49, 58]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unanswered_attempt_changes_no_result_whether_or_not_the_version_has_the_command() {
+    let cluster = Cluster::start().await;
+    let new = cluster.client::<NewBank>();
+    let signal_all = |name| {
+        for server in &cluster.servers {
+            block_in_place(|| server.signal(name));
+        }
+    };
+    let execute_during_silence = async |command: NewCommand| {
+        signal_all("STOP");
+        let mut outcome = pin!(new.execute(command).into_future());
+        // A client's first attempt lasts one second.
+        assert!(timeout(Duration::from_secs(2), &mut outcome).await.is_err());
+        signal_all("CONT");
+        outcome.await
+    };
+    let deposit = || NewCommand::Deposit("ada".into(), 10);
+    assert_eq!(new.execute(deposit()).await, Ok(Some(10)));
+    let refused = execute_during_silence(NewCommand::Burn("ada".into())).await;
+    assert!(
+        matches!(refused, Err(Error::NotInVersion { active: 1, .. })),
+        "{refused:?}"
+    );
+    assert_eq!(execute_during_silence(deposit()).await, Ok(Some(20)));
+    cluster.deposit(30).await;
 }
 
 // Guarantees: M1, M2

@@ -153,7 +153,7 @@ struct BatchRoute<'a> {
     waiting: &'a mut [Waiting],
     /// How many of the waiting commands the batch has. A repeat must have the same ones.
     count: Option<usize>,
-    /// How often the machine's data had been replaced at the previous attempt.
+    /// How often the machine's data had been replaced when the commands were last sent, if they were.
     resets: Option<u64>,
 }
 
@@ -188,6 +188,8 @@ impl Route for BatchRoute<'_> {
 
     async fn send(&mut self, member: PeerId, is_repeat: bool) -> Result<Vec<Outcome>, Refusal> {
         let (connection, types) = (self.connection, self.connection.active()?);
+        // An attempt that has timed out while it confirmed the version has sent no command.
+        let is_repeat = is_repeat && self.resets.is_some();
         let orders = self.encode(&types);
         if !is_repeat && orders.iter().all(Result::is_err) {
             connection.confirm(member, &types).await?;
