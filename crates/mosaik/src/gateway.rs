@@ -18,10 +18,10 @@ pub use crate::{
         client::pages::{Page, Piece, Pieces},
         types::lock::LockLease,
     },
-    compat::texts::{MissingType, Rejection, is_denial, is_stranded, is_unanswered},
     credentials::token::TokenInfo,
     groups::naming::MACHINE_PREFIX,
     topics::client::{detached::TopicLease, reader::Location},
+    util::texts::{MissingType, Rejection, is_denial, is_stranded, is_unanswered},
     util::{
         leases::{Action, LeaseId},
         logged::AlreadyLogged,

@@ -3,9 +3,9 @@
 use {
     super::{Unreadable, state::Schema},
     crate::{
-        compat::texts,
         groups::{CommandError, Halted, QueryError, StateMachine},
         primitives::encoding::EncodeError,
+        util::texts,
         util::{GroupId, PeerId},
     },
     core::fmt,

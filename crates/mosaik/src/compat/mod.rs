@@ -8,7 +8,7 @@ mod features;
 pub(crate) mod registry;
 #[cfg(test)]
 mod tests;
-pub(crate) mod texts;
+pub(crate) use crate::util::texts;
 pub(crate) mod topics;
 pub(crate) mod variants;
 

@@ -2,7 +2,7 @@
 
 use {
     super::{Access, Holder, Version, refusals::Refusals},
-    crate::{compat::texts::DENIED, peer::PeerEntry, tickets::Denial, util::PeerId},
+    crate::{peer::PeerEntry, tickets::Denial, util::PeerId, util::texts::DENIED},
     core::{fmt, time::Duration},
     mosaik_state::cluster::{
         grants::{Amount, Grant, Grants, Need, Right, Target, option},

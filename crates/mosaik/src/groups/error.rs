@@ -2,7 +2,7 @@
 
 use {
     super::{cursor::Cursor, index::Index, link::Link, machine::StateMachine},
-    crate::{compat::texts, discovery, primitives::encoding::EncodeError, transport::LinkError},
+    crate::{discovery, primitives::encoding::EncodeError, transport::LinkError, util::texts},
     core::fmt,
     std::sync::Arc,
 };

@@ -3,7 +3,7 @@
 use {
     super::status::Role,
     crate::{
-        compat::texts::VOTERS_MISSING,
+        util::texts::VOTERS_MISSING,
         util::{GroupId, NetworkId, PeerId},
     },
     core::fmt,

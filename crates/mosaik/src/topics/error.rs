@@ -2,7 +2,7 @@
 
 use {
     super::state::Refusal as StoredError,
-    crate::compat::texts::denial,
+    crate::util::texts::denial,
     mosaik_state::request::{self, Kind, ObjectError},
     serde::{Deserialize, Serialize},
 };

@@ -20,6 +20,7 @@ mod quota;
 mod short;
 pub(crate) mod slots;
 pub(crate) mod space;
+pub(crate) mod texts;
 mod threads;
 mod timeouts;
 

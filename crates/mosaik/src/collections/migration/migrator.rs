@@ -18,7 +18,7 @@ use {
                 succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
             },
         },
-        compat::texts,
+        util::texts,
         util::{GroupId, inspection::problem_kind},
     },
     core::time::Duration,

@@ -3,11 +3,11 @@
 use {
     crate::{
         collections::{StoreId, description::Description},
-        compat::texts,
         groups::naming::TOPIC_PREFIX,
         network::keepers::ClusterId,
         topics::state::root,
         util::GroupId,
+        util::texts,
     },
     core::fmt,
     mosaik_primitives::Digest,

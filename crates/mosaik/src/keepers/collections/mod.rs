@@ -10,7 +10,6 @@ use {
     super::{Server, topics},
     crate::{
         collections::description::{Description, validators},
-        compat::texts,
         discovery::Discovery,
         groups::{
             Groups, WAKING,
@@ -25,6 +24,7 @@ use {
         peer::PeerInfo,
         tickets::{Denial, Policy, TicketValidator},
         util::GroupId,
+        util::texts,
     },
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,

@@ -6,11 +6,11 @@ use {
         problems::{error, list, warning},
     },
     crate::{
-        compat::texts,
         discovery::{Discovery, waiting::Need},
         groups::{Durability, GroupStatus, Groups, Halted, Overview, is_forming},
         network::control::{GroupOverview, MemberOverview},
         util::inspection::{millis, node, problem_kind},
+        util::texts,
     },
     core::time::Duration,
     mosaik_primitives::ShortFmtExt,

@@ -2,8 +2,9 @@
 
 use {
     crate::{
-        compat::texts::DENIED, credentials::Refused, functions::CallError, groups::Overview,
+        credentials::Refused, functions::CallError, groups::Overview,
         transport::close::functions::NotAllowed, util::inspection::report::Problem,
+        util::texts::DENIED,
     },
     core::time::Duration,
     mosaik_state::request::{self, Kind, NoObject},

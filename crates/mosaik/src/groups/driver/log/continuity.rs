@@ -2,7 +2,6 @@
 
 use {
     crate::{
-        compat::texts,
         discovery::Obstacle,
         groups::{
             driver::{
@@ -15,6 +14,7 @@ use {
             stall::Stall,
             status::peer_id,
         },
+        util::texts,
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Input, Lineage},
