@@ -2,7 +2,7 @@
 name: shop
 
 x-node: &node
-  image: localhost/mosaik:0.8.0
+  image: localhost/mosaik:0.9.0
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s

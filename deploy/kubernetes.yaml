@@ -45,7 +45,7 @@ spec:
             matchLabels: { app: mosaik-server }
       containers:
         - name: server
-          image: localhost/mosaik:0.8.0
+          image: localhost/mosaik:0.9.0
           imagePullPolicy: IfNotPresent
           args: [server, --network=shop, --node-name=$(POD), "--health=[::]:8080", "--metrics=[::]:9464"]
           env:
@@ -127,7 +127,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: worker
-          image: localhost/mosaik:0.8.0
+          image: localhost/mosaik:0.9.0
           imagePullPolicy: IfNotPresent
           args: [queue, work, --network=shop, jobs, --, cat]
           env:

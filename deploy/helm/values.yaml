@@ -2,7 +2,7 @@
 
 # The network's name. Required.
 network: ""
-image: localhost/mosaik:0.8.0
+image: localhost/mosaik:0.9.0
 # Where the HTTP ports listen. On a kernel without IPv6, use 0.0.0.0.
 listen: "[::]"
 
