@@ -12,7 +12,7 @@ use {
         medium::Medium,
         pipeline::{Frame, Work},
         place,
-        record::{GroupRecord, NodeRecord},
+        record::{FORMAT, GroupRecord, NodeRecord},
         scrub::{self, MAX_RETAINED_BYTES, Order, SCRUBBED, interrupted},
         shared::Shared,
     },
@@ -226,6 +226,12 @@ impl Applier {
                 self.replace(database, medium, frames, place)?;
             }
             Order::Cancel => self.retained = None,
+            Order::RaiseFormat => {
+                // Reopening the file would replace the node's record.
+                self.step_or_stop(0)?;
+                self.node.format = FORMAT;
+                self.step_or_stop(0)?;
+            }
         }
         Ok(())
     }

@@ -200,13 +200,13 @@ fn fill(
         .map_err(|error| failed(&unfinished, "create", &error))?;
     sync_directory(to).map_err(|error| failed(to, "fsync", &error))?;
     let media = media(to, COPYING, Access::Create)?;
-    let journal_bytes = from.database()?.node()?.journal_bytes;
-    Journal::initialize(&media.named_journals(), journal_bytes)?;
+    let source = from.database()?.node()?;
+    Journal::initialize(&media.named_journals(), source.journal_bytes)?;
 
     let name = unfinished.display().to_string();
     let mut copy = Copy::new(Database::create(&media.tables, &name, CACHE_BYTES)?);
     let file_bytes = content(&mut copy)?;
-    let mut copied = copy.finish(origin, journal_bytes)?;
+    let mut copied = copy.finish(origin, source)?;
     copied.bytes += file_bytes;
     media
         .tables
@@ -426,13 +426,13 @@ impl Copy {
     }
 
     /// Writes the remaining records and the store's metadata, and closes the tables.
-    fn finish(mut self, origin: Origin, journal_bytes: u64) -> Result<BackUp, StoreError> {
+    fn finish(mut self, origin: Origin, source: NodeRecord) -> Result<BackUp, StoreError> {
         self.flush()?;
         let node = NodeRecord {
             next_space: self.next_space,
             applied: 0,
             id: random_id(),
-            journal_bytes,
+            ..source
         };
         self.database.complete(node, Some(origin))?;
         self.database.close()?;

@@ -18,6 +18,7 @@ use {
     },
     crate::segments,
     mosaik_protocol::store::{GroupId, GroupState, Invalid, StoreError},
+    redb::ReadableTable,
     std::{
         collections::{BTreeMap, BTreeSet, VecDeque},
         fs, io,

@@ -113,10 +113,7 @@ impl<'t> Tables<'t> {
                 return Ok(false);
             };
             let keys = (space.0, 0)..=(space.0, through);
-            let extracted = self
-                .records
-                .extract_from_if(keys, |_, _| true)
-                .map_err(&error)?;
+            let extracted = self.records.extract_if(keys, |_, _| true).map_err(&error)?;
             for record in extracted.take(budget - deleted) {
                 record.map_err(&error)?;
                 deleted += 1;

@@ -2,7 +2,7 @@
 
 use {
     mosaik_protocol::store::StoreError,
-    redb::{StorageBackend, backends::FileBackend},
+    redb::{BackendError, StorageBackend, backends::FileBackend},
     std::{
         fmt,
         fs::File,
@@ -169,7 +169,7 @@ impl FileMedium {
         let sync_handle = cfg!(target_vendor = "apple")
             .then(|| file.try_clone())
             .transpose()?;
-        let file = FileBackend::new(file).map_err(io::Error::other)?;
+        let file = FileBackend::new(file);
         let unsynced = path.with_file_name(UNSYNCED);
         Ok(Self {
             file,
@@ -181,25 +181,25 @@ impl FileMedium {
 
 impl Medium for FileMedium {
     fn len(&self) -> io::Result<u64> {
-        self.file.len()
+        Ok(self.file.len()?)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(offset, out)
+        Ok(self.file.read(offset, out)?)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        Ok(self.file.set_len(len)?)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write(offset, data)
+        Ok(self.file.write(offset, data)?)
     }
 
     fn sync(&self) -> io::Result<()> {
         let synced = match &self.sync_handle {
             Some(file) => super::sync_file(file),
-            None => self.file.sync_data(),
+            None => self.file.sync_data().map_err(io::Error::from),
         };
         synced.inspect_err(|_| {
             // Best effort: the sync error is returned even if the marker file cannot be created.
@@ -344,23 +344,23 @@ pub(super) fn is_full(kind: io::ErrorKind) -> bool {
 }
 
 impl StorageBackend for Watched {
-    fn len(&self) -> io::Result<u64> {
-        self.medium.len()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.medium.len()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.medium.read(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.medium.read(offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.watch("resize", |medium| medium.set_len(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.watch("resize", |medium| medium.set_len(len))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.watch("fsync", Medium::sync)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.watch("fsync", Medium::sync)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.watch("write", |medium| medium.write(offset, data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.watch("write", |medium| medium.write(offset, data))?)
     }
 }

@@ -7,6 +7,7 @@ use {
     },
     bytes::Bytes,
     mosaik_protocol::store::{Entry, GroupId, Invalid, Position, StoreError},
+    redb::ReadableTable,
     std::ops::RangeInclusive,
 };
 

@@ -9,7 +9,8 @@ use {
     mosaik_protocol::store::{Entry, GroupId, GroupState, Incarnation, Position, SnapshotMeta},
 };
 
-pub(super) const FORMAT: u16 = 1;
+/// The format of new stores. Format 1 has the same records, but its logs contain nothing that 0.8.0 misreads.
+pub(super) const FORMAT: u16 = 2;
 const CHECKSUM_LEN: usize = 8;
 
 /// The key prefix shared by the records of one log or one snapshot. Prefixes are never reused.
@@ -27,8 +28,10 @@ pub(super) struct GroupRecord {
     pub(super) staging: Space,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NodeRecord {
+    /// At most [`FORMAT`]. A copy keeps the format of its source.
+    pub(super) format: u16,
     /// The next unused [`Space`] id.
     pub(super) next_space: u64,
     /// The last journal commit that the tables contain.
@@ -153,6 +156,7 @@ pub(super) fn decode_chunk(key: RecordKey, value: &[u8]) -> Result<&[u8], &'stat
 
 pub(super) fn encode_node(node: NodeRecord, out: &mut Vec<u8>) -> &[u8] {
     let NodeRecord {
+        format,
         next_space,
         applied,
         id,
@@ -163,7 +167,7 @@ pub(super) fn encode_node(node: NodeRecord, out: &mut Vec<u8>) -> &[u8] {
     seal(
         NODE_KEY,
         &[
-            &FORMAT.to_le_bytes(),
+            &format.to_le_bytes(),
             next_space,
             applied,
             journal_bytes,
@@ -177,11 +181,12 @@ pub(super) fn encode_node(node: NodeRecord, out: &mut Vec<u8>) -> &[u8] {
 pub(super) fn decode_node(value: &[u8]) -> Result<(u16, Option<NodeRecord>), &'static str> {
     let mut body = Reader(unseal(NODE_KEY, value)?);
     let format = body.u16()?;
-    if format != FORMAT {
+    if !(1..=FORMAT).contains(&format) {
         return Ok((format, None));
     }
     let [next_space, applied, journal_bytes] = [body.u64()?, body.u64()?, body.u64()?];
     let node = NodeRecord {
+        format,
         next_space,
         applied,
         id: body.array()?,

@@ -41,6 +41,8 @@ pub(super) enum Order {
         place: u64,
     },
     Cancel,
+    /// Give the tables the newest format.
+    RaiseFormat,
 }
 
 pub(super) fn interrupted(why: &str) -> StoreError {
@@ -90,7 +92,7 @@ fn replace_in_steps(directory: &Path) -> io::Result<()> {
 }
 
 /// Waits for one of the store's threads, which end without an answer when the store stops.
-fn ask(shared: &Shared, send: impl FnOnce(Done)) -> Result<(), StoreError> {
+pub(super) fn ask(shared: &Shared, send: impl FnOnce(Done)) -> Result<(), StoreError> {
     let (done, result) = mpsc::sync_channel(1);
     send(done);
     loop {

@@ -14,9 +14,9 @@ use {
         place,
         queue::{Mailbox, Pending, Queue, Reply, Slot, lock},
         read,
-        record::{NodeRecord, Origin},
+        record::{FORMAT, NodeRecord, Origin},
         reserve::{Reserve, space_for},
-        scrub,
+        scrub::{self, Order},
         shared::{Home, Shared},
         shortage::Shortage,
         view::View,
@@ -363,6 +363,21 @@ impl DiskStore {
         scrub::run(&self.shared, self.place()? ^ self.place.origin.copy, wanted)
     }
 
+    /// Returns whether the store has the format of an earlier release, which can therefore open it.
+    pub fn has_earlier_format(&self) -> Result<bool, OpenError> {
+        Ok(self.shared.database()?.node()?.format < FORMAT)
+    }
+
+    /// Gives the store the newest format, which earlier releases refuse. Blocks until that is durable.
+    pub fn raise_format(&self) -> Result<(), StoreError> {
+        self.check_writable()?;
+        // A scrub would put a copy with the earlier format in place.
+        let _turn = lock(&self.shared.scrubbing);
+        scrub::ask(&self.shared, |done| {
+            self.shared.pipeline.order(Order::RaiseFormat, done);
+        })
+    }
+
     /// Returns the random id of this backup or restored store, or 0 if it is not a
     /// [copy](Self::is_copy).
     pub fn copy_id(&self) -> u64 {
@@ -528,8 +543,7 @@ impl DiskStore {
         })
     }
 
-    /// Checks that the store is writable and the batch is within the size limit. Returns its size.
-    fn check(&self, batch: &WriteBatch) -> Result<usize, StoreError> {
+    fn check_writable(&self) -> Result<(), StoreError> {
         if self.shared.home.is_read_only {
             return Err(StoreError::Io {
                 file: self.shared.file.clone(),
@@ -538,6 +552,12 @@ impl DiskStore {
                 detail: "the store was opened for reading only".to_owned(),
             });
         }
+        Ok(())
+    }
+
+    /// Checks that the store is writable and the batch is within the size limit. Returns its size.
+    fn check(&self, batch: &WriteBatch) -> Result<usize, StoreError> {
+        self.check_writable()?;
         let (bytes, limit) = (batch.size_bytes(), self.shared.queue.limits().batch_bytes);
         if bytes > limit {
             Err(StoreError::TooLarge { bytes, limit })
@@ -614,6 +634,7 @@ fn initialize(media: &Media, options: DiskOptions) -> Result<(), OpenError> {
     let journal_bytes = options.journal_bytes;
     Journal::initialize(&media.named_journals(), journal_bytes)?;
     let node = NodeRecord {
+        format: FORMAT,
         next_space: 0,
         applied: 0,
         id: random_id(),

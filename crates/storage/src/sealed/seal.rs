@@ -73,7 +73,7 @@ fn context(record: Record, group: GroupId, id: &Id, numbers: [u64; 4]) -> [u8; 8
     let mut context = [record as u8; 81];
     context[1..33].copy_from_slice(group.as_bytes());
     context[33..49].copy_from_slice(id);
-    for (place, number) in context[49..].chunks_exact_mut(8).zip(numbers) {
+    for (place, number) in context[49..].as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
         place.copy_from_slice(&number.to_le_bytes());
     }
     context
