@@ -1,10 +1,10 @@
-//! Many peers challenge a guest whose quotes are slow, and older nodes take part.
+//! Many peers challenge a guest whose quotes are slow.
 
 use {
     crate::support::{
         groups::together,
         isolated, named_consumer, network_id, node, node_knowing,
-        raw::{self, MOSAIK},
+        raw::{self, MOSAIK, RecvStream},
         start_node, succeeds, two_nodes, until, within,
     },
     chrono::{TimeDelta, Utc},
@@ -12,10 +12,7 @@ use {
     mosaik::{
         Digest, Network, SecretKey,
         functions::FunctionDef,
-        iroh::{
-            Endpoint,
-            endpoint::{Connection, RecvStream},
-        },
+        iroh::{Endpoint, endpoint::Connection},
         primitives::Limits,
         streams::consumer::ConsumerEvent,
         tdx::{CollateralStore, NetworkTdxExt, Quote, QuoteGenerationError, TICKET_CLASS, Tdx},
@@ -191,43 +188,31 @@ struct Challenger {
 }
 
 impl Challenger {
-    async fn open(&self, resource: Digest) -> RecvStream {
-        let header = raw::header(ATTESTATION, self.channel.network, resource, b"");
-        raw::say(&self.connection, &header).await
-    }
-
     /// Returns when the guest has noted the challenge.
     async fn ask(&self) -> RecvStream {
-        let mut answer = self.open(TICKET_CLASS.derive("shared quote")).await;
-        assert_eq!(message(&mut answer).await, b"\0working");
+        let header = raw::header(ATTESTATION, self.channel.network, TICKET_CLASS, b"");
+        let mut answer = raw::say(&self.connection, &header).await;
+        assert_eq!(message(&mut answer).await, b"\0");
         answer
     }
 }
 
 #[tokio::test]
-async fn waiting_connections_share_a_quote_and_older_challengers_get_their_own() {
+async fn waiting_connections_share_a_quote() {
     let mut guest = Guest::start().await;
     let challengers = join_all((0..PEERS).map(|_| guest.challenger())).await;
-    let older = join_all((0..3).map(|_| guest.challenger())).await;
     let mut answers = vec![challengers[0].ask().await];
     guest.is_quoting().await;
-    let old_answers = join_all(older.iter().map(|one| one.open(TICKET_CLASS))).await;
     answers.extend(join_all(challengers[1..].iter().map(Challenger::ask)).await);
-    // The first quote, at most one for an older node, and one for all others.
-    guest.finish_quotes(3);
+    // The first quote, and one for all others.
+    guest.finish_quotes(2);
     for (challenger, answer) in challengers.iter().zip(&mut answers) {
         guest.proves(challenger, answer).await;
-    }
-    guest.finish_quotes(2);
-    for (challenger, mut answer) in older.iter().zip(old_answers) {
-        let quote = Quote::parse(&message(&mut answer).await[1..]).unwrap();
-        let expected = challenger.channel.report_data(Platform::Tdx);
-        assert_eq!(quote.report_input_data(), expected);
     }
     // A repeated challenge needs no further quote.
     let again = &challengers[7];
     guest.proves(again, &mut again.ask().await).await;
-    assert_eq!(guest.device.quotes_made(), 1 + 5);
+    assert_eq!(guest.device.quotes_made(), 1 + 2);
 }
 
 #[tokio::test]
@@ -313,40 +298,6 @@ async fn members_of_a_group_wait_for_each_others_quotes() {
         _ = groups[0].when().refused() => panic!("the first member was refused"),
         _ = groups[1].when().refused() => panic!("the second member was refused"),
     }
-}
-
-#[tokio::test]
-async fn an_older_guest_answers_with_a_bare_quote() {
-    let (device, policy) = hardware();
-    let (id, key) = (network_id(), SecretKey::generate());
-    // This node only supplies the entry and the ticket of the guest that the test plays.
-    let twin = start_node(isolated(id).with_secret_key(key.clone())).await;
-    let ticket = twin.tdx().with_source(device.clone()).ticket().unwrap();
-    let entry = twin.discovery().me();
-    let vault = node(id).await;
-    let challenged = vault.tdx().challenge(policy);
-    let endpoint = raw::stranger_with(|builder| builder.secret_key(key)).await;
-    let connection = raw::connect(&endpoint, vault.local().addr(), MOSAIK).await;
-    let _greeted = raw::say(&connection, &raw::bare_header(raw::STREAM, id, b"")).await;
-    let is_admitted = || challenged.machine(ticket.data(), &entry).is_ok();
-    until("the connection is challenged", || !is_admitted()).await;
-    let mut send = loop {
-        let (send, mut recv) = succeeds("a sub-stream", connection.accept_bi()).await;
-        if message(&mut recv).await[3] == ATTESTATION {
-            break send;
-        }
-    };
-    let channel = Channel {
-        prover: *endpoint.id().as_bytes(),
-        verifier: *vault.local().id().as_bytes(),
-        network: id,
-        secret: secret(&connection),
-    };
-    let quote = device.quote(&channel.report_data(Platform::Tdx));
-    let reply = [&(1 + quote.len() as u32).to_be_bytes()[..], &[0], &quote].concat();
-    succeeds("the reply", send.write_all(&reply)).await;
-    until("the guest is admitted", is_admitted).await;
-    assert!(connection.close_reason().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

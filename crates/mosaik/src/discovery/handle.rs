@@ -241,6 +241,10 @@ impl Discovery {
             .or_else(named)
     }
 
+    pub(super) fn vouched(&self) -> &super::releases::Vouched {
+        &self.0.state.attempts.vouched
+    }
+
     /// Returns the status of each [`Seed`] that has a DNS name or lacks an id. The other seeds appear only
     /// in [`attempts`](Self::attempts).
     pub fn seeds(&self) -> Vec<SeedStatus> {

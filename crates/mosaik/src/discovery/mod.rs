@@ -35,6 +35,7 @@ mod local;
 mod metrics;
 pub(crate) mod nearness;
 mod own_ticket;
+mod releases;
 mod state;
 #[cfg(test)]
 mod tests;

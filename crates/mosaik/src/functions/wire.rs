@@ -13,16 +13,15 @@
 //! Lengths are bounded before anything is allocated.
 
 use {
-    super::trace::{TraceContext, fitted_state},
+    super::trace::TraceContext,
     crate::transport::links::Reader,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     iroh::endpoint::ReadExactError,
     mosaik_primitives::{
         Digest, EncodeError,
-        codec::{self, BoundedDecodeError, Versioned},
+        codec::{self, BoundedDecodeError},
     },
     serde::{Deserialize, Serialize},
-    std::sync::Arc,
 };
 
 /// Requests up to this size are sent as part of the handshake. The limit is small because the
@@ -31,10 +30,6 @@ const MAX_INLINE_BYTES: usize = 8 << 10;
 /// Buffer capacity for a typical request header.
 const ASK_BYTES: usize = 128;
 const HEAD_BYTES: usize = 5;
-/// The version of a header with a guest. Earlier releases refuse it, and so cannot mistake the gateway for the caller.
-const GUEST_VERSION: u16 = 2;
-/// The version of a header with a `tracestate`. Releases up to 0.7.0 refuse it.
-const STATE_VERSION: u16 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ask {
@@ -49,30 +44,10 @@ pub(super) struct Ask {
     pub(super) trace: Option<TraceContext>,
     /// Whether the caller expects a stream of responses.
     pub(super) many: bool,
-    /// The proof of the guest for which the caller acts. It follows the other fields, under [`GUEST_VERSION`].
-    #[serde(skip)]
+    /// The proof of the guest for which the caller acts.
     pub(super) guest: Option<Bytes>,
-    /// Follows the optional guest, under [`STATE_VERSION`].
-    #[serde(skip)]
-    pub(super) trace_state: Option<Arc<str>>,
-}
-
-impl Versioned for Ask {
-    const VERSION: u16 = 1;
-}
-
-#[derive(Serialize, Deserialize)]
-struct ForGuest(Ask, Bytes);
-
-impl Versioned for ForGuest {
-    const VERSION: u16 = GUEST_VERSION;
-}
-
-#[derive(Serialize, Deserialize)]
-struct WithState(Ask, Option<Bytes>, String);
-
-impl Versioned for WithState {
-    const VERSION: u16 = STATE_VERSION;
+    /// The W3C `tracestate`, which the handler has yet to fit to its limit.
+    pub(super) trace_state: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -96,16 +71,7 @@ impl Ask {
         };
         let mut greeting = BytesMut::with_capacity(ASK_BYTES + front);
         greeting.put_u16_le(0);
-        if let Some(state) = self.trace_state.as_deref() {
-            greeting.put_u16_le(STATE_VERSION);
-            codec::serialize_into(&(self, &self.guest, state), &mut greeting)?;
-        } else if let Some(guest) = &self.guest {
-            greeting.put_u16_le(GUEST_VERSION);
-            codec::serialize_into(&(self, guest), &mut greeting)?;
-        } else {
-            greeting.put_u16_le(Self::VERSION);
-            codec::serialize_into(self, &mut greeting)?;
-        }
+        codec::serialize_into(self, &mut greeting)?;
         let len = greeting.len() - 2;
         let len = u16::try_from(len).map_err(|_| EncodeError::SerializeBufferFull)?;
         greeting[..2].copy_from_slice(&len.to_le_bytes());
@@ -123,23 +89,7 @@ impl Ask {
         if rest.len() < len {
             return Err(AskError::Short);
         }
-        let header = rest.split_to(len);
-        let ask = if header.starts_with(&STATE_VERSION.to_le_bytes()) {
-            let WithState(ask, guest, state) = WithState::from_versioned(&header, len)?;
-            Self {
-                guest,
-                trace_state: fitted_state(&state),
-                ..ask
-            }
-        } else if header.starts_with(&GUEST_VERSION.to_le_bytes()) {
-            let ForGuest(ask, guest) = ForGuest::from_versioned(&header, len)?;
-            Self {
-                guest: Some(guest),
-                ..ask
-            }
-        } else {
-            Self::from_versioned(&header, len)?
-        };
+        let ask: Self = codec::decode_bounded(&rest.split_to(len), len)?;
         if rest.len() > ask.request_bytes as usize {
             return Err(AskError::Long);
         }
@@ -319,8 +269,8 @@ mod tests {
     }
 
     #[test]
-    fn a_header_with_a_guest_or_a_tracestate_is_decoded_whole_or_refused() {
-        let (guest, state) = (Some(Bytes::from_static(b"proof")), Some(Arc::from("a=1")));
+    fn a_header_with_a_guest_or_a_tracestate_is_decoded_whole() {
+        let (guest, state) = (Some(Bytes::from_static(b"proof")), Some("a=1".to_owned()));
         for (guest, trace_state) in [(guest.clone(), None), (guest, state.clone()), (None, state)] {
             let sent = Ask {
                 guest,
@@ -329,8 +279,6 @@ mod tests {
             };
             let (greeting, _) = sent.encode(&Bytes::new()).unwrap();
             assert_eq!(Ask::decode(&greeting).unwrap().0, sent);
-            // This is how 0.6.0 reads a header.
-            assert!(Ask::from_versioned(&greeting[2..], greeting.len()).is_err());
         }
     }
 

@@ -89,7 +89,7 @@ pub(super) struct Share {
     pub(super) name: Digest,
 }
 
-/// Earlier releases refuse this version, and so do not send every item to every worker.
+/// The version tells this greeting from [`Subscribe`].
 impl Versioned for Share {
     const VERSION: u16 = 4;
 }

@@ -89,6 +89,8 @@ close_reasons! {
     Cancelled = 102;
     /// The connection ended without a reason.
     UnexpectedClose = 103;
+    /// The other side runs a release with another wire version.
+    DifferentVersion = 104;
     /// The operation completed normally.
     Success = 200;
     /// The other side is shutting down.

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        LINK_ALPNS,
+        ALPN,
         address_book::AddressBook,
         congestion,
         links::Others,
@@ -103,7 +103,7 @@ where
         .outbound()
         .endpoint()
         .secret_key(settings.secret_key.clone())
-        .alpns(LINK_ALPNS.map(Vec::from).into())
+        .alpns(vec![ALPN.to_vec()])
         .relay_mode(relays)
         .portmapper_config(portmapper(settings.preset))
         .transport_config(quic(settings.limits, settings.preset))

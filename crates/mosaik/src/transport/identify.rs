@@ -4,7 +4,7 @@
 //! The result is only a hint: the link that follows proves that the node holds the key.
 
 use {
-    super::{LINK_ALPNS, handshake},
+    super::{ALPN, handshake},
     crate::util::PeerId,
     core::{
         net::{IpAddr, SocketAddr},
@@ -28,6 +28,8 @@ use {
 
 /// Offered among the protocols, so that the node does not count the handshake as failed.
 pub(super) const MARK: &[u8] = b"/mosaik/identify";
+/// The releases that do not know [`ALPN`] show their key for this name, so that the link's refusal can name them.
+const FIRST_ALPN: &[u8] = b"/mosaik/1";
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Makes a lost first packet go out again after 0.3 s.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
@@ -44,11 +46,7 @@ pub(crate) async fn identify(from: IpAddr, address: SocketAddr) -> io::Result<Pe
             .dangerous()
             .with_custom_certificate_verifier(shown.clone())
             .with_client_cert_resolver(Arc::new(NoKey));
-    tls.alpn_protocols = LINK_ALPNS
-        .into_iter()
-        .chain([MARK])
-        .map(Vec::from)
-        .collect();
+    tls.alpn_protocols = [ALPN, FIRST_ALPN, MARK].map(Vec::from).into();
     tls.enable_sni = false;
     let mut transport = noq::TransportConfig::default();
     transport.initial_rtt(INITIAL_RTT);

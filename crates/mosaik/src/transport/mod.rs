@@ -21,16 +21,11 @@ pub(crate) mod waking;
 
 pub use {
     close::CloseReason,
-    links::LinkError,
+    links::{LinkError, OtherRelease},
     path::PeerPath,
     preset::{Preset, UnknownPreset},
 };
 
-/// The ALPN protocol identifier of links.
+/// The ALPN protocol identifier of links. It stays when the wire version changes, because a failed TLS handshake
+/// identifies nobody.
 pub(crate) const ALPN: &[u8] = b"/mosaik/3";
-/// The identifier of links with `e3556a92`, whose TCP records have no secret IV.
-const ZERO_IV_ALPN: &[u8] = b"/mosaik/2";
-/// The identifier of links with `bc0eff1` or earlier, whose sub-streams are plain QUIC streams.
-pub(crate) const PLAIN_ALPN: &[u8] = b"/mosaik/1";
-/// All identifiers, the preferred one first.
-const LINK_ALPNS: [&[u8]; 3] = [ALPN, ZERO_IV_ALPN, PLAIN_ALPN];

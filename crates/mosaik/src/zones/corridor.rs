@@ -316,12 +316,9 @@ struct Gate {
 impl Gate {
     /// Returns whether a member is up to date with all zones, since it passes on items and answers.
     fn is_up_to_date(&self, peer: &PeerEntry) -> bool {
-        let relays = peer
-            .tags()
-            .contains(&self.chain.zones[self.zone].relay_tag());
         self.chain.zones.iter().enumerate().all(|(zone, trust)| {
             // A receiver without the manifest of a later zone could still be given an old one.
-            let is_required = zone == self.zone || zone > self.zone && self.is_receiver && relays;
+            let is_required = zone == self.zone || zone > self.zone && self.is_receiver;
             trust.is_up_to_date(peer).unwrap_or(!is_required)
         })
     }

@@ -259,8 +259,6 @@ impl<'n> JoinBuilder<'n> {
     ) -> Result<(), JoinError> {
         let Member { trust, parent, .. } = member;
         let (discovery, tasks) = (member.discovery(), member.discovery().tasks());
-        // The tag comes first, so that the host cannot present an entry with only the manifest.
-        tasks.spawn(keep(Held::tag(&parent.discovery, trust.relay_tag())));
         let (enforcing, zone) = (trust.clone(), discovery.clone());
         let enforced = move || eviction::enforced(enforcing.clone(), zone.clone());
         tasks.spawn(trust.publish_after(&parent.discovery, enforced));

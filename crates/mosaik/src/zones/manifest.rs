@@ -86,7 +86,7 @@ pub struct Image {
     /// What the program adds, or `None` for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rtmr3: Option<Measurement>,
-    /// Not signed, because guests of `e3556a92` could not read such a manifest.
+    /// Not signed, so that stored manifests keep their bytes.
     #[serde(skip)]
     allows_any_rtmr0: bool,
 }

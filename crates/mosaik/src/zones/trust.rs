@@ -95,12 +95,6 @@ impl Trust {
         self.0.id.derive("member")
     }
 
-    /// The tag of the guests that publish the manifests of all zones on their corridors. Older
-    /// versions publish only their own.
-    pub(super) fn relay_tag(&self) -> Tag {
-        self.0.id.derive("relay")
-    }
-
     fn manifest_class(&self) -> TicketClass {
         self.0.id.derive("manifest")
     }

@@ -3,15 +3,13 @@
 use {
     crate::support::{
         isolated, lossless_producer, network_id, node, node_knowing,
-        raw::{DISCOVERY, MOSAIK, STREAM, connect, header, refusal, say, stranger},
+        raw::{
+            self, DISCOVERY, MOSAIK, RecvStream, STREAM, connect, header, refusal, say, stranger,
+        },
         start_node, succeeds, within,
     },
     futures::SinkExt,
-    mosaik::{
-        Digest, Network,
-        iroh::endpoint::{ConnectionError, RecvStream},
-        primitives::Limits,
-    },
+    mosaik::{Digest, Network, iroh::endpoint::ConnectionError, primitives::Limits},
     std::time::Duration,
 };
 
@@ -68,7 +66,6 @@ async fn malformed_headers_are_refused_by_reason() {
     };
     for (what, bytes, code) in [
         ("not ours", with(4, b'x'), 400),
-        ("another version", with(6, 9), 400),
         ("no such protocol", with(7, 200), 400),
         (
             "a short header",
@@ -131,7 +128,7 @@ async fn a_silent_peer_is_closed_after_the_handshake_timeout() {
     let stranger = stranger().await;
     let silent = connect(&stranger, quick.local().addr(), MOSAIK).await;
     let halting = connect(&stranger, quick.local().addr(), MOSAIK).await;
-    let (mut send, recv) = halting.open_bi().await.unwrap();
+    let (mut send, recv) = raw::open(&halting).await.unwrap();
     send.write_all(b"\x00\x00").await.unwrap();
 
     let closed = within("the silent one is closed", silent.closed()).await;
@@ -179,7 +176,7 @@ async fn one_peer_holds_no_more_connections_than_its_limit() {
         let connection = connect(&stranger, first.local().addr(), MOSAIK).await;
         // Use the connection, so that it is not closed as an idle duplicate. This can fail for the
         // connection that exceeds the limit.
-        let substream = connection.open_bi().await;
+        let substream = raw::open(&connection).await;
         if let Ok((mut send, recv)) = substream {
             let _ = send.write_all(b"\x00").await;
             held.push((connection, Some((send, recv))));

@@ -4,7 +4,7 @@
 use {
     crate::support::{
         isolated, network_id, node, node_knowing,
-        raw::{DISCOVERY, GOSSIP, MOSAIK, bare_header, connect, stranger},
+        raw::{self, DISCOVERY, GOSSIP, MOSAIK, bare_header, connect, stranger},
         start_node, succeeds, until, within,
     },
     futures::SinkExt,
@@ -247,7 +247,7 @@ async fn refusals_are_counted_by_reason() {
 
     let connection = connect(&stranger, addr.clone(), MOSAIK).await;
     let say = async |bytes: Vec<u8>| {
-        let (mut send, mut recv) = connection.open_bi().await.expect("a sub-stream");
+        let (mut send, mut recv) = raw::open(&connection).await.expect("a sub-stream");
         send.write_all(&bytes).await.expect("written");
         send.finish().expect("finished");
         succeeds("an answer", recv.read_to_end(1 << 20)).await
@@ -264,7 +264,7 @@ async fn refusals_are_counted_by_reason() {
     // An undecodable message, then a datagram that is neither a probe nor a reply.
     say(bare_header(DISCOVERY, id, b"\x00junk")).await;
     connection
-        .send_datagram(b"\x01junk".as_slice().into())
+        .send_datagram(b"\x02junk".as_slice().into())
         .expect("a datagram");
     until("discovery's refusals", || {
         refused(id, DISCOVERED, "protocol-violation") == 3

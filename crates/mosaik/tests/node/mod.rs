@@ -11,6 +11,7 @@ mod lifecycle;
 #[cfg(target_os = "linux")]
 mod offline;
 mod quiet;
+mod releases;
 mod substreams;
 mod tokens;
 

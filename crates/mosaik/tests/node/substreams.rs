@@ -3,7 +3,10 @@
 use {
     crate::support::{
         isolated, knowing, network_id, node, node_knowing,
-        raw::{DISCOVERY, GOSSIP, MOSAIK, STREAM, bare_header, connect, stranger_with},
+        raw::{
+            self, DISCOVERY, GOSSIP, MOSAIK, RecvStream, STREAM, bare_header, connect,
+            stranger_with,
+        },
         start_node, succeeds, until, within,
     },
     futures::{SinkExt, future::join_all},
@@ -11,7 +14,7 @@ use {
         Digest,
         iroh::{
             Endpoint,
-            endpoint::{Connection, ConnectionError, QuicTransportConfig, RecvStream},
+            endpoint::{Connection, QuicTransportConfig},
         },
         network::NetworkBuilder,
         primitives::Limits,
@@ -52,22 +55,6 @@ async fn answer(mut answer: RecvStream) -> Vec<u8> {
     succeeds("an answer", answer.read_to_end(1 << 20)).await
 }
 
-/// Opening a unidirectional QUIC stream is a protocol violation, since a node never reads one.
-// Guarantees: N1
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn opening_a_one_way_stream_closes_the_link() {
-    let first = node(network_id()).await;
-    let stranger = stranger_using(QuicTransportConfig::default()).await;
-    let link = connect(&stranger, first.local().addr(), MOSAIK).await;
-    let mut send = link.open_uni().await.expect("a stream");
-    send.write_all(b"x").await.expect("written");
-    let closed = within("the link is closed", link.closed()).await;
-    let ConnectionError::ApplicationClosed(close) = closed else {
-        panic!("{closed}")
-    };
-    assert_eq!(&close.reason[..], b"ProtocolViolation");
-}
-
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn substreams_with_unread_answers_end_at_the_handshake_timeout() {
@@ -79,7 +66,7 @@ async fn substreams_with_unread_answers_end_at_the_handshake_timeout() {
     let junk = vec![0; WINDOW / 2];
     let mut held = Vec::new();
     for protocol in [DISCOVERY, STREAM, 200] {
-        let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
+        let (mut send, recv) = raw::open(&link).await.expect("a sub-stream");
         let begin = bare_header(protocol, id, WHO_ARE_YOU);
         send.write_all(&begin).await.expect("written");
         // The write fails if the sub-stream has already been refused.
@@ -88,7 +75,7 @@ async fn substreams_with_unread_answers_end_at_the_handshake_timeout() {
     }
     for (send, recv) in &mut held {
         within("nobody reads on", send.stopped()).await.unwrap();
-        within("nobody answers any more", recv.received_reset())
+        within("nobody answers any more", recv.quic.received_reset())
             .await
             .unwrap();
     }
@@ -103,7 +90,7 @@ async fn substreams_beyond_the_concurrency_limit_are_all_answered() {
     let stranger = stranger_using(QuicTransportConfig::default()).await;
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
     let ask = async || {
-        let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
+        let (mut send, recv) = raw::open(&link).await.expect("a sub-stream");
         send.write_all(&bare_header(DISCOVERY, id, PROBE))
             .await
             .expect("written");
@@ -126,12 +113,12 @@ async fn each_protocol_has_its_own_substream_quota() {
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
     let mut held = Vec::new();
     for _ in 0..200 {
-        let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
+        let (mut send, recv) = raw::open(&link).await.expect("a sub-stream");
         let begin = bare_header(DISCOVERY, id, WHO_ARE_YOU);
         send.write_all(&begin).await.expect("written");
         held.push((send, recv));
     }
-    let (mut send, _recv) = link.open_bi().await.expect("a sub-stream");
+    let (mut send, _recv) = raw::open(&link).await.expect("a sub-stream");
     send.write_all(&bare_header(STREAM, id, b"")).await.unwrap();
     within("refused, and so not read", send.stopped())
         .await
@@ -149,7 +136,7 @@ async fn the_substream_limit_spans_all_connections_of_a_peer() {
     let addr = first.local().addr();
     let stranger = stranger_using(QuicTransportConfig::default()).await;
     let ask = async |link: &Connection, bytes: &[u8]| {
-        let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
+        let (mut send, recv) = raw::open(link).await.expect("a sub-stream");
         send.write_all(bytes).await.expect("written");
         (send, recv)
     };

@@ -3,7 +3,7 @@
 use {
     crate::support::{
         isolated, network_id, node,
-        raw::{MOSAIK, STREAM, connect, header, stranger_with},
+        raw::{self, MOSAIK, RecvStream, STREAM, connect, header, stranger_with},
         start_node, within,
     },
     futures::SinkExt,
@@ -11,7 +11,7 @@ use {
         Digest, Network, SecretKey,
         iroh::{
             Endpoint,
-            endpoint::{Connection, QuicTransportConfig, RecvStream, SendStream, VarInt},
+            endpoint::{Connection, QuicTransportConfig, SendStream, VarInt},
         },
         streams::Producer,
     },
@@ -44,7 +44,7 @@ impl Bare {
             stranger_with(|builder| builder.secret_key(key).transport_config(transport.build()))
                 .await;
         let connection = connect(&endpoint, network.local().addr(), MOSAIK).await;
-        let (mut send, mut recv) = connection.open_bi().await.expect("a sub-stream");
+        let (mut send, mut recv) = raw::open(&connection).await.expect("a sub-stream");
         let criteria = mosaik::Criteria::default().to_wire();
         let greeting = [
             &[3, 0, criteria.len() as u8][..],

@@ -208,3 +208,11 @@ pub fn named_producer<D: Datum>(node: &Network, stream: &str) -> Producer<D> {
 pub fn named_consumer<D: Datum>(node: &Network, stream: &str) -> Consumer<D> {
     consumer_with::<D>(node, |builder| builder.with_stream_id(stream))
 }
+
+/// Locks `format-1.tgz`, so that parallel tests do not both use the node identity stored in it.
+pub fn lock_fixture() -> std::fs::File {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tgz");
+    let file = std::fs::File::open(path).expect("the fixture exists");
+    file.lock().expect("the fixture can be locked");
+    file
+}

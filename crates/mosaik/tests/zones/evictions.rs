@@ -83,12 +83,21 @@ async fn open_hops_leave_out_a_member_that_has_missed_an_eviction_from_any_zone(
         })
         .await;
     };
-    receivers("a released version publishes only its own manifest", 1).await;
-    member.discovery().add_tags(gateway.id().derive("relay"));
-    receivers("this version must have the vault's, too", 0).await;
-    publish(&member, &wider);
+    let (id, function) = (member.local().id(), *caller.function_id());
+    until("the wallet knows the handler", || {
+        let catalog = wallet.discovery().catalog();
+        let entry = catalog.get(&id);
+        entry.is_some_and(|entry| entry.functions().contains(&function))
+    })
+    .await;
+    assert!(
+        !caller.when().is_online(),
+        "the vault's manifest is missing"
+    );
+    assert_eq!(entrance.consumers().count(), 0);
     publish(&member, &lenient);
-    receivers("it has both", 1).await;
+    receivers("the member has both manifests", 1).await;
+    publish(&member, &wider);
 
     let revoking = images(&[7]).revoke(format!("processor {}", "ab".repeat(16)));
     for (what, manifest) in [

@@ -156,7 +156,6 @@ impl<A: Authority> Catalog<A> {
         }
         if let (false, Some(own)) = (opener, self.syncs.sessions.get_mut(&session)) {
             own.deadline = now + SYNC_TIMEOUT;
-            own.answered = true;
             own.ended |= done;
             self.close_if_complete(session, out);
         }

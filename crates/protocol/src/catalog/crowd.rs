@@ -57,9 +57,6 @@ const DELIVERED_AFTER: Duration = Duration::from_secs(10);
 /// Using more than one ring ensures a reply even if one such peer is dead.
 const ANSWERING_RINGS: usize = 2;
 const MAX_CALL_TOPICS: usize = 512;
-/// Maximum number of entries offered at once to a peer that runs `07a21ce`.
-const MAX_LEGACY_OFFERS: usize = 256;
-const MAX_LEGACY_PEERS: usize = 1_024;
 
 /// The state with which a node maintains its partial view of a large network.
 #[derive(Debug)]
@@ -87,8 +84,6 @@ pub(super) struct PartialView {
     next_call: Instant,
     backoff: Backoff,
     next_round: Instant,
-    /// Peers that did not answer `CompareShared` and are assumed to run `07a21ce`.
-    legacy: BTreeSet<NodeKey>,
 }
 
 impl PartialView {
@@ -109,7 +104,6 @@ impl PartialView {
             next_call: Instant::FAR_FUTURE,
             backoff: Backoff::new(CALL_BACKOFF_MIN, CALL_BACKOFF_MAX),
             next_round: Instant::FAR_FUTURE,
-            legacy: BTreeSet::new(),
         }
     }
 
@@ -146,7 +140,6 @@ impl PartialView {
     pub(super) fn departed(&mut self, peer: &NodeKey) {
         self.sample.remove(&self.rank(peer));
         self.fed.remove(peer);
-        self.legacy.remove(peer);
     }
 
     /// Records whether `peer`, which the application supplied, is in the catalog (`is_in`).
@@ -166,14 +159,6 @@ impl PartialView {
         let (rank, peer) = next?;
         self.asked = *rank;
         Some(*peer)
-    }
-
-    pub(super) fn set_legacy(&mut self, peer: NodeKey, is_legacy: bool) {
-        if !is_legacy {
-            self.legacy.remove(&peer);
-        } else if self.legacy.len() < MAX_LEGACY_PEERS {
-            self.legacy.insert(peer);
-        }
     }
 
     pub(super) fn call_at(&mut self, when: Instant) {
@@ -596,7 +581,7 @@ impl<A: Authority> Catalog<A> {
     }
 
     /// Answers a request to compare whole catalogs while this node has only a partial view. The
-    /// sender has just joined or runs `07a21ce`.
+    /// sender has just joined.
     pub(super) fn answer_newcomer(
         &mut self,
         now: Instant,
@@ -617,10 +602,8 @@ impl<A: Authority> Catalog<A> {
         }
         let more = false;
         self.send(from, &Message::End { session, more }, out);
-        if !self.sync_legacy(from, out) {
-            let topics = common(self.own_topics(), self.topics_of(&from));
-            self.open_shared(now, from, topics, out);
-        }
+        let topics = common(self.own_topics(), self.topics_of(&from));
+        self.open_shared(now, from, topics, out);
     }
 
     fn send_sample(&mut self, to: NodeKey, out: &mut Outputs) {
@@ -643,38 +626,6 @@ impl<A: Authority> Catalog<A> {
         if !given.is_empty() {
             self.send(to, &Message::Entries(given), out);
         }
-    }
-
-    /// Syncs with a `peer` whose software is too old for `CompareShared`: offers it the entries
-    /// of the peers that share a topic with it, and requests its announcement. Returns `false`,
-    /// and does nothing, if `peer` is not known to run `07a21ce`.
-    pub(super) fn sync_legacy(&mut self, peer: NodeKey, out: &mut Outputs) -> bool {
-        if !self.view.legacy.contains(&peer) {
-            return false;
-        }
-        let Some(slot) = self.store.up().get(&peer) else {
-            return true;
-        };
-        let (topics, prefix) = (&slot.record.topics, slot.prefix());
-        let topic_peers = self.store.up().values();
-        let topic_peers = topic_peers
-            .filter(|slot| slot.record.peer != peer && share(&slot.record.topics, topics));
-        let topic_peers: Vec<_> = topic_peers.collect();
-        // Offer one randomly chosen page of entries each time.
-        let first = self
-            .prng
-            .below(topic_peers.len().div_ceil(MAX_LEGACY_OFFERS).max(1))
-            * MAX_LEGACY_OFFERS;
-        let part = topic_peers.into_iter().skip(first).take(MAX_LEGACY_OFFERS);
-        let (items, fresh): (Vec<_>, Vec<_>) =
-            part.map(|slot| (slot.item(), slot.compact())).unzip();
-        let message = Message::Announcements {
-            fresh: fresh.into_iter().flatten().collect(),
-            wanted: vec![prefix],
-        };
-        self.send(peer, &Message::Offer(items), out);
-        self.send(peer, &message, out);
-        true
     }
 
     /// Drops an unreachable peer from the sample, so that another can replace it.

@@ -20,7 +20,7 @@ pub enum Gossip {
     /// Reports that a peer is suspected to have failed because it does not answer.
     Suspicion(Suspicion),
     /// Announces an entry that is too large to broadcast, with its topics, so that only interested
-    /// nodes of a large network pull it. `07a21ce` refuses this message.
+    /// nodes of a large network pull it.
     Call {
         /// Identifies the new entry.
         announcement: Announcement,
@@ -84,8 +84,7 @@ pub enum Message {
         asks: bool,
     },
     /// Like `Compare`, for large networks. Covers only the entries that have one of `topics`,
-    /// and the entries of the few peers that every node keeps (the landmarks). Older mosaik
-    /// versions reject this message without replying.
+    /// and the entries of the few peers that every node keeps (the landmarks).
     CompareShared {
         /// The topics to compare, in ascending order. The same in all messages of a comparison.
         topics: Vec<Topic>,

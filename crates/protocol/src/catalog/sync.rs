@@ -45,7 +45,6 @@ pub(super) struct Session {
     pub(super) deadline: Instant,
     /// The topics being compared, or `None` for the whole catalog.
     topics: Option<Vec<Topic>>,
-    pub(super) answered: bool,
     /// Whether the program requested this comparison and must be notified of the result.
     requested: bool,
     /// Whether all key ranges have been compared. Requested entries may still be on their way.
@@ -129,9 +128,6 @@ impl<A: Authority> Catalog<A> {
         requested: bool,
         out: &mut Outputs,
     ) {
-        if self.view.is_on && !requested && self.sync_legacy(peer, out) {
-            return;
-        }
         let topics = self.view.is_on.then(|| self.topics_with(&peer));
         self.open(now, peer, requested, topics, out);
     }
@@ -158,7 +154,6 @@ impl<A: Authority> Catalog<A> {
         let id = self.prng.next() as u32;
         let session = Session {
             topics,
-            answered: false,
             peer,
             deadline: now + SYNC_TIMEOUT + self.detector.grace,
             requested,
@@ -228,21 +223,13 @@ impl<A: Authority> Catalog<A> {
     }
 
     pub(super) fn run_syncs(&mut self, now: Instant, out: &mut Outputs) {
-        let mut silent = Vec::new();
         self.syncs.sessions.retain(|_, session| {
             let live = session.deadline > now;
-            if !live && !session.answered && session.topics.is_some() {
-                silent.push(session.peer);
-            }
             if !live && session.requested {
                 out.push_back(Output::SyncFailed(session.peer));
             }
             live
         });
-        for peer in silent {
-            self.view.set_legacy(peer, true);
-            self.sync_legacy(peer, out);
-        }
         while self.syncs.requested() < MAX_REQUESTED
             && let Some(peer) = self.syncs.waiting.pop_front()
         {
@@ -392,7 +379,6 @@ impl<A: Authority> Catalog<A> {
                 ranges,
                 ages,
             } => {
-                self.view.set_legacy(from, false);
                 self.large_network_claimed(now, out);
                 topics.sort_unstable();
                 self.compare(now, from, Some(topics), session, opener, ranges, ages, out);
@@ -466,7 +452,6 @@ impl<A: Authority> Catalog<A> {
             return;
         }
         session.deadline = now + SYNC_TIMEOUT;
-        session.answered = true;
         if more && session.repeats < MAX_REPEATS {
             session.repeats += 1;
             self.send_opening(id, from, out);

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        discovery::Error,
+        discovery::{Error, releases::Vouched},
         peer::version::date,
         tickets::Denial,
         transport::{LinkError, close},
@@ -41,6 +41,8 @@ pub enum Obstacle {
     Unreachable(String),
     /// The peer belongs to a different network.
     OtherNetwork,
+    /// The peer runs a release of mosaik that cannot work with this one.
+    OtherRelease,
     /// The peer refused this node for another reason.
     Refused(String),
     /// This node rejects the peer's tickets. Contains the reason.
@@ -81,11 +83,17 @@ impl Attempt {
 
 /// The latest attempt for each peer.
 #[derive(Debug, Default)]
-pub(in crate::discovery) struct Attempts(Mutex<VecDeque<Attempt>>);
+pub(in crate::discovery) struct Attempts {
+    latest: Mutex<VecDeque<Attempt>>,
+    pub(in crate::discovery) vouched: Vouched,
+}
 
 impl Attempts {
     pub(in crate::discovery) fn begin(&self, address: &EndpointAddr, found_by: FoundBy) {
-        let mut attempts = self.0.lock();
+        if found_by == FoundBy::Address {
+            self.vouched.add_seed(address.id);
+        }
+        let mut attempts = self.latest.lock();
         let before = attempts.iter().position(|at| at.address.id == address.id);
         let before = before.and_then(|at| attempts.remove(at));
         if attempts.len() == MAX_PEERS {
@@ -98,7 +106,7 @@ impl Attempts {
 
     /// Records the outcome of the latest attempt to reach `peer`.
     pub(in crate::discovery) fn ended(&self, peer: &PeerId, obstacle: Option<Obstacle>) {
-        let mut attempts = self.0.lock();
+        let mut attempts = self.latest.lock();
         if let Some(attempt) = attempts.iter_mut().find(|at| at.address.id == *peer) {
             attempt.obstacle = obstacle;
         }
@@ -115,7 +123,7 @@ impl Attempts {
     }
 
     pub(in crate::discovery) fn all(&self) -> Vec<Attempt> {
-        self.0.lock().iter().cloned().collect()
+        self.latest.lock().iter().cloned().collect()
     }
 }
 
@@ -138,6 +146,7 @@ impl Obstacle {
         Some(match error {
             LinkError::OwnId | LinkError::Shutdown => return None,
             _ if reason == Some(close::DifferentNetwork::REASON) => Self::OtherNetwork,
+            _ if reason == Some(close::DifferentVersion::REASON) => Self::OtherRelease,
             _ if reason == Some(close::NotAllowed::REASON) => Self::TicketRefusedThere,
             LinkError::Refused(_) => Self::Refused(error.to_string()),
             _ => Self::Unreachable(error.to_string()),
@@ -150,6 +159,9 @@ impl fmt::Display for Obstacle {
         match self {
             Self::Unreachable(why) => write!(f, "no connection: {why}"),
             Self::OtherNetwork => f.write_str("it is in a network with another name"),
+            Self::OtherRelease => {
+                f.write_str("it runs another release of mosaik, which cannot work with this one")
+            }
             Self::Refused(why) => write!(f, "refused: {why}"),
             Self::TicketRefusedHere(why) => {
                 write!(f, "this node does not accept its tickets: {why}")

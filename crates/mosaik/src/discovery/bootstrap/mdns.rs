@@ -4,7 +4,7 @@
 //! each other. Multicast is best effort. It runs only while this machine has a reachable address,
 //! since otherwise a query would fail and be logged every second.
 //!
-//! The records are those of iroh's mDNS lookup, which released nodes use. That lookup never queries
+//! The records are those of iroh's mDNS lookup. That lookup never queries
 //! over IPv6, and cannot slow down.
 
 use {

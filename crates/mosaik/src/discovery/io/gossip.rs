@@ -9,7 +9,7 @@ use {
         discovery::{authority::node_key, state::State},
         transport::{
             close::{NotAllowed, Success},
-            links::{AlpnServer, Links},
+            links::{AlpnServer, Links, header::VERSION},
         },
         util::{Backoff, PeerId},
     },
@@ -166,7 +166,8 @@ impl Gossip {
         let task = Task {
             layer,
             shared_layer: Arc::clone(&shared_layer),
-            topic: TopicId::from_bytes(*links.network_id().as_bytes()),
+            // Nodes of different wire versions must not exchange entries.
+            topic: TopicId::from_bytes(*links.network_id().derive([VERSION]).as_bytes()),
             bootstrap,
             commands: receiver,
             neighbors,

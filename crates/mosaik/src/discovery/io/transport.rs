@@ -18,7 +18,10 @@ use {
         },
         peer::{PeerInfo, SignedPeerEntry},
         transport::{
-            close::{GracefulShutdown, NotAllowed, ProtocolViolation, TooManyConnections},
+            close::{
+                DifferentVersion, GracefulShutdown, InvalidAlpn, NotAllowed, ProtocolViolation,
+                TooManyConnections,
+            },
             links::{DatagramKind, Incoming, LinkError, LinkUse, Links, Protocol, RecvStream},
         },
         util::PeerId,
@@ -460,10 +463,11 @@ impl Transport {
         &self,
         peer: impl Into<EndpointAddr>,
     ) -> Result<SignedPeerEntry, Error> {
-        let (peer, opened) = self
-            .open(peer, Greeting::WhoAreYou)
-            .await
-            .map_err(Error::Link)?;
+        let address = peer.into();
+        let asked = address.id;
+        let opened = self.open(address, Greeting::WhoAreYou).await;
+        let (peer, opened) =
+            opened.map_err(|error| Error::Link(self.check_release(asked, error)))?;
         let max = self.0.links.limits().entry_bytes;
         let entry: SignedPeerEntry =
             codec::decode_bounded(&opened.reply, max).map_err(|_| Error::InvalidSignature)?;
@@ -479,6 +483,25 @@ impl Transport {
             });
         }
         Ok(entry)
+    }
+
+    /// Records `peer` as a node of another release, if `error`, its answer to `WhoAreYou`, shows that.
+    fn check_release(&self, peer: PeerId, error: LinkError) -> LinkError {
+        let links = &self.0.links;
+        let is_later = match error.refusal() {
+            // Wire version 1 has no code for another version, and this version finds no fault with the greeting.
+            Some(ProtocolViolation::REASON | InvalidAlpn::REASON) => false,
+            // If the peer has greeted first, this node has closed the connection, and knows the version.
+            Some(DifferentVersion::REASON) => {
+                let known = links.other_releases(links.limits().handshake_timeout);
+                known
+                    .iter()
+                    .all(|other| other.peer != peer || other.is_later)
+            }
+            _ => return error,
+        };
+        links.refuse_release(peer, is_later);
+        LinkError::refused(DifferentVersion::REASON)
     }
 
     /// Asks a peer, in the background, for its copy of this node's catalog entry. The reply reaches

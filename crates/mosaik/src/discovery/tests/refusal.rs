@@ -246,7 +246,7 @@ async fn timed_silent_peer_does_not_block_other_peers() {
         .await
         .unwrap();
     let mosaik = silent
-        .connect(victim.local().addr(), crate::transport::PLAIN_ALPN)
+        .connect(victim.local().addr(), crate::transport::ALPN)
         .await
         .unwrap();
     let gossip = silent
@@ -255,7 +255,8 @@ async fn timed_silent_peer_does_not_block_other_peers() {
         .unwrap();
     // Start a message and never finish it.
     let (mut send, _recv) = mosaik.open_bi().await.unwrap();
-    send.write_all(&[0, 0]).await.unwrap();
+    // The first byte is the directive for two inline bytes.
+    send.write_all(&[2 << 3, 0, 0]).await.unwrap();
 
     let started = tokio::time::Instant::now();
     let others = [

@@ -69,9 +69,8 @@ impl Pool {
             return Box::pin(self.ask_shapes(to)).await;
         }
         let pending = Pending::new(slot, encoded_call.deadline);
-        let mut sends_state = encoded_call.trace_state.is_some() && slot.record.reads_tracestate();
         let mut ended = loop {
-            let asked = self.ask(to, slot, encoded_call, sends_state, is_sent);
+            let asked = self.ask(to, slot, encoded_call, is_sent);
             let ended = match self.distrusted(to) {
                 None => asked.await,
                 Some(distrusted) => tokio::select! {
@@ -87,13 +86,6 @@ impl Pool {
                     if reason == UnknownType::REASON && !slot.record.needs_types() =>
                 {
                     slot.record.set_needs_types();
-                }
-                // A handler of 0.7.0 or earlier cannot read the header, and has run nothing.
-                Ended::NotRun(NotRunCause::Rejected(reason))
-                    if reason == close::ProtocolViolation::REASON && sends_state =>
-                {
-                    slot.record.omit_tracestate();
-                    sends_state = false;
                 }
                 ended => break ended,
             }
@@ -144,7 +136,6 @@ impl Pool {
         to: &CandidateInfo,
         slot: &Slot,
         encoded_call: &EncodedCall,
-        sends_state: bool,
         is_sent: &AtomicBool,
     ) -> Ended {
         let settings = &self.settings;
@@ -174,7 +165,7 @@ impl Pool {
             described: describes_types.then(|| types.to_wire()),
             key: encoded_call.key,
             trace: encoded_call.trace,
-            trace_state: encoded_call.trace_state.clone().filter(|_| sends_state),
+            trace_state: encoded_call.trace_state.as_deref().map(str::to_owned),
             many: encoded_call.many,
             guest: settings.functions.guest().map(|it| it.proof.clone()),
         };

@@ -50,7 +50,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// Asks a handler for the shapes of its types, without running the function.
     ///
     /// The handler is chosen, and this caller is admitted, as for a call. Returns `None` if the
-    /// handler's version of mosaik does not answer this request.
+    /// handler answers with an error instead.
     ///
     /// # Cancel safety
     /// This method is cancel safe.

@@ -226,7 +226,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     }
 
     /// Like [`trace`](Self::trace), with the W3C `tracestate`. The members beyond 512 bytes are left
-    /// out. A handler of mosaik 0.7.0 gets only the trace context.
+    /// out.
     pub fn trace_with_state(mut self, trace: TraceContext, state: &str) -> Self {
         self.inherited.trace_state = fitted_state(state).map(|state| (trace.trace_id(), state));
         self.trace(trace)

@@ -41,7 +41,6 @@ struct State {
     turn: u64,
     /// Whether requests must include the caller's type descriptions.
     needs_types: bool,
-    reads_tracestate: bool,
     /// The caller's types in the form that this handler needs. Set only if they have several forms.
     form: Option<Arc<Types>>,
     /// Idle sub-streams and when they became idle, oldest first.
@@ -80,7 +79,6 @@ impl Record {
             health: Health::new(now),
             turn: 0,
             needs_types: false,
-            reads_tracestate: true,
             form: None,
             idle_streams: Vec::new(),
         })))
@@ -195,14 +193,6 @@ impl Record {
 
     pub(super) fn set_needs_types(&self) {
         self.0.lock().needs_types = true;
-    }
-
-    pub(super) fn reads_tracestate(&self) -> bool {
-        self.0.lock().reads_tracestate
-    }
-
-    pub(super) fn omit_tracestate(&self) {
-        self.0.lock().reads_tracestate = false;
     }
 
     pub(super) fn form(&self) -> Option<Arc<Types>> {

@@ -202,7 +202,9 @@ async fn execute(
         deadline,
         ask.key,
         ask.trace,
-        ask.trace_state.clone(),
+        ask.trace_state
+            .as_deref()
+            .and_then(crate::functions::trace::fitted_state),
     );
     let work = || serving.serve.work(&request, &call.reading, context.clone());
     let work = || mosaik_primitives::sharing::from_buffer(&request, work);

@@ -113,7 +113,7 @@ impl Serving {
         let taken = self
             .stats
             .inflight
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, more);
+            .try_update(Ordering::AcqRel, Ordering::Acquire, more);
         taken.ok().map(|_| CallPermit(Arc::clone(self)))
     }
 }

@@ -139,19 +139,6 @@ pub(in crate::network) async fn inspect(socket: &Path) -> Result<Option<Report>,
     .await
 }
 
-/// Like [`inspect`], for the status of the node's groups.
-#[mosaik_macros::precompiled]
-pub(in crate::network) async fn status_at(socket: &Path) -> Result<Option<NodeOverview>, Refused> {
-    let asked = request(message::STATUS, None, None);
-    ask(
-        &Target::Socket(socket.to_owned()),
-        asked,
-        RESPONSE_TIMEOUT,
-        &|| true,
-    )
-    .await
-}
-
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.
 #[mosaik_macros::precompiled]
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {

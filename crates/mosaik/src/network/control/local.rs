@@ -3,7 +3,7 @@
 //!
 //! The sockets are in `<runtime directory>/mosaik/control`, which is used only if it is private to
 //! its owner. Every node has one for inspection; see [`Listed`]. A node that has joined a group has
-//! another, `<process id>-<random>`, which the tool of `bc0eff1` knows too.
+//! another, `<process id>-<random>`, for the commands on groups.
 
 use {
     super::{Kept, listed::Listed, socket::Socket},

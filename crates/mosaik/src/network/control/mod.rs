@@ -56,7 +56,7 @@ pub use {
     verify::Verified,
 };
 pub(super) use {
-    client::{inspect, listed, status_at},
+    client::{inspect, listed},
     listed::Listed,
 };
 

@@ -84,9 +84,6 @@ pub struct GroupOverview {
     /// Stored groups that differ from this one only in their settings.
     #[serde(default)]
     pub other_settings: Vec<OtherSettings>,
-    /// Members that receive no writes until they are upgraded. Only the leader knows them.
-    #[serde(default)]
-    pub outdated: Vec<Digest>,
     /// The group's `min_voters`, or zero if the program has not joined the group.
     #[serde(default)]
     pub min_voters: u32,
@@ -211,7 +208,6 @@ impl GroupOverview {
                 message: stall.to_string(),
             }),
             other_settings: Vec::new(),
-            outdated: status.outdated.iter().map(digest).collect(),
             min_voters: 0,
             problems: status.problems.clone(),
             failed_writes: 0,

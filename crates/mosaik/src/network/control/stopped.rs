@@ -29,8 +29,8 @@ pub(super) fn look_into(directory: &Path) -> Result<DiskStore, Refused> {
     expect_directory(directory)?;
     DiskStore::open_read_only(directory).map_err(|error| match error {
         OpenError::Locked { .. } if cfg!(unix) => Refused::new(format_args!(
-            "a program uses {}, but does not answer there: it is starting, it uses an older version \
-             of mosaik, or its log says why it has no control socket",
+            "a program uses {}, but does not answer there: it is starting, or its log says \
+             why it has no control socket",
             directory.display()
         )),
         OpenError::Locked { .. } => Refused::new(format_args!(

@@ -138,8 +138,7 @@ fn is_missing(member: &MemberOverview) -> bool {
     member.is_lost || member.silent_ms.is_some_and(|ms| ms >= MISSING_AFTER_MS)
 }
 
-/// Returns a group's worst problem. `status` tells causes apart, and is empty for a node of
-/// `bc0eff1`.
+/// Returns a group's worst problem. `status` tells causes apart.
 pub(super) fn diagnose(
     group: &GroupOverview,
     subject: &Subject,
@@ -189,48 +188,12 @@ pub(super) fn diagnose(
     }
     let missing = group.voters().filter(|voter| is_missing(voter));
     let missing: Vec<_> = missing.map(|voter| voter.node).collect();
-    if !missing.is_empty() {
+    (!missing.is_empty()).then(|| {
         let count = missing.len();
         let names = list(&missing);
         let detail = format!("{count} of {voters} voters missing: {names}");
         let remedy = "Start or reconnect the voter. If it is gone for good, remove it with \
                       `mosaik group remove-member`.";
-        return Some(
-            warning(problem_kind::MISSING_VOTER, subject, detail, remedy).involving(missing),
-        );
-    }
-    (!group.outdated.is_empty()).then(|| {
-        let detail = format!("no writes reach {}", list(&group.outdated));
-        let remedy = "Upgrade mosaik on these members.";
-        warning(problem_kind::OUTDATED_MEMBER, subject, detail, remedy)
-            .involving(group.outdated.clone())
+        warning(problem_kind::MISSING_VOTER, subject, detail, remedy).involving(missing)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        crate::{Digest, Network, SecretKey, groups::Role, network::Preset},
-    };
-
-    /// Only a released binary makes a member outdated; see the tool's `lifecycles::released`.
-    #[tokio::test]
-    async fn a_leader_reports_its_outdated_members() {
-        let builder = Network::builder(Digest::random()).with_preset(Preset::Isolated);
-        let network = builder.build().await.unwrap();
-        let _group = network.groups().with_key("key").join();
-        let old = SecretKey::generate().public();
-        *network.groups().overview()[0].shared.status.lock() = GroupStatus {
-            role: Role::Leader,
-            outdated: vec![old],
-            ..GroupStatus::default()
-        };
-        let problem = network.inspect().problems.remove(0);
-        assert_eq!(
-            (&*problem.kind, problem.is_error),
-            ("outdated member", false)
-        );
-        assert_eq!(problem.peers, [node(&old)]);
-    }
 }

@@ -1,14 +1,13 @@
 //! Inspects the current user's nodes on this machine through their control sockets.
 
 use {
-    super::{InspectError, Report, Subject, groups},
+    super::{InspectError, Report, problems},
     crate::{
-        groups::GroupStatus,
-        network::control::{self, Kept, Listed, NodeOverview, Refused},
-        util::NetworkId,
+        network::control::{self, Kept, Listed, Refused},
+        transport::{OtherRelease, links::header::VERSION},
+        util::{NetworkId, PeerId},
     },
     mosaik_primitives::ShortFmtExt,
-    std::collections::HashSet,
 };
 
 /// A node in a process of the current user on this machine.
@@ -16,17 +15,15 @@ use {
 pub struct LocalNode(Listed);
 
 /// Lists the current user's nodes on this machine, in all networks. The list may include nodes that
-/// were killed, and is empty on systems without Unix sockets. Nodes of `bc0eff1` are listed
-/// only if they have joined a group.
+/// were killed, and is empty on systems without Unix sockets.
 ///
 /// Nodes are found through the runtime directory, so `MOSAIK_RUNTIME_DIR` must have the same value
 /// as in their processes.
 pub fn local_nodes() -> Vec<LocalNode> {
-    let all = control::listed();
-    let current = all.iter().filter(|one| one.is_for_inspection());
-    let current: HashSet<u32> = current.map(|one| one.process).collect();
-    let is_needed = |one: &Listed| one.is_for_inspection() || !current.contains(&one.process);
-    all.into_iter().filter(is_needed).map(LocalNode).collect()
+    let all = control::listed().into_iter();
+    all.filter(Listed::is_for_inspection)
+        .map(LocalNode)
+        .collect()
 }
 
 /// Only [`LocalNode::report`] needs the node to answer.
@@ -36,18 +33,17 @@ impl LocalNode {
         self.0.process
     }
 
-    /// Returns whether the node is in `network`, or `None` for a node of `bc0eff1`.
+    /// Returns whether the node is in `network`. Never returns `None`.
     pub fn is_in(&self, network: &NetworkId) -> Option<bool> {
-        let is_known = self.0.is_for_inspection();
-        is_known.then(|| self.0.network == network.short().to_string())
+        Some(self.0.network == network.short().to_string())
     }
 
-    /// Returns the first ten digits of the node's id. Empty for a node of `bc0eff1`.
+    /// Returns the first ten digits of the node's id.
     pub fn short_id(&self) -> &str {
         &self.0.node
     }
 
-    /// Returns the start of the node's name. Empty for a node of `bc0eff1`.
+    /// Returns the start of the node's name.
     pub fn short_name(&self) -> &str {
         &self.0.name
     }
@@ -64,14 +60,8 @@ impl LocalNode {
     /// This method is cancel safe.
     pub async fn report(&self) -> Result<Report, InspectError> {
         let socket = &self.0.socket;
-        let answer = if self.0.is_for_inspection() {
-            control::inspect(socket).await
-        } else {
-            let status = control::status_at(socket).await;
-            status.map(|status| status.map(of_earlier_version))
-        };
-        match answer {
-            Ok(Some(report)) => Ok(report),
+        match control::inspect(socket).await {
+            Ok(Some(report)) => Ok(with_release_problem(report)),
             // A node removes its socket when it closes.
             _ if !socket.exists() => Err(InspectError::Stopped),
             Ok(None) => Err(InspectError::Dead),
@@ -80,23 +70,18 @@ impl LocalNode {
     }
 }
 
-fn of_earlier_version(node: NodeOverview) -> Report {
-    let unnamed = |id: Option<_>| Subject {
-        id: id.unwrap_or_default(),
-        name: String::new(),
-    };
-    let mut report = Report {
-        node: unnamed(node.node),
-        network: unnamed(node.network),
-        process: node.process.unwrap_or_default(),
-        ..Report::default()
-    };
-    for group in node.groups.into_iter().filter(|group| group.joined) {
-        let subject = unnamed(Some(group.id));
-        let problem = groups::diagnose(&group, &subject, &GroupStatus::default());
-        report.problems.extend(problem);
-        let described = groups::describe(&group, "group", &subject);
-        report.groups.push(described);
+/// Adds an error if the node cannot work with the nodes of this release.
+fn with_release_problem(mut report: Report) -> Report {
+    if report.wire_version != VERSION
+        && let Ok(peer) = PeerId::from_bytes(report.node.id.as_bytes())
+    {
+        let other = OtherRelease {
+            peer,
+            is_later: report.wire_version > VERSION,
+            process: Some(report.process),
+        };
+        let problem = problems::other_release(other, &report.network);
+        report.problems.insert(0, problem);
     }
     report
 }

@@ -12,11 +12,13 @@ use {
         discovery::{Discovery, PeerEntry},
         network::NetworkStatus,
         tickets::{Jwt, Ticket, Unproven},
+        transport::OtherRelease,
         util::{
             PeerId,
             inspection::{Cause, problem_kind},
         },
     },
+    core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt},
 };
 
@@ -37,6 +39,7 @@ const USUAL_LIFETIME_MS: u64 = 3_600_000;
 /// How long a consumer or caller may wait for peers.
 const WAITING_MS: u64 = 10_000;
 const MAX_LISTED: usize = 4;
+const MAX_OTHER_RELEASES: usize = 16;
 
 const READ_FASTER: &str =
     "Make the consumer's program take items faster, or have it select fewer items.";
@@ -88,6 +91,12 @@ fn time(millis: u64) -> String {
     }
 }
 
+pub(super) fn other_release(other: OtherRelease, network: &Subject) -> Problem {
+    let kind = problem_kind::OTHER_RELEASE;
+    let problem = error(kind, network, other.detail(), OtherRelease::REMEDY);
+    problem.involving(vec![Digest::from_bytes(*other.peer.as_bytes())])
+}
+
 /// Adds the problems of the node as a whole.
 pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mut Report) {
     let tickets = report.tickets.iter();
@@ -122,6 +131,14 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
         );
         report.problems.push(problem);
     }
+    let is_alone = discovery.catalog().signed_peers_count() == 0;
+    let mut others = discovery.other_releases(Duration::from_millis(REFUSAL_MS));
+    others.sort_by_key(|(other, is_vouched)| (!is_vouched, other.peer));
+    for (other, _) in others.into_iter().take(MAX_OTHER_RELEASES) {
+        let problem = other_release(other, &report.network);
+        let is_cut_off = is_alone && discovery.other_release() == Some(other);
+        report.problems.push(problem.error_if(is_cut_off));
+    }
     for seed in discovery.seeds() {
         let Some(why) = seed.problem else { continue };
         let detail = format!("{}: {why}", seed.seed);
@@ -133,7 +150,7 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
             remedy,
         );
         // A node that the seed leads to may be the only one that runs.
-        let is_cut_off = seed.peers.is_empty() && discovery.catalog().signed_peers_count() == 0;
+        let is_cut_off = seed.peers.is_empty() && is_alone;
         report
             .problems
             .push(problem.error_if(is_cut_off && report.uptime_ms >= WAITING_MS));

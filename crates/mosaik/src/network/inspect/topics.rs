@@ -6,7 +6,7 @@ use {
         problems::{error, list, warning},
     },
     crate::{groups::Overview, util::inspection::problem_kind},
-    mosaik_state::compat::is_delayed_items,
+    mosaik_state::stored::is_delayed_items,
 };
 
 const MAX_NAMED: usize = 8;

@@ -50,8 +50,6 @@ use {
 /// The error text for when the producer's node allows no more subscriptions from this node.
 const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more subscriptions of this \
      node (Limits::substreams_per_peer)";
-const CANNOT_SHARE: &str = "ProtocolViolation: the producer's version of mosaik cannot share a stream, or \
-                            the criteria exceed its limits";
 /// The refusals with which a producer objects to this consumer in particular.
 const OBJECTIONS: [Reason; 3] = [
     NotAllowed::REASON,
@@ -454,15 +452,10 @@ impl<'s> Attempt<'s> {
         let reason = refusal.unwrap_or(UnexpectedClose::REASON);
         tracing::debug!(producer = %self.producer.fmt_short(), %error, "subscription refused");
         let mut close = ApplicationClose::from(reason);
-        let explanation = match reason {
-            TooManyConnections::REASON => Some(TOO_MANY),
-            ProtocolViolation::REASON if self.shared.share.is_some() => Some(CANNOT_SHARE),
-            _ => None,
-        };
-        if let Some(why) = explanation {
-            close.reason = Bytes::from_static(why.as_bytes());
+        if reason == TooManyConnections::REASON {
+            close.reason = Bytes::from_static(TOO_MANY.as_bytes());
             if self.shared.sources.state(&self.producer) != Some(SourceState::Refused) {
-                tracing::warn!(producer = %self.producer.fmt_short(), "{why}");
+                tracing::warn!(producer = %self.producer.fmt_short(), "{TOO_MANY}");
             }
         }
         self.outcome = Some(ConsumerEvent::Refused {

@@ -5,15 +5,18 @@ use {
         addressee,
         ask::Ended,
         conn::{Conn, LinkUse},
-        header::{Answer, Header, Protocol, ReadBodyError, ReadHeaderError, read_exact},
+        header::{
+            Answer, Header, HeaderError, Protocol, ReadBodyError, ReadHeaderError, VERSION,
+            read_exact,
+        },
         pipe::Writer,
         reader::Reader,
-        substream::{RecvStream, Routes, SendStream},
+        substream::{RecvStream, SendStream},
         table::{Links, close},
     },
     crate::{
         transport::{
-            LINK_ALPNS,
+            ALPN,
             close::{
                 DifferentNetwork, HandshakeTimeout, InvalidAlpn, ProtocolViolation, Reason,
                 Success, TooManyConnections,
@@ -309,7 +312,7 @@ impl Links {
             }
         };
         drop(permit);
-        if LINK_ALPNS.contains(&connection.alpn()) {
+        if connection.alpn() == ALPN {
             self.adopt(connection, false);
             return;
         }
@@ -335,17 +338,13 @@ impl Links {
         let connection = conn.connection.clone();
         let silence = tokio::time::sleep(self.0.limits.handshake_timeout);
         tokio::pin!(silence);
-        let segments = conn.routes.as_deref().map(Routes::intake);
+        let segments = conn.routes.intake();
         let error = loop {
             tokio::select! {
                 biased;
-                stream = connection.accept_uni() => match (stream, &segments) {
-                    (Ok(stream), Some(segments)) => segments.add(stream),
-                    (Ok(_), None) => {
-                        self.0.meter.refused_substream(ProtocolViolation::REASON.text);
-                        close(&connection, ProtocolViolation::REASON);
-                    }
-                    (Err(error), _) => break error,
+                stream = connection.accept_uni() => match stream {
+                    Ok(stream) => segments.add(stream),
+                    Err(error) => break error,
                 },
                 stream = connection.accept_bi() => match stream {
                     Ok(stream) => self.accept_stream(&conn, conn.substream(stream)),
@@ -442,7 +441,17 @@ impl Links {
         recv: &mut RecvStream,
     ) -> Result<(Header, OwnedSemaphorePermit), Unserved> {
         let max = self.0.limits.greeting_bytes;
-        let (mut header, greeting) = Header::read_start(recv, max).await?;
+        let (mut header, greeting) = match Header::read_start(recv, max).await {
+            Err(ReadHeaderError::Header(HeaderError::Version { version, network })) => {
+                if network != self.0.network_id {
+                    return Err(Unserved::Refused(DifferentNetwork::REASON));
+                }
+                self.0.meter.refused("other-release");
+                self.refuse_release(link.peer(), version > VERSION);
+                return Err(Unserved::Ended);
+            }
+            read => read?,
+        };
         if header.network != self.0.network_id {
             return Err(Unserved::Refused(DifferentNetwork::REASON));
         }

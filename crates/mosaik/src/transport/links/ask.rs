@@ -28,7 +28,7 @@ use {
         table::Links,
     },
     crate::transport::close::{
-        self, DifferentNetwork, HandshakeTimeout, InvalidAlpn, Reason, Success, TooManyConnections,
+        self, HandshakeTimeout, InvalidAlpn, Reason, Success, TooManyConnections,
     },
     bytes::{Buf, BufMut, Bytes, BytesMut},
     core::{
@@ -289,8 +289,8 @@ impl RequestStream {
                 }
                 Err(Unanswered::Refused(reason))
             }
-            Err(_) if conn.is_some_and(|conn| conn.is_foreign()) => {
-                Err(Unanswered::Refused(DifferentNetwork::REASON))
+            Err(_) if let Some(reason) = conn.and_then(|conn| conn.foreign()) => {
+                Err(Unanswered::Refused(reason))
             }
             Err(error) if is_whole => Err(self.lost(&error)),
             Err(_) => Err(Unanswered::NotSent(LinkError::Malformed)),
@@ -325,7 +325,8 @@ impl RequestStream {
             let never_served = [
                 TooManyConnections::REASON,
                 InvalidAlpn::REASON,
-                DifferentNetwork::REASON,
+                close::DifferentNetwork::REASON,
+                close::DifferentVersion::REASON,
             ];
             if never_served.contains(&reason) {
                 return Unanswered::Refused(reason);

@@ -10,7 +10,7 @@ use {
     crate::{
         transport::{
             PeerPath,
-            close::{DifferentNetwork, Reason},
+            close::{DifferentNetwork, DifferentVersion, Reason},
         },
         util::PeerId,
     },
@@ -18,7 +18,7 @@ use {
     iroh::endpoint::{self as quic, Connection, ConnectionError},
     parking_lot::Mutex,
     std::sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     tokio::{sync::watch, time::Instant},
@@ -35,15 +35,14 @@ pub(crate) struct Conn {
     /// The peer's quotas, shared with its other connections.
     share: Arc<Share>,
     window: Arc<ReceiveWindow>,
-    /// `None` if the peer runs `bc0eff1` or earlier.
-    pub(super) routes: Option<Arc<Routes>>,
+    pub(super) routes: Arc<Routes>,
     /// Number of [`LinkUse`] guards, combined with the [`RETIRED`] flag.
     users: AtomicUsize,
     idle_since: Mutex<Instant>,
     /// Set when the peer has stopped responding to pings.
     lost: AtomicBool,
-    /// Set when the other end turns out to belong to another network.
-    foreign: AtomicBool,
+    /// Set when the other end turns out to have another network or wire version.
+    foreign: OnceLock<Reason>,
     /// Set before the connection is closed because the peer is no longer admitted.
     expelled: AtomicBool,
     /// Set when the peer's first valid sub-stream header arrives. Set from the start if this
@@ -61,7 +60,7 @@ impl Conn {
         dialled: bool,
         share: Arc<Share>,
         window: Arc<ReceiveWindow>,
-        routes: Option<Arc<Routes>>,
+        routes: Arc<Routes>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: connection.remote_id(),
@@ -73,7 +72,7 @@ impl Conn {
             users: AtomicUsize::new(0),
             idle_since: Mutex::new(Instant::now()),
             lost: AtomicBool::new(false),
-            foreign: AtomicBool::new(false),
+            foreign: OnceLock::new(),
             expelled: AtomicBool::new(false),
             greeted: AtomicBool::new(dialled),
             holds: watch::Sender::new(0),
@@ -96,7 +95,7 @@ impl Conn {
         &self,
         (send, recv): (quic::SendStream, quic::RecvStream),
     ) -> (SendStream, RecvStream) {
-        let routes = self.routes.as_ref();
+        let routes = &self.routes;
         (SendStream::new(send, routes), RecvStream::new(recv, routes))
     }
 
@@ -138,7 +137,7 @@ impl Conn {
     /// Returns the bytes sent and received since the last call.
     pub(super) fn take_bytes(&self) -> (u64, u64) {
         let stats = self.connection.stats();
-        let (sent, received) = self.routes.as_deref().map_or((0, 0), Routes::socket_bytes);
+        let (sent, received) = self.routes.socket_bytes();
         let now = (stats.udp_tx.bytes + sent, stats.udp_rx.bytes + received);
         let before = std::mem::replace(&mut *self.counted.lock(), now);
         (
@@ -163,19 +162,19 @@ impl Conn {
         self.lost.load(Ordering::Acquire)
     }
 
-    /// Closes the connection if `reason` says that the other end belongs to another network.
+    /// Closes the connection if `reason` says that the other end has another network or wire version.
     ///
     /// One key may be used on several networks, so a stale address can lead to a node that has the
     /// peer's id but is not the peer. While that connection is open, it hides the real peer.
     pub(super) fn note_refusal(&self, reason: Reason) {
-        if reason == DifferentNetwork::REASON {
-            self.foreign.store(true, Ordering::Release);
+        if [DifferentNetwork::REASON, DifferentVersion::REASON].contains(&reason) {
+            self.foreign.get_or_init(|| reason);
             close(&self.connection, reason);
         }
     }
 
-    pub(super) fn is_foreign(&self) -> bool {
-        self.foreign.load(Ordering::Acquire)
+    pub(super) fn foreign(&self) -> Option<Reason> {
+        self.foreign.get().copied()
     }
 
     pub(super) fn set_expelled(&self) {

@@ -8,14 +8,17 @@ use {
         table::Links,
     },
     crate::{
-        transport::{LINK_ALPNS, relay},
+        transport::{ALPN, close::InvalidAlpn, relay},
         util::PeerId,
     },
     core::time::Duration,
     futures::{FutureExt, StreamExt, future::Shared, stream::FuturesUnordered},
     iroh::{
         Endpoint, EndpointAddr,
-        endpoint::{ConnectError, ConnectOptions, ConnectingError, Connection, ConnectionError},
+        endpoint::{
+            ConnectError, ConnectOptions, ConnectingError, Connection, ConnectionError,
+            TransportErrorCode,
+        },
     },
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
@@ -141,6 +144,7 @@ impl Links {
             Ok(Ok(connection)) => self
                 .adopt(connection, true)
                 .ok_or_else(|| LinkError::Dial("too many links".into())),
+            Ok(Err(error)) if lacks_alpn(&error) => Err(LinkError::refused(InvalidAlpn::REASON)),
             Ok(Err(error)) => Err(LinkError::Dial(error.to_string().into())),
             Err(_) => Err(LinkError::Timeout),
         }
@@ -157,11 +161,9 @@ async fn connect(
     let addr = &addr;
     let begin = |names_addressee: bool| async move {
         let begun = Instant::now();
-        let [newest, older @ ..] = LINK_ALPNS;
-        let mut protocols = older.map(Vec::from).to_vec();
-        protocols.extend(names_addressee.then(|| addressee::mark(&addr.id)));
+        let protocols = Vec::from_iter(names_addressee.then(|| addressee::mark(&addr.id)));
         let options = ConnectOptions::new().with_additional_alpns(protocols);
-        let connecting = endpoint.connect_with_opts(addr.clone(), newest, options);
+        let connecting = endpoint.connect_with_opts(addr.clone(), ALPN, options);
         let connection = connecting.await?.await?;
         dials.took(begun.elapsed());
         Ok(connection)
@@ -180,6 +182,20 @@ async fn connect(
             .unwrap_or(outcome);
     }
     outcome
+}
+
+/// Returns whether the peer sent TLS's alert `no_application_protocol` (RFC 7301, section 3.2).
+fn lacks_alpn(error: &ConnectError) -> bool {
+    matches!(
+        error,
+        ConnectError::Connecting {
+            source: ConnectingError::ConnectionError {
+                source: ConnectionError::ConnectionClosed(close),
+                ..
+            },
+            ..
+        } if close.error_code == TransportErrorCode::crypto(120)
+    )
 }
 
 const fn may_be_another_node(error: &ConnectError) -> bool {

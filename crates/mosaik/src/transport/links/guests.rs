@@ -7,7 +7,7 @@ use {
     super::table::{Links, close},
     crate::{
         transport::{
-            LINK_ALPNS,
+            ALPN,
             close::{HandshakeTimeout, TooManyConnections, UnexpectedClose},
         },
         util::PeerId,
@@ -45,7 +45,7 @@ impl Others {
 
 impl EndpointHooks for Others {
     async fn after_handshake(&self, connection: &Connection) -> AfterHandshakeOutcome {
-        if !LINK_ALPNS.contains(&connection.alpn()) {
+        if connection.alpn() != ALPN {
             let is_open = |other: &WeakConnectionHandle| {
                 let other = other.upgrade();
                 other.is_some_and(|other| other.close_reason().is_none())

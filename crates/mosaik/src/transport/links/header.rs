@@ -6,6 +6,7 @@
 //!          length u32 BE │ 1 │ code u32 BE           refused, see `transport::close`
 //! ```
 //!
+//! Every wire version keeps the header up to the network, so that a node can tell whom it refuses.
 //! A length counts the bytes after it, and is checked against a limit before allocating.
 
 use {
@@ -16,8 +17,8 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// The wire protocol version. Peers with another version are refused.
-pub(crate) const VERSION: u8 = 1;
+/// The wire version of all protocols. Peers with another version are refused (ADR 73).
+pub(crate) const VERSION: u8 = 2;
 const MAGIC: [u8; 2] = *b"mk";
 const FIXED_LEN: usize = 2 + 1 + 1 + 32 + 32;
 
@@ -76,8 +77,8 @@ pub(crate) enum HeaderError {
     Short,
     #[error("not a mosaik header")]
     Magic,
-    #[error("header version {0} is not supported")]
-    Version(u8),
+    #[error("wire version {version} is not supported")]
+    Version { version: u8, network: Digest },
     #[error("protocol {0} is not supported")]
     Protocol(u8),
 }
@@ -104,17 +105,18 @@ impl Header {
         if fixed[..2] != MAGIC {
             return Err(HeaderError::Magic);
         }
-        if fixed[2] != VERSION {
-            return Err(HeaderError::Version(fixed[2]));
-        }
         let digest = |at: usize| {
             let mut bytes = [0; 32];
             bytes.copy_from_slice(&fixed[at..at + 32]);
             Digest::from_bytes(bytes)
         };
+        let (version, network) = (fixed[2], digest(4));
+        if version != VERSION {
+            return Err(HeaderError::Version { version, network });
+        }
         Ok(Self {
             protocol: Protocol::from_wire(fixed[3]).ok_or(HeaderError::Protocol(fixed[3]))?,
-            network: digest(4),
+            network,
             resource: digest(36),
             greeting: body.slice(FIXED_LEN..),
         })
@@ -266,7 +268,8 @@ mod tests {
             Header::decode(&bytes.freeze())
         };
         assert_eq!(with(0, b'x'), Err(HeaderError::Magic));
-        assert_eq!(with(2, 9), Err(HeaderError::Version(9)));
+        let (version, network) = (9, sample().network);
+        assert_eq!(with(2, 9), Err(HeaderError::Version { version, network }));
         assert_eq!(with(3, 0), Err(HeaderError::Protocol(0)));
         assert_eq!(
             Header::decode(&good.slice(..FIXED_LEN - 1)),

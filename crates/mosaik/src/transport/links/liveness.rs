@@ -73,9 +73,7 @@ pub(super) async fn watch(links: Links) {
         let mut next = HashMap::with_capacity(watched.len());
         for conn in &conns {
             links.0.meter.bytes(conn);
-            if let Some(routes) = &conn.routes {
-                routes.drop_abandoned_segments();
-            }
+            conn.routes.drop_abandoned_segments();
             let (id, is_used) = (conn.connection.stable_id(), conn.in_use());
             let received = conn.connection.stats().udp_rx.datagrams;
             let before = watched.remove(&id).unwrap_or_default();

@@ -40,6 +40,7 @@ mod liveness;
 mod meter;
 mod pipe;
 mod reader;
+mod releases;
 mod share;
 mod substream;
 mod table;
@@ -49,7 +50,6 @@ mod window;
 
 #[cfg(feature = "tdx")]
 pub(crate) use each::{Hold, Watcher};
-pub use error::LinkError;
 #[cfg(fuzzing)]
 pub(crate) use substream::decode_directives;
 pub(crate) use {
@@ -62,3 +62,4 @@ pub(crate) use {
     substream::{RecvStream, SendStream},
     table::{DatagramKind, LinkEvent, Links, Opened},
 };
+pub use {error::LinkError, releases::OtherRelease};

@@ -9,15 +9,16 @@ use {
         each::{Hold, Watchers},
         error::LinkError,
         guests::{AlpnServer, Guests, Others},
-        header::{Answer, Header, Protocol, read_body},
+        header::{Answer, Header, Protocol, VERSION, read_body},
         liveness,
         meter::Meter,
+        releases::Releases,
         share::Shares,
         substream::{RecvStream, Routes, SendStream},
         window::ReceiveWindow,
     },
     crate::{
-        transport::{LINK_ALPNS, PLAIN_ALPN, PeerPath, close, tasks::Tasks},
+        transport::{ALPN, PeerPath, close, tasks::Tasks},
         util::{NetworkId, PeerId, Quota, impl_debug, inspection::Probes, label},
     },
     bytes::{BufMut, Bytes, BytesMut},
@@ -49,8 +50,8 @@ const EVENTS_BACKLOG: usize = 1024;
 pub(crate) enum DatagramKind {
     /// Elicits a QUIC acknowledgement. The receiver ignores the datagram itself.
     Ping = 0,
-    /// Discovery's probes and their answers.
-    Discovery = 1,
+    /// Discovery's probes and their answers. Nodes of different wire versions ignore each other's.
+    Discovery = VERSION,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +107,7 @@ pub(super) struct Inner {
     pub(super) table: Mutex<Table>,
     pub(super) substreams: Arc<Quota<1>>,
     pub(super) dials: Dials,
+    pub(super) releases: Releases,
     servers: RwLock<HashMap<Protocol, Server>>,
     pub(super) admits: OnceLock<Admits>,
     pub(super) alpns: RwLock<HashMap<Vec<u8>, Arc<AlpnServer>>>,
@@ -150,6 +152,7 @@ impl Links {
             tasks: tasks.clone(),
             table: Mutex::default(),
             dials: Dials::default(),
+            releases: Releases::default(),
             servers: RwLock::default(),
             admits: OnceLock::new(),
             alpns: RwLock::default(),
@@ -248,7 +251,7 @@ impl Links {
         let mut alpns = self.0.alpns.write();
         alpns.insert(alpn.to_vec(), server);
         let mut all: Vec<_> = alpns.keys().cloned().collect();
-        all.extend(LINK_ALPNS.map(Vec::from));
+        all.push(ALPN.to_vec());
         if let Some(endpoint) = self.endpoint() {
             endpoint.set_alpns(all);
         }
@@ -436,18 +439,14 @@ impl Links {
         }
         let share = table.shares.of(peer);
         let window = ReceiveWindow::new(connection.clone(), limits.substream_window_bytes);
-        let routes = (connection.alpn() != PLAIN_ALPN).then(|| {
-            let (window, bound) = (Arc::clone(&window), Arc::clone(&self.0.bound));
-            let opened = self.0.meter.sockets.clone();
-            Routes::new(
-                connection.clone(),
-                window,
-                bound,
-                opened,
-                limits,
-                &self.0.tasks,
-            )
-        });
+        let routes = Routes::new(
+            connection.clone(),
+            Arc::clone(&window),
+            Arc::clone(&self.0.bound),
+            self.0.meter.sockets.clone(),
+            limits,
+            &self.0.tasks,
+        );
         let conn = Conn::new(connection, dialled, share, window, routes);
         let is_back = table.links.is_empty() && std::mem::replace(&mut table.was_connected, true);
         // If the peer is already connected, the additional connection starts out paused: it serves
@@ -534,8 +533,8 @@ impl From<ConnectionError> for OpenError {
 /// or `Malformed` if the connection is still open.
 fn ended(link: &LinkUse) -> OpenError {
     match link.connection().close_reason() {
-        Some(_) if link.conn().is_foreign() => {
-            OpenError::Failed(LinkError::refused(close::DifferentNetwork::REASON))
+        Some(_) if let Some(reason) = link.conn().foreign() => {
+            OpenError::Failed(LinkError::refused(reason))
         }
         Some(error) => OpenError::from(error),
         None => OpenError::Failed(LinkError::Malformed),

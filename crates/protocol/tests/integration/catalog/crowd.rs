@@ -195,32 +195,6 @@ fn simultaneous_starts_find_topic_peers_near_the_limit() {
     eprintln!("the slowest network took {slowest:?}");
 }
 
-/// Older versions keep full catalogs and do not answer `CompareShared`.
-#[test]
-fn legacy_nodes_and_their_topic_peers_find_each_other() {
-    let mut world = crowd(7, 100);
-    world.run_for(secs(10));
-    world.adds_old = true;
-    let (old, took) = join(&mut world, 4);
-    world.adds_old = false;
-    let (new, later) = join(&mut world, 4);
-    eprintln!("an old node after {took:?}, one that comes after it {later:?}");
-    // Run past the expiry time. Announcements must keep the entries of `old` and `new` alive.
-    world.run_for(PURGE_AFTER * 5 / 4);
-    assert!(world.kin(old).contains(&new));
-    assert!(world.have_each_other(old, &world.kin(old)));
-    // Peers that share a topic must never be reported as departed, although other peers may be.
-    for other in world.kin(old).into_iter().chain([old]) {
-        let kin: Vec<_> = world.kin(other).into_iter().map(key).collect();
-        let mut events = world.nodes[other].events.iter();
-        assert!(
-            !events.any(
-                |(_, event)| matches!(event, Event::Departed { peer, .. } if kin.contains(peer))
-            )
-        );
-    }
-}
-
 const WALL: UnixMillis = UnixMillis(1_700_000_000_000);
 const VERSION: Version = Version { start: 1, seq: 1 };
 

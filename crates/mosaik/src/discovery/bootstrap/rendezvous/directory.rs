@@ -27,7 +27,7 @@ use {
 /// Maximum number of directory entries read per scan.
 const MAX_NAMES: usize = 4_096;
 const OWNER_ONLY: Mode = Mode::RWXU;
-/// Marks a note that its writer keeps locked. Released versions do not lock theirs.
+/// Marks a note that its writer keeps locked. A note is unlocked just after it is written, and where locks fail.
 const HELD: Mode = Mode::SVTX;
 
 #[derive(Debug, thiserror::Error)]

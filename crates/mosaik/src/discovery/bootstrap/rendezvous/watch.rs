@@ -271,6 +271,10 @@ impl NoteFiles {
             failed = scan().and(failed);
         }
         seen.retain(|peer, _| present.contains(peer));
+        let notes = seen.values().filter_map(|(_, note)| note.as_ref());
+        let process = |note: &Note| (note.address.id, note.pid().map(i32::cast_unsigned));
+        let live = notes.filter(|note| !note.is_stale()).map(process);
+        self.state.attempts.vouched.set_neighbours(live.collect());
         if unknown.is_empty() {
             failed?;
         }

@@ -1,49 +1,32 @@
 //! The messages of a challenge.
 //!
-//! The challenger opens a sub-stream without a greeting. Its resource selects the exchange:
-//!
-//! | resource | the guest's reply | afterwards |
-//! |---|---|---|
-//! | `Tdx::CLASS` | a quote for this connection alone | nothing |
-//! | [`shared`] | [`WORKING`], at once | evidence that other connections may share, with a `u32` length |
-//!
-//! Nodes of `bc0eff1` know only the first exchange. As guests they ignore the resource, so a challenger
-//! takes any reply other than [`WORKING`] for a quote.
+//! The challenger opens a sub-stream without a greeting, which the guest accepts at once. Evidence that other
+//! connections may share follows, with a `u32` length.
 
 use {
-    super::{
-        QUOTE_TIMEOUT, Tdx,
-        quotes::{Form, Quotes},
-    },
+    super::{QUOTE_TIMEOUT, Tdx, quotes::Quotes},
     crate::transport::{
-        close::{Cancelled, TooManyConnections},
+        close::TooManyConnections,
         links::{Incoming, LinkUse, Links, Protocol, header::read_body},
     },
     bytes::Bytes,
     mosaik_attest::{Channel, tsm::Source},
-    mosaik_primitives::Digest,
     std::{sync::Arc, time::Duration},
     tokio::time::timeout,
 };
 
-const WORKING: &[u8] = b"working";
 /// How long a challenger waits for a guest that is working. The guest may have to finish another
 /// quote first.
 const ANSWER_TIMEOUT: Duration = QUOTE_TIMEOUT.saturating_mul(2);
-
-fn shared() -> Digest {
-    Tdx::CLASS.derive("shared quote")
-}
 
 /// Challenges the remote end of `link`, and returns its unverified evidence.
 pub(super) async fn ask(links: &Links, link: LinkUse) -> Option<Bytes> {
     let peer = link.peer();
     let exchange = async {
-        let opened = links.open_over(link, Protocol::Attestation, shared()).await;
+        let opened = links
+            .open_over(link, Protocol::Attestation, Tdx::CLASS)
+            .await;
         let mut opened = opened.map_err(|why| why.to_string())?;
-        if opened.reply != WORKING {
-            return Ok(opened.reply);
-        }
         let evidence = read_body(&mut opened.recv, Channel::MAX_EVIDENCE);
         match timeout(ANSWER_TIMEOUT, evidence).await {
             Ok(evidence) => evidence.map_err(|why| why.to_string()),
@@ -66,22 +49,10 @@ pub(in crate::tee::tdx) fn answer(links: &Links, source: Arc<dyn Source>) {
 }
 
 async fn respond(quotes: Arc<Quotes>, incoming: Incoming, max_wait: Duration) {
-    let form = if incoming.resource == shared() {
-        Form::Shared
-    } else {
-        Form::Alone
-    };
-    let Some(order) = quotes.order(incoming.link(), form) else {
+    let Some(order) = quotes.order(incoming.link()) else {
         return incoming.refuse(TooManyConnections).await;
     };
-    if form == Form::Alone {
-        return match order.evidence().await {
-            // Ignore the error: the peer may have disconnected.
-            Some(quote) => drop(incoming.accept(quote).await),
-            None => incoming.refuse(Cancelled).await,
-        };
-    }
-    let Some((mut send, _recv, _link)) = incoming.accept(Bytes::from_static(WORKING)).await else {
+    let Some((mut send, _recv, _link)) = incoming.accept(Bytes::new()).await else {
         return;
     };
     // A sub-stream that ends without evidence tells the challenger to stop waiting.

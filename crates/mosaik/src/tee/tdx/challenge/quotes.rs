@@ -18,7 +18,6 @@ use {
     std::{
         collections::{HashMap, VecDeque},
         sync::Arc,
-        time::Instant,
     },
     tokio::sync::watch,
 };
@@ -27,17 +26,6 @@ use {
 const MAX_WAITING: usize = ChannelTree::MAX_CHANNELS;
 /// Number of answers cached for repeated challenges on the same connection.
 const CACHED_ANSWERS: usize = 256;
-
-/// The evidence that a challenger can verify.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Form {
-    /// A quote that may cover other connections too.
-    Shared,
-    /// A quote for its connection alone.
-    Alone,
-}
-
-type Key = (Secret, Form);
 
 pub(super) struct Quotes {
     me: PeerId,
@@ -51,14 +39,13 @@ pub(super) struct Quotes {
 #[derive(Default)]
 struct State {
     /// Includes the connections whose quote is being made.
-    waiting: HashMap<Key, Waiting>,
-    answered: VecDeque<(Key, Bytes)>,
+    waiting: HashMap<Secret, Waiting>,
+    answered: VecDeque<(Secret, Bytes)>,
     has_worker: bool,
 }
 
 struct Waiting {
     link: LinkUse,
-    since: Instant,
     evidence: watch::Sender<Option<Bytes>>,
 }
 
@@ -85,8 +72,8 @@ impl Quotes {
     }
 
     /// Orders evidence for a connection. Returns `None` if too many connections are waiting.
-    pub(super) fn order(self: &Arc<Self>, link: &LinkUse, form: Form) -> Option<Order> {
-        let key = (secret(link), form);
+    pub(super) fn order(self: &Arc<Self>, link: &LinkUse) -> Option<Order> {
+        let key = secret(link);
         let mut state = self.state.lock();
         if let Some((_, evidence)) = state.answered.iter().find(|(known, _)| *known == key) {
             return Some(Order(watch::channel(Some(evidence.clone())).1));
@@ -96,7 +83,6 @@ impl Quotes {
         }
         let waiting = state.waiting.entry(key).or_insert_with(|| Waiting {
             link: link.clone(),
-            since: Instant::now(),
             evidence: watch::Sender::new(None),
         });
         let order = Order(waiting.evidence.subscribe());
@@ -108,24 +94,19 @@ impl Quotes {
         Some(order)
     }
 
-    /// Makes quotes until no connection waits. The forms take turns, so that any number of
-    /// challengers that need their own quote delay the others by only one.
+    /// Makes quotes until no connection waits.
     async fn work(self: Arc<Self>) {
-        for form in [Form::Shared, Form::Alone].into_iter().cycle() {
-            let Some(channels) = self.next(form) else {
-                return;
-            };
-            // There is no tree if no connection waits for this form.
-            if let Some(tree) = ChannelTree::new(Platform::Tdx, &channels) {
-                let quote = self.quote(tree.report_data()).await;
-                let evidence = quote.iter().flat_map(|quote| tree.evidence(quote));
-                self.deliver(form, &channels, evidence);
-            }
+        while let Some(channels) = self.next() {
+            let tree = ChannelTree::new(Platform::Tdx, &channels);
+            let tree = tree.expect("between one and `MAX_WAITING` connections wait");
+            let quote = self.quote(tree.report_data()).await;
+            let evidence = quote.iter().flat_map(|quote| tree.evidence(quote));
+            self.deliver(&channels, evidence);
         }
     }
 
-    /// Returns the channels for the next quote of `form`, or `None` if the worker must stop.
-    fn next(&self, form: Form) -> Option<Vec<Channel>> {
+    /// Returns the channels for the next quote, or `None` if the worker must stop.
+    fn next(&self) -> Option<Vec<Channel>> {
         let mut state = self.state.lock();
         let is_open = |one: &Waiting| one.link.connection().close_reason().is_none();
         state.waiting.retain(|_, one| is_open(one));
@@ -133,14 +114,10 @@ impl Quotes {
             state.has_worker = false;
             return None;
         }
-        let waiting = state.waiting.iter().filter(|((_, its), _)| *its == form);
-        let channel = |((secret, _), one): (&Key, &Waiting)| {
+        let channel = |(secret, one): (&Secret, &Waiting)| {
             channel(self.network, self.me, one.link.peer(), *secret)
         };
-        Some(match form {
-            Form::Shared => waiting.map(channel).collect(),
-            Form::Alone => Vec::from_iter(waiting.min_by_key(|(_, one)| one.since).map(channel)),
-        })
+        Some(state.waiting.iter().map(channel).collect())
     }
 
     async fn quote(&self, report_data: [u8; 64]) -> Option<Vec<u8>> {
@@ -154,9 +131,9 @@ impl Quotes {
     }
 
     /// Ends the wait of `channels`, without evidence if there is none.
-    fn deliver(&self, form: Form, channels: &[Channel], mut all: impl Iterator<Item = Vec<u8>>) {
+    fn deliver(&self, channels: &[Channel], mut all: impl Iterator<Item = Vec<u8>>) {
         for channel in channels {
-            let (key, evidence) = ((channel.secret, form), all.next().map(Bytes::from));
+            let (key, evidence) = (channel.secret, all.next().map(Bytes::from));
             let mut state = self.state.lock();
             if let (Some(waiting), Some(evidence)) = (state.waiting.remove(&key), evidence) {
                 waiting.evidence.send_replace(Some(evidence.clone()));

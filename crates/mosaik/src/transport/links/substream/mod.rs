@@ -11,9 +11,6 @@
 //!
 //! The sub-stream's own QUIC stream carries a [`directive`] for each change of route, and always
 //! carries its end, its reset and the receiver's stop.
-//!
-//! On a connection with `bc0eff1` or earlier, which has no [`Routes`], all bytes are inline and there are
-//! no directives.
 
 mod chunks;
 mod directive;

@@ -90,7 +90,7 @@ enum SocketLink {
     Failed,
 }
 
-/// The receiving half of a sub-stream with routes.
+/// The receiving half of a sub-stream.
 pub(super) struct Receiver {
     routes: Arc<Routes>,
     id: quic::StreamId,

@@ -14,11 +14,10 @@
 //! ```
 //!
 //! The first acknowledgement is known plaintext. Without IVs, one guess of a key could be tested
-//! against all recorded sockets at once. On a link with [`ZERO_IV_ALPN`], only the keys are exported.
+//! against all recorded sockets at once.
 
 use {
     super::directive::Malformed,
-    crate::transport::ZERO_IV_ALPN,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     iroh::endpoint::{Connection, Side, StreamId},
     ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -51,10 +50,8 @@ impl Keys {
         let mut context = vec![u8::from(sender.is_client())];
         context.put_u64(stream.into());
         context.put_u64(earlier);
-        let has_ivs = connection.alpn() != ZERO_IV_ALPN;
-        let len = if has_ivs { SECRET_BYTES } else { 2 * KEY_BYTES };
         let mut secret = [0; SECRET_BYTES];
-        let exported = connection.export_keying_material(&mut secret[..len], LABEL, &context);
+        let exported = connection.export_keying_material(&mut secret, LABEL, &context);
         exported.ok()?;
         Self::new(&secret)
     }

@@ -17,12 +17,13 @@ use {
 pub(crate) struct RecvStream {
     /// The sub-stream's own QUIC stream.
     main: quic::RecvStream,
+    /// `None` once the stream has been stopped.
     receiver: Option<Box<Receiver>>,
 }
 
 impl RecvStream {
-    pub(crate) fn new(main: quic::RecvStream, routes: Option<&Arc<Routes>>) -> Self {
-        let receiver = routes.map(|routes| Box::new(Receiver::new(Arc::clone(routes), main.id())));
+    pub(crate) fn new(main: quic::RecvStream, routes: &Arc<Routes>) -> Self {
+        let receiver = Some(Box::new(Receiver::new(Arc::clone(routes), main.id())));
         Self { main, receiver }
     }
 

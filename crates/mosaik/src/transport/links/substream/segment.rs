@@ -55,7 +55,7 @@ impl Budget {
     fn take(self: &Arc<Self>) -> Option<Slot> {
         let limit = self.own_limit.min(self.peer_limit.load(Ordering::Relaxed));
         let add = |used| (used < limit).then_some(used + 1);
-        let taken = (self.used).fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let taken = (self.used).try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         taken.is_ok().then(|| Slot(Arc::clone(self)))
     }
 

@@ -16,22 +16,21 @@ use {
 
 /// The sending half of a sub-stream. Its methods behave like those of a QUIC stream, and dropping it
 /// finishes the stream.
-pub(crate) struct SendStream(Kind);
+pub(crate) struct SendStream(Arc<Mutex<Shared>>);
 
-enum Kind {
-    Plain(quic::SendStream),
-    Routed(Routed),
+/// A sender, and the task that it runs while it has background work.
+struct Shared {
+    sender: Sender,
+    /// Wakes the task, if there is one.
+    task: Option<Waker>,
 }
 
 impl SendStream {
-    pub(crate) fn new(main: quic::SendStream, routes: Option<&Arc<Routes>>) -> Self {
-        Self(match routes {
-            None => Kind::Plain(main),
-            Some(routes) => Kind::Routed(Routed(Arc::new(Mutex::new(Shared {
-                sender: Sender::new(main, Arc::clone(routes)),
-                task: None,
-            })))),
-        })
+    pub(crate) fn new(main: quic::SendStream, routes: &Arc<Routes>) -> Self {
+        Self(Arc::new(Mutex::new(Shared {
+            sender: Sender::new(main, Arc::clone(routes)),
+            task: None,
+        })))
     }
 
     /// Writes the beginning of `data`, removes it from there and returns its length. Cancel safe.
@@ -40,15 +39,11 @@ impl SendStream {
         &mut self,
         data: &mut &mut [Bytes],
     ) -> Result<usize, WriteError> {
-        let routed = match &mut self.0 {
-            Kind::Plain(stream) => return stream.write_many_chunks(data).await,
-            Kind::Routed(routed) => routed,
-        };
         chunks::advance(data, 0);
         if data.is_empty() {
             return Ok(0);
         }
-        let len = poll_fn(|cx| routed.with(|sender| sender.poll_write(data, cx))).await?;
+        let len = poll_fn(|cx| self.with(|sender| sender.poll_write(data, cx))).await?;
         chunks::advance(data, len);
         Ok(len)
     }
@@ -72,17 +67,11 @@ impl SendStream {
     }
 
     pub(crate) fn finish(&mut self) -> Result<(), ClosedStream> {
-        match &mut self.0 {
-            Kind::Plain(stream) => stream.finish(),
-            Kind::Routed(routed) => routed.with(Sender::finish),
-        }
+        self.with(Sender::finish)
     }
 
     pub(crate) fn reset(&mut self, code: VarInt) -> Result<(), ClosedStream> {
-        match &mut self.0 {
-            Kind::Plain(stream) => stream.reset(code),
-            Kind::Routed(routed) => routed.with(|sender| sender.reset(code)),
-        }
+        self.with(|sender| sender.reset(code))
     }
 
     /// Resolves with the code of the receiver's stop, or with `None` once the receiver has all of a
@@ -90,33 +79,14 @@ impl SendStream {
     pub(crate) fn stopped(
         &self,
     ) -> impl Future<Output = Result<Option<VarInt>, StoppedError>> + Send + 'static + use<> {
-        match &self.0 {
-            Kind::Plain(stream) => stream.stopped(),
-            Kind::Routed(routed) => routed.0.lock().sender.main.stopped(),
-        }
+        self.0.lock().sender.main.stopped()
     }
 
     #[cfg(test)]
-    pub(super) fn inspect<R>(&self, look: impl FnOnce(&Sender) -> R) -> Option<R> {
-        match &self.0 {
-            Kind::Plain(_) => None,
-            Kind::Routed(routed) => Some(look(&routed.0.lock().sender)),
-        }
+    pub(super) fn inspect<R>(&self, look: impl FnOnce(&Sender) -> R) -> R {
+        look(&self.0.lock().sender)
     }
-}
 
-impl_debug! { SendStream { .. } }
-
-/// A sender, and the task that it runs while it has background work.
-struct Routed(Arc<Mutex<Shared>>);
-
-struct Shared {
-    sender: Sender,
-    /// Wakes the task, if there is one.
-    task: Option<Waker>,
-}
-
-impl Routed {
     /// Runs `action`, then wakes or starts the task if it has new work.
     fn with<R>(&self, action: impl FnOnce(&mut Sender) -> R) -> R {
         let mut shared = self.0.lock();
@@ -138,7 +108,9 @@ impl Routed {
     }
 }
 
-impl Drop for Routed {
+impl_debug! { SendStream { .. } }
+
+impl Drop for SendStream {
     fn drop(&mut self) {
         // Fails only if the stream has ended already.
         let _ = self.with(Sender::finish);

@@ -37,7 +37,7 @@ enum Route {
     Socket(Box<SocketWriter>),
 }
 
-/// The sending half of a sub-stream with routes. The program's writes drive it through
+/// The sending half of a sub-stream. The program's writes drive it through
 /// [`Sender::poll_write`], and a task through [`Sender::poll_background`].
 pub(super) struct Sender {
     pub(super) routes: Arc<Routes>,

@@ -8,7 +8,7 @@ use {
     crate::{
         NetworkId,
         transport::{
-            ALPN, LINK_ALPNS, PLAIN_ALPN, Preset, ZERO_IV_ALPN, endpoint,
+            ALPN, Preset, endpoint,
             links::{LinkUse, Links, Others, Protocol, header::Header},
             tasks::Tasks,
         },
@@ -55,10 +55,10 @@ struct Node {
 }
 
 impl Node {
-    async fn new(limits: Limits, alpns: &[&[u8]]) -> Self {
+    async fn new(limits: Limits) -> Self {
         let endpoint = Endpoint::builder(presets::Minimal)
             .relay_mode(RelayMode::Disabled)
-            .alpns(alpns.iter().map(|alpn| alpn.to_vec()).collect())
+            .alpns(vec![ALPN.to_vec()])
             .transport_config(endpoint::quic(&limits, Preset::Local))
             .clear_ip_transports();
         let endpoint = endpoint.bind_addr("127.0.0.1:0").unwrap();
@@ -114,8 +114,8 @@ impl Pair {
 
     async fn with(sender: Limits, receiver: Limits) -> Self {
         Self {
-            sender: Node::new(sender, &[ALPN]).await,
-            receiver: Node::new(receiver, &[ALPN]).await,
+            sender: Node::new(sender).await,
+            receiver: Node::new(receiver).await,
         }
     }
 
@@ -150,7 +150,7 @@ impl Pair {
 
 impl Flow {
     fn routes(&self, end: usize) -> Arc<Routes> {
-        self.links[end].conn().routes.clone().unwrap()
+        Arc::clone(&self.links[end].conn().routes)
     }
 
     fn pretend(&self, distance: Distance) {
@@ -158,7 +158,7 @@ impl Flow {
     }
 
     fn is_on_socket(&self) -> bool {
-        self.send.inspect(|sender| sender.socket().is_some()) == Some(true)
+        self.send.inspect(|sender| sender.socket().is_some())
     }
 
     /// Writes `len` bytes while reading them.
@@ -279,7 +279,7 @@ async fn bytes_arrive_once_and_in_order_while_routes_change_and_fail() {
                 }
                 segments += usize::from(routes[0].budget.used() > 0);
                 let corrupt = send.inspect(|sender| sender.socket().map(SocketWriter::corrupt));
-                sockets += usize::from(corrupt.flatten().is_some());
+                sockets += usize::from(corrupt.is_some());
                 tokio::time::sleep(Duration::from_millis(random.next() % 30)).await;
             }
             send.finish().unwrap();
@@ -456,7 +456,7 @@ async fn a_path_that_narrows_gets_no_more_data_until_its_segments_are_read() {
     flow.send.write_chunk(data).await.unwrap();
     flow.pretend(NARROW);
     flow.fill(&[64 << 10]).await;
-    assert_eq!(flow.send.inspect(Sender::is_inline), Some(false));
+    assert!(!flow.send.inspect(Sender::is_inline));
     flow.pass(2 << 20).await;
 }
 
@@ -492,7 +492,7 @@ async fn a_stranger_at_the_offered_port_gets_no_bytes() {
     let mut flow = pair.flow(Protocol::Stream).await;
     flow.pretend(NEAR);
     // The receiver does not read, so it does not see the offer before the stranger connects.
-    let offered = |flow: &Flow| flow.send.inspect(Sender::offered_port).flatten();
+    let offered = |flow: &Flow| flow.send.inspect(Sender::offered_port);
     let port = loop {
         if let Some(port) = offered(&flow) {
             break port;
@@ -519,44 +519,28 @@ async fn a_stranger_at_the_offered_port_gets_no_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sockets_have_secret_ivs_unless_the_peer_is_older() {
-    for (alpns, exported) in [(&LINK_ALPNS[..], 56), (&[ZERO_IV_ALPN, PLAIN_ALPN][..], 32)] {
-        let mut pair = Pair {
-            sender: Node::new(Limits::DEFAULT, &LINK_ALPNS).await,
-            receiver: Node::new(Limits::DEFAULT, alpns).await,
-        };
-        let mut flow = pair.busy_flow(NEAR).await;
-        flow.pass(100_000).await;
-        let routes = flow.routes(1);
-        assert!(routes.socket_bytes().1 > 0);
+async fn sockets_have_secret_ivs() {
+    let mut pair = Pair::new().await;
+    let mut flow = pair.busy_flow(NEAR).await;
+    flow.pass(100_000).await;
+    let routes = flow.routes(1);
+    assert!(routes.socket_bytes().1 > 0);
 
-        let (connection, mut secret) = (&routes.connection, [0; 56]);
-        let stream = flow.send.inspect(|sender| sender.main.id()).unwrap();
-        let context = [&[1][..], &u64::from(stream).to_be_bytes(), &[0; 8]].concat();
-        connection
-            .export_keying_material(&mut secret[..exported], b"EXPORTER-mosaik-socket", &context)
-            .unwrap();
-        let seal = |keys: Option<Keys>| {
-            let mut record = Vec::new();
-            keys.unwrap()
-                .data
-                .seal([&b"mosaik"[..]].into_iter(), &mut record);
-            record
-        };
-        let derived = Keys::derive(connection, stream, Side::Client, 0);
-        assert_eq!(seal(derived), seal(Keys::new(&secret)));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_version_gets_plain_streams() {
-    let mut pair = Pair {
-        sender: Node::new(Limits::DEFAULT, &[ALPN]).await,
-        receiver: Node::new(Limits::DEFAULT, &[PLAIN_ALPN]).await,
+    let (connection, mut secret) = (&routes.connection, [0; 56]);
+    let stream = flow.send.inspect(|sender| sender.main.id());
+    let context = [&[1][..], &u64::from(stream).to_be_bytes(), &[0; 8]].concat();
+    connection
+        .export_keying_material(&mut secret, b"EXPORTER-mosaik-socket", &context)
+        .unwrap();
+    let seal = |keys: Option<Keys>| {
+        let mut record = Vec::new();
+        keys.unwrap()
+            .data
+            .seal([&b"mosaik"[..]].into_iter(), &mut record);
+        record
     };
-    let mut flow = pair.flow(Protocol::Stream).await;
-    assert!(flow.links.iter().all(|link| link.conn().routes.is_none()));
-    flow.pass(4 << 20).await;
+    let derived = Keys::derive(connection, stream, Side::Client, 0);
+    assert_eq!(seal(derived), seal(Keys::new(&secret)));
 }
 
 // Guarantees: N1

@@ -68,8 +68,6 @@ pub(crate) struct Node {
     /// The clock skews that the node reported, as `(peer, milliseconds ahead)`.
     pub(crate) clocks: Vec<(NodeKey, i64)>,
     pub(crate) topics: Vec<Topic>,
-    /// Whether the node runs an older version, without partial views.
-    pub(crate) is_old: bool,
     overlay: BTreeSet<usize>,
     links: BTreeMap<usize, Instant>,
     scheduled: Instant,
@@ -95,15 +93,6 @@ enum Happening {
     Sweep,
 }
 
-/// Whether a message is of a kind that older nodes do not know.
-fn is_new(message: &[u8]) -> bool {
-    let message = Message::from_versioned(message, usize::MAX).expect("catalogs send messages");
-    matches!(
-        message,
-        Message::CompareShared { .. } | Message::Direct(Gossip::Call { .. })
-    )
-}
-
 pub(crate) struct World {
     pub(crate) now: Instant,
     pub(crate) nodes: Vec<Node>,
@@ -116,8 +105,6 @@ pub(crate) struct World {
     /// The probability that a broadcast is delivered to a node that shares no topic with its
     /// sender. Lower values speed up the simulation, and do not affect the traffic counted.
     pub(crate) hearing: f64,
-    /// If set, newly added nodes run the older version.
-    pub(crate) adds_old: bool,
     /// The mean delay between a node's start and its joining the gossip overlay.
     pub(crate) joins_after: Duration,
     configure: fn(&mut Config),
@@ -140,7 +127,6 @@ impl World {
             topics_of: |_| Vec::new(),
             any_contact: false,
             hearing: 1.0,
-            adds_old: false,
             joins_after: Duration::ZERO,
             configure,
             index: BTreeMap::new(),
@@ -215,9 +201,6 @@ impl World {
         let epoch = UnixMillis(WALL_AT_ZERO.saturating_add_signed(ahead));
         let mut config = Config::new(me, network, seed, epoch);
         (self.configure)(&mut config);
-        if self.adds_old {
-            config.limits.crowd_above = config.limits.catalog_entries;
-        }
         let catalog = Catalog::new(when, config, Keys(me)).unwrap();
         self.index.insert(me, index);
         self.nodes.push(Node {
@@ -234,7 +217,6 @@ impl World {
             ahead,
             clocks: Vec::new(),
             topics: (self.topics_of)(index),
-            is_old: self.adds_old,
             overlay: BTreeSet::new(),
             links: BTreeMap::new(),
             scheduled: Instant::FAR_FUTURE,
@@ -281,10 +263,6 @@ impl World {
                 self.nodes[index].overlay.insert(neighbour);
                 self.nodes[neighbour].overlay.insert(index);
             }
-        }
-        if self.nodes[index].is_old {
-            // Like the real driver, republish on joining, because earlier broadcasts were lost.
-            self.publish(index, self.entry_bytes);
         }
     }
 
@@ -368,9 +346,6 @@ impl World {
                 let packets = (bytes.len() as u64).div_ceil(PACKET_BYTES).max(1);
                 self.nodes[index].cost.messages += bytes.len() as u64 + packets * PACKET_OVERHEAD;
                 self.nodes[index].cost.sent += 1;
-                if self.nodes[to].is_old && is_new(&bytes) {
-                    return;
-                }
                 let when = self.now + self.reliable();
                 let input = Input::Message {
                     from: key(index),
