@@ -1,5 +1,7 @@
 //! [`Machine`]: the replicated state machine behind a collection.
 
+#[cfg(test)]
+mod level_tests;
 mod store;
 #[cfg(test)]
 pub(super) mod tests;
@@ -8,17 +10,19 @@ pub(crate) use store::Store;
 use {
     super::{
         SyncConfig,
-        state::{Cx, Lease, PREFETCH_BATCH, merge::Findings},
+        state::{Cx, LacksLevel, Lease, PREFETCH_BATCH, merge::Findings, snapshot::check_level},
     },
     crate::{
-        groups::{ApplyContext, LeadershipPreference, LogReplaySync, StateMachine},
+        groups::{ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine},
         primitives::{
             Datum, Unreadable,
             encoding::{DecodeError, EncodeError},
         },
+        util::level,
     },
     bytes::{Bytes, BytesMut},
     mosaik_primitives::UniqueId,
+    mosaik_state::cluster::Level,
     std::{
         io::{self, Read, Write},
         sync::Arc,
@@ -60,6 +64,10 @@ pub(crate) struct Machine {
     pub(crate) signature: UniqueId,
     pub(crate) preference: LeadershipPreference,
     pub(crate) sync: SyncConfig,
+    /// The newest feature level that this replica applies.
+    pub(crate) supported: Level,
+    /// Set once a snapshot has had a later level.
+    pub(crate) lacks: Option<LacksLevel>,
 }
 
 impl Machine {
@@ -71,6 +79,8 @@ impl Machine {
             signature: UniqueId::hash(description.as_bytes()),
             preference: LeadershipPreference::Observer,
             sync: SyncConfig::default(),
+            supported: level::newest(),
+            lacks: None,
         }
     }
 }
@@ -88,6 +98,14 @@ impl StateMachine for Machine {
 
     fn decode_command(bytes: &Bytes) -> Result<Packed, DecodeError> {
         Ok(Packed(bytes.clone()))
+    }
+
+    fn check_command(&self, bytes: &[u8]) -> Result<(), Halted> {
+        check_level(bytes, self.supported).map_err(Halted::lacking)
+    }
+
+    fn review(&mut self) -> Result<(), Halted> {
+        self.lacks.map(Halted::lacking).map_or(Ok(()), Err)
     }
 
     fn apply(&mut self, command: Packed, ctx: &dyn ApplyContext) {
@@ -140,7 +158,11 @@ impl StateMachine for Machine {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> io::Result<bool> {
-        self.store.restore(from).map(|()| true)
+        let restored = self.store.restore(self.supported, from);
+        if let Some(cause) = restored.as_ref().err().and_then(io::Error::get_ref) {
+            self.lacks = self.lacks.or(cause.downcast_ref().copied());
+        }
+        restored.map(|()| true)
     }
 
     fn digest(&self) -> Option<UniqueId> {

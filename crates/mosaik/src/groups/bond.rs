@@ -13,12 +13,13 @@ use {
     core::{fmt, future::Future, marker::PhantomData, time::Duration},
     iroh::endpoint::ApplicationClose,
     mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_state::cluster::Level,
     parking_lot::Mutex,
     std::{
         collections::BTreeMap,
         sync::{
             Arc,
-            atomic::{AtomicBool, AtomicU8, Ordering},
+            atomic::{AtomicBool, Ordering},
         },
         time::Instant,
     },
@@ -57,13 +58,15 @@ pub(crate) struct BondState {
     closed: watch::Sender<Option<ApplicationClose>>,
     control: Box<dyn BondControl>,
     reads_only: AtomicBool,
-    revision: AtomicU8,
+    /// The newest feature level that the peer supports.
+    level: Level,
 }
 
 impl BondState {
     pub(crate) fn new(
         id: Digest,
         peer: Arc<PeerCell>,
+        level: Level,
         control: impl BondControl + 'static,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -72,7 +75,7 @@ impl BondState {
             closed: watch::Sender::new(None),
             control: Box::new(control),
             reads_only: AtomicBool::new(false),
-            revision: AtomicU8::new(0),
+            level,
         })
     }
 
@@ -87,15 +90,6 @@ impl BondState {
 
     pub(crate) fn set_may_write(&self, may_write: bool) {
         self.reads_only.store(!may_write, Ordering::Relaxed);
-    }
-
-    /// Returns the revision of the group protocol that the peer reads.
-    pub(crate) fn revision(&self) -> u8 {
-        self.revision.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_revision(&self, revision: u8) {
-        self.revision.store(revision, Ordering::Relaxed);
     }
 
     /// Marks the bond as closed. Only the first reason is kept.
@@ -313,26 +307,15 @@ impl<M: StateMachine> Bonds<M> {
         writers.map(|(peer, _)| *peer).collect()
     }
 
-    /// Returns each connected peer, and its revision of the group protocol.
+    /// Returns each connected peer, and the newest feature level that the peer supports.
     #[inline(never)]
-    pub(crate) fn revisions(&self) -> BTreeMap<PeerId, u8> {
+    pub(crate) fn levels(&self) -> BTreeMap<PeerId, Level> {
         // `collect` would compile a sorting function for each state machine.
-        let mut revisions = BTreeMap::new();
+        let mut levels = BTreeMap::new();
         for (peer, bond) in self.now().iter() {
-            revisions.insert(*peer, bond.revision());
+            levels.insert(*peer, bond.level);
         }
-        revisions
-    }
-
-    pub(crate) fn all_have_revision(&self, revision: u8) -> bool {
-        self.now().values().all(|bond| bond.revision() >= revision)
-    }
-
-    #[cfg(test)]
-    pub(crate) fn pretend_revision(&self, revision: u8) {
-        for bond in self.now().values() {
-            bond.set_revision(revision);
-        }
+        levels
     }
 
     pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {

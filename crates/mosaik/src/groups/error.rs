@@ -4,6 +4,7 @@ use {
     super::{cursor::Cursor, index::Index, link::Link, machine::StateMachine},
     crate::{discovery, primitives::encoding::EncodeError, transport::LinkError, util::texts},
     core::fmt,
+    mosaik_state::collections::LacksLevel,
     std::sync::Arc,
 };
 
@@ -90,6 +91,20 @@ pub enum Halted {
     /// A member of a [machine](crate::machines) cannot give the commands the meaning that they have on the others.
     #[error("{0}")]
     Machine(mosaik_machines::Stopped),
+    /// A later release has raised the data's feature level. The data is untouched, and opens once this node is upgraded.
+    #[error("{}", LacksLevel { needed: *.needed, supported: *.supported })]
+    FeatureLevel {
+        /// The data's level.
+        needed: u32,
+        /// The newest level that this node supports.
+        supported: u32,
+    },
+}
+
+impl Halted {
+    pub(crate) const fn lacking(LacksLevel { needed, supported }: LacksLevel) -> Self {
+        Self::FeatureLevel { needed, supported }
+    }
 }
 
 /// An error from executing commands.

@@ -14,7 +14,8 @@ use {
     super::origins::{children, note_name},
     crate::{
         discovery::{Discovery, Obstacle, runtime_directories},
-        util::NetworkId,
+        transport::OtherRelease,
+        util::{NetworkId, inspection::problem_kind},
     },
     core::fmt,
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -34,7 +35,7 @@ const MAX_CLIENT_KEYS: usize = 4_096;
 const MAX_CLUSTERS: usize = 64;
 const MAX_SWEPT: usize = 64;
 
-/// Why a node without a role must not create a collection. Its `Display` includes the remedy.
+/// Why this node must not create a collection. Its `Display` includes the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reservation {
@@ -42,13 +43,28 @@ pub enum Reservation {
     Kept(NetworkId),
     /// Running servers refuse this node, so it cannot learn what they keep.
     Refused,
+    /// A seed or a process on this machine runs another release, so this node cannot learn what that node holds.
+    OtherRelease(OtherRelease),
 }
 
 impl Reservation {
-    pub(crate) const fn detail(self) -> &'static str {
+    pub(crate) const fn kind(self) -> &'static str {
         match self {
-            Self::Kept(_) => "servers keep this name, so no private copy is created",
-            Self::Refused => "the servers refuse this node, so no private copy is created",
+            Self::Kept(_) | Self::Refused => problem_kind::KEPT_BY_SERVERS,
+            Self::OtherRelease(_) => problem_kind::OTHER_RELEASE,
+        }
+    }
+
+    pub(crate) fn detail(self) -> String {
+        match self {
+            Self::Kept(_) => "servers keep this name, so no private copy is created".to_owned(),
+            Self::Refused => {
+                "the servers refuse this node, so no private copy is created".to_owned()
+            }
+            Self::OtherRelease(other) => format!(
+                "{} and may hold this name, so no second copy is created",
+                other.detail()
+            ),
         }
     }
 
@@ -62,6 +78,7 @@ impl Reservation {
             Self::Refused => "Give it credentials (--credentials, MOSAIK_CREDENTIALS_FILE) or a ticket. To work without these \
                  servers, use another network, or stop them and run `mosaik keeper forget`."
                 .to_owned(),
+            Self::OtherRelease(_) => OtherRelease::REMEDY.to_owned(),
         }
     }
 }
@@ -268,13 +285,16 @@ pub fn forget_servers(selects: &dyn Fn(NetworkId) -> bool) -> io::Result<bool> {
     Ok(had_notes)
 }
 
-/// Returns why a node without a role must not create the collection with this name, description and group.
+/// Returns why a node without a role, or beside another release any node, must not create the collection with this name, description and group.
 pub fn reservation(
     discovery: &Discovery,
     store: Digest,
     description: &str,
     group: Digest,
 ) -> Option<Reservation> {
+    if let Some(other) = discovery.other_release() {
+        return Some(Reservation::OtherRelease(other));
+    }
     let (kind, _) = description.split_once(" of ")?;
     KnownServers::read(discovery).reservation(&[store.derive(kind), group])
 }

@@ -242,6 +242,13 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         Self::Command::decode(bytes)
     }
 
+    /// Called before a command of a log entry is decoded. An error stops the group on this node,
+    /// once the earlier commands are applied. Must not panic.
+    #[doc(hidden)]
+    fn check_command(&self, _bytes: &[u8]) -> Result<(), Halted> {
+        Ok(())
+    }
+
     /// Called whenever the group's task has done its queued work. An error stops the group on this node.
     #[doc(hidden)]
     fn review(&mut self) -> Result<(), Halted> {

@@ -65,7 +65,7 @@ pub(crate) use {
     status::is_forming,
     store::{
         NodeStore,
-        stored::{Stored, has_history, replay, stored},
+        offline::{Stored, has_history, replay, stored},
         token_floor::TokenFloor,
     },
 };

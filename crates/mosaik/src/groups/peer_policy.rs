@@ -2,12 +2,9 @@
 //! accepts (ADR 49).
 
 use {
-    mosaik_state::cluster::Stamp,
+    mosaik_state::cluster::{Level, Stamp},
     serde::{Deserialize, Serialize},
 };
-
-/// The protocol revision of the nodes that know clusters.
-pub(crate) const SIDE_REVISION: u8 = 4;
 
 /// What a node with a role says about itself in a group's handshake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,9 +39,8 @@ pub(crate) struct PeerPolicy {
     pub(crate) is_suspended: bool,
     /// Whether other servers hold the group. A program's member then stays open, but has no bonds.
     pub(crate) is_dormant: bool,
-    /// The protocol revision that other keepers need. An older one would skip the commands of the
-    /// cluster's feature level.
-    pub(crate) keepers_revision: u8,
+    /// The feature level that other keepers need. An older one would skip that level's commands.
+    pub(crate) keepers_level: Option<Level>,
     /// For the registry, the only cluster that this keeper joins.
     pub(crate) pinned: Option<u64>,
     /// Makes a member with credentials review its bonds when the grants have changed.
@@ -67,7 +63,7 @@ impl PeerPolicy {
             refuses_merges: false,
             is_suspended: false,
             is_dormant: false,
-            keepers_revision: 0,
+            keepers_level: None,
             pinned: None,
             grants: None,
         }

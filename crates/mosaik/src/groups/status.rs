@@ -133,9 +133,6 @@ pub struct GroupStatus {
     pub(crate) root: Digest,
     /// Voters that have rejoined as new members after losing their data.
     pub(crate) lost_voters: Vec<PeerId>,
-    /// Members that run a mosaik version too old to apply the log. The leader sends them no
-    /// entries.
-    pub(crate) outdated: Vec<PeerId>,
     /// Why the group has stopped on this node, if it has. With [`Halted::CannotStartOver`], only
     /// the state machine has stopped, and the member still takes part in the group.
     pub halted: Option<Halted>,

@@ -193,7 +193,7 @@ impl Core {
             rng,
             clock: Clock::default(),
             commit,
-            applying: snapshot.as_ref().map(Applying::after).unwrap_or_default(),
+            applying: snapshot.as_ref().map_or_default(Applying::after),
             role: Role::Follower,
             following: Following::default(),
             proposals: Proposals::new(sequence),

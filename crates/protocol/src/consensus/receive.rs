@@ -202,10 +202,9 @@ impl Core {
             last: self.log.last(),
             continues: self.storing.hard().continued.unwrap_or_default().1,
             sealed: self.seal_in_log().is_some() || matches!(self.role, Role::Retired(_)),
-            cut: self.is_compacted(),
             sees,
             answer,
-            profile: Some(self.profile()),
+            profile: self.profile(),
         })
     }
 

@@ -90,7 +90,7 @@ impl HardState {
     /// Encodes the hard state for storage.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(160);
-        // Use the oldest format that can hold the state, so that `bc0eff1` can still read it.
+        // The version says which of the optional parts follow.
         let has_history = self.history != History::default();
         let has_former = !self.history.former.is_empty();
         let version = if has_history {

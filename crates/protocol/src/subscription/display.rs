@@ -35,7 +35,7 @@ impl Display for Criteria {
                 Op::Or => join(&mut stack, " or ", Binding::Or),
             }
         }
-        let selection = stack.pop().map(|(text, _)| text).unwrap_or_default();
+        let selection = stack.pop().map_or_default(|(text, _)| text);
         let Sampling { keep, of } = self.sampling();
         let mut clauses = vec![selection];
         if (keep, of) != (1, 1) {

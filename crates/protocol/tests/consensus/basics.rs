@@ -95,7 +95,7 @@ fn promoted_observer_becomes_a_voter() {
     assert_eq!(cluster.membership(1).voters().len(), 2);
     cluster.input(3, Input::Vote(Preference::Normal));
     cluster.until("it votes", |c| c.membership(3).voters().len() == 3);
-    assert!(cluster.membership(3).observers().is_empty());
+    assert_eq!(cluster.membership(3).observers(), []);
     cluster.input(3, Input::Vote(Preference::Normal));
     cluster.run(SECOND * 10);
     assert_eq!(cluster.membership(1).voters().len(), 3);

@@ -91,10 +91,9 @@ fn hello() -> Box<Hello> {
         last: position(4, 1_200),
         continues: Lineage([5; 32]),
         sealed: false,
-        cut: true,
         sees: vec![member(3), member(4)],
         answer: true,
-        profile: None,
+        profile: Profile::default(),
     })
 }
 
@@ -340,10 +339,10 @@ fn samples() -> Vec<(String, Bytes)> {
     let mut guarded = hard_state();
     guarded.history.former.clone_from(&former);
     samples.push(("state/hard-guarded".into(), guarded.encode()));
-    let profile = Some(Profile {
+    let profile = Profile {
         former,
         ..Profile::default()
-    });
+    };
     let hello = Body::Hello(Box::new(Hello {
         profile,
         ..*hello()
@@ -387,7 +386,7 @@ fn continuation_bodies() -> Vec<(&'static str, Body)> {
     let History {
         ancestry, volatile, ..
     } = history();
-    let profile = Some(Profile {
+    let profile = Profile {
         process: Some(ProcessId::MIN),
         trusted: true,
         cut_off: true,
@@ -398,7 +397,7 @@ fn continuation_bodies() -> Vec<(&'static str, Body)> {
         ancestry,
         volatile,
         former: Vec::new(),
-    });
+    };
     let at = position(2, 7);
     let entries = vec![Entry {
         index: LogIndex(8),
@@ -428,14 +427,13 @@ fn continuation_bodies() -> Vec<(&'static str, Body)> {
 }
 
 #[test]
-fn legacy_peers_get_only_messages_they_can_decode() {
-    let new = continuation_bodies().into_iter();
-    let sent: Vec<_> = new
-        .filter_map(|(_, body)| message(body).for_legacy_peer())
-        .collect();
-    assert_eq!(sent, [message(Body::Hello(hello()))]);
-    for (_, body) in bodies() {
-        assert_eq!(message(body.clone()).for_legacy_peer(), Some(message(body)));
+fn only_an_unknown_kind_of_message_may_be_ignored() {
+    let ping = message(Body::Ping).encode();
+    let header = &ping[..ping.len() - 1];
+    // A vote's answer ends with a boolean.
+    for (body, is_unknown) in [(&[200, 1, 2][..], true), (&[9, 200], false), (&[9], false)] {
+        let error = Message::decode([header, body].concat().into()).unwrap_err();
+        assert_eq!(error.is_unknown_message(), is_unknown, "{error}");
     }
 }
 
@@ -588,12 +586,12 @@ fn any_profile() -> impl Strategy<Value = Body> {
                 generation: index % 2,
                 branches,
             };
-            let profile = Some(Profile {
+            let profile = Profile {
                 trusted: true,
                 cut_off: complete,
                 ancestry,
                 ..Profile::default()
-            });
+            };
             Body::Hello(Box::new(Hello {
                 last,
                 profile,

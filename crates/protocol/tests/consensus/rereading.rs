@@ -183,7 +183,13 @@ fn stale_fetch_result_does_not_send_overwritten_entries() {
         });
         sent.extend(entries.flatten());
     }
-    assert!(!sent.is_empty());
+    assert_ne!(
+        sent,
+        [] as [(
+            mosaik_protocol::consensus::LogIndex,
+            mosaik_protocol::consensus::Term
+        ); 0]
+    );
     let log = &cluster.nodes[&leader].disk.entries;
     for (index, term) in sent {
         assert_eq!(log[&index.0].term, term, "entry {index}");

@@ -476,7 +476,7 @@ fn heartbeat_does_not_commit_unmatched_entries() {
     }));
     cluster.heal();
     cluster.run(SECOND * 2);
-    assert!(cluster.nodes[&old].machine.is_empty());
+    assert_eq!(cluster.nodes[&old].machine, [] as [bytes::Bytes; 0]);
     cluster.filter = None;
     cluster.all_applied(5);
     assert_eq!(cluster.texts(old), cluster.texts(new));

@@ -32,8 +32,8 @@ pub enum LeaseOperation<'a> {
     Renew(#[serde(borrow)] Raw<'a>, u64),
     /// Releases the lock, if it is held under the given attempt id. Also ends the attempt's wait.
     Release(#[serde(borrow)] Raw<'a>),
-    /// Lists `attempt` among the [`Waiters`]. This always counts as having no effect, as it does on
-    /// nodes of `bc0eff1`, which cannot decode it.
+    /// Lists `attempt` among the [`Waiters`]. This always counts as having no effect, because
+    /// the waiters are not part of the replicated state.
     Wait {
         #[serde(borrow)]
         attempt: Raw<'a>,

@@ -10,6 +10,7 @@ mod item;
 mod keyed;
 mod lease;
 mod leases;
+mod level;
 mod list;
 pub mod merge;
 mod pages;
@@ -41,6 +42,7 @@ pub use {
     keyed::{Edit, Entry, Integer, Keyed, KeyedOperation, MapKind, SetKind},
     lease::{Lease, LeaseOperation},
     leases::Leases,
+    level::{BASE_LEVEL, LacksLevel},
     list::{List, ListOperation},
     queue::{End, Failures, Next, Policy, Priority, Pushed, Queue, QueueOperation, Queued, Repair},
     refused::Refused,
@@ -169,19 +171,9 @@ pub trait State: Clone + Send + Sync + 'static {
         true
     }
 
-    /// Returns whether an operation was applied that nodes of `bc0eff1` cannot decode. They
-    /// then receive neither commands nor snapshots of this collection.
+    /// Returns whether the state has [records](State::records). A queue gains them with the first
+    /// operation that [upgrades](QueueOperation::upgrades) it.
     fn is_upgraded(&self) -> bool {
-        false
-    }
-
-    /// Returns whether an operation was applied that nodes of 0.6.0 cannot decode.
-    fn is_extended(&self) -> bool {
-        false
-    }
-
-    /// Returns whether nodes of 0.6.0 cannot decode this operation.
-    fn extends(_operation: &Self::Operation<'_>) -> bool {
         false
     }
 

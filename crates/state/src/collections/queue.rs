@@ -3,8 +3,8 @@
 //! Unlike other collection states, this one runs user code: it decodes and compares priorities. A
 //! member that cannot decode a priority stores the entry, but leaves it out of its order.
 //!
-//! A queue behaves as on nodes of `bc0eff1` until the first operation that those cannot
-//! decode [upgrades](QueueOperation::upgrades) it. Their logs therefore replay unchanged (ADR 16).
+//! A queue counts no attempts until the first operation that [upgrades](QueueOperation::upgrades)
+//! it, so that stored logs from before those operations replay unchanged (ADR 16).
 
 mod claims;
 mod eviction;
@@ -426,14 +426,6 @@ impl<P: Priority> State for Queue<P> {
 
     fn wake(&mut self, now: u64) {
         self.release_due(now);
-    }
-
-    fn is_extended(&self) -> bool {
-        self.is_extended
-    }
-
-    fn extends(operation: &QueueOperation<'_>) -> bool {
-        operation.extends()
     }
 
     fn grows(operation: &QueueOperation<'_>) -> bool {

@@ -1,6 +1,6 @@
 //! [`Remark`]: a worker's label or error, which follows a queue's operation in its command (ADR 53).
 //!
-//! Released versions ignore it, so it upgrades no queue. It therefore has no effect on jobs, and digests leave it out.
+//! A remark upgrades no queue and has no effect on jobs, and digests leave it out.
 
 use serde::{Deserialize, Serialize};
 

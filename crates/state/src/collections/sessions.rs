@@ -1,7 +1,7 @@
 //! [`Sessions`]: recognises the repeated writes of a collection's clients (ADR 62).
 //!
 //! A server puts a [`Tag`] before the command of each write. The state records the write's outcome, and skips a later
-//! command with the same tag or id. [`END`] removes a table without ids, so that replicas of 0.7.0 can load the state again.
+//! command with the same tag or id.
 
 #[cfg(test)]
 mod tests;
@@ -22,9 +22,8 @@ use {
 
 /// The first byte of a tagged command. Neither this nor [`END`] is the number of a `Command`'s variant.
 const TAGGED: u8 = 0x7e;
+/// Removes a table without ids. Only stored logs have this command.
 pub const END: &[u8] = &[0x7f];
-/// The protocol revision that both commands need.
-pub const SESSIONS_REVISION: u8 = 6;
 
 pub const MAX_IDS: usize = 100_000;
 /// A session weighs this much, and each run of its latest batch weighs 1.
@@ -69,11 +68,6 @@ impl Tag {
 /// Returns a command without its tag, if it has one.
 pub fn untagged(command: &[u8]) -> &[u8] {
     Tag::split(command).map_or(command, |(_, inner)| inner)
-}
-
-/// Returns whether a command needs [`SESSIONS_REVISION`].
-pub fn is_of_sessions(command: &[u8]) -> bool {
-    command.first() == Some(&TAGGED) || command == END
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

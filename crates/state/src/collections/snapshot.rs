@@ -1,14 +1,17 @@
 //! A collection's full content, its snapshot format and its digest.
 
+pub use super::level::check_level;
 use {
     super::{
         Clock, Cx, Declared, Fence, Fences, Fingerprint, Item, Notes, Refused, Remark, Schemas,
         State, Timers, Token,
+        level::{self, BASE_LEVEL},
         merge::Reports,
-        sessions::{self, SESSIONS_REVISION, Sessions, Tag},
+        sessions::{self, Sessions, Tag},
         succession::{Succession, Transition},
         timers::Epoch,
     },
+    crate::cluster::Level,
     mosaik_primitives::{
         Digest,
         codec::{EncodeError, try_serialize},
@@ -21,8 +24,8 @@ use {
 };
 
 const FORMAT: u8 = 1;
-/// The format of an [upgraded](State::is_upgraded) state, which nodes of `bc0eff1` must
-/// refuse. It is `FORMAT`, followed by the state's records and an empty part.
+/// The format of an [upgraded](State::is_upgraded) state: `FORMAT`, followed by the state's
+/// records and an empty part.
 const UPGRADED_FORMAT: u8 = 2;
 /// The format of a state with salted tokens: the salt, followed by one of the other formats.
 const SALTED_FORMAT: u8 = 3;
@@ -31,14 +34,9 @@ const SALTED_FORMAT: u8 = 3;
 const SUCCESSION_FORMAT: u8 = 4;
 /// The format of a state with [`Sessions`]: those, followed by one of the other formats.
 const SESSIONS_FORMAT: u8 = 5;
-/// The protocol revision that [`Command::Transition`] needs.
-pub const SUCCESSION_REVISION: u8 = 3;
-/// The protocol revision that an [extended](State::is_extended) state needs.
-pub const EXTENDED_REVISION: u8 = 4;
-/// The protocol revision that an [upgraded](State::is_upgraded) state needs.
-pub const UPGRADED_REVISION: u8 = 1;
-/// The protocol revision that [`Command::Salt`] needs.
-pub const SALTED_REVISION: u8 = 2;
+/// The format of a state that a [`Command::Raise`] has raised: the level, followed by one of the
+/// other formats. The level comes first in every later format too.
+const LEVEL_FORMAT: u8 = 6;
 /// Maximum size of a snapshot's header or of one item. No command can write a larger item.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
@@ -54,10 +52,12 @@ pub struct Content<S> {
     pub schemas: Schemas,
     pub fences: Fences,
     pub succession: Succession,
-    /// Reports of merge conflicts. `digest` omits them, as older mosaik versions do not save them.
+    /// Reports of merge conflicts. `digest` omits them, as some stored snapshots lack them.
     pub reports: Reports,
     /// `None` until a client has written in a session.
     pub sessions: Option<Arc<Sessions>>,
+    /// The feature level that a replica needs.
+    pub level: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,9 +80,11 @@ pub enum Command<'a, O> {
     /// Makes future fencing tokens depend on this number, which differs between the sides of a fork.
     Salt(u64),
     Transition(#[serde(borrow)] Transition<'a, O>),
+    /// Precedes the first command of this feature level, see [`check_level`].
+    Raise(u8),
 }
 
-/// Optional header fields that directly follow [`Head`], before the state's remarks. Older mosaik versions ignore both.
+/// Optional header fields that directly follow [`Head`], before the state's remarks.
 #[derive(Serialize, Deserialize)]
 struct Appendix {
     epoch: Option<Epoch>,
@@ -133,12 +135,13 @@ impl<S: State> Content<S> {
             succession: Succession::default(),
             reports: Reports::default(),
             sessions: None,
+            level: BASE_LEVEL,
         }
     }
 
     pub fn clear(&mut self) {
         self.state.clear();
-        self.sessions = None;
+        (self.sessions, self.level) = (None, BASE_LEVEL);
         (self.reports, self.succession) = Default::default();
         (self.version, self.refused) = (0, Refused::default());
         (self.schemas, self.fences) = (Schemas::default(), Fences::default());
@@ -224,6 +227,10 @@ impl<S: State> Content<S> {
                 }
                 true
             }
+            Ok(Command::Raise(level)) => {
+                self.level = self.level.max(level);
+                true
+            }
             Ok(Command::Displaced(..)) | Err(_) => false,
         };
         if let Some(before) = before {
@@ -251,25 +258,8 @@ impl<S: State> Content<S> {
         self.state.timers()?.salt
     }
 
-    /// Returns the protocol revision that a member needs to hold this content.
-    pub fn revision(&self) -> u8 {
-        if self.sessions.is_some() {
-            SESSIONS_REVISION
-        } else {
-            self.lasting_revision()
-        }
-    }
-
-    /// Like [`Self::revision`], once the sessions have ended.
-    pub fn lasting_revision(&self) -> u8 {
-        match self.salt() {
-            _ if self.has_write_ids() => SESSIONS_REVISION,
-            _ if self.state.is_extended() => EXTENDED_REVISION,
-            _ if self.succession.transitions > 0 => SUCCESSION_REVISION,
-            Some(_) => SALTED_REVISION,
-            None if self.state.is_upgraded() => UPGRADED_REVISION,
-            None => 0,
-        }
+    fn saved_level(&self) -> Option<[u8; 2]> {
+        (self.level > BASE_LEVEL).then_some([LEVEL_FORMAT, self.level])
     }
 
     fn saved_succession(&self) -> io::Result<Option<Vec<u8>>> {
@@ -294,7 +284,7 @@ impl<S: State> Content<S> {
             schemas: self.schemas.iter().map(|one| one.declared()).collect(),
             fences: self.fences.saved(),
             items: self.state.len() as u64,
-            clock: timers.map(Timers::clock).unwrap_or_default(),
+            clock: timers.map_or_default(Timers::clock),
             timers: timers.map_or(0, Timers::len) as u64,
         };
         try_serialize(&head).map(Into::into).map_err(damaged)
@@ -304,6 +294,9 @@ impl<S: State> Content<S> {
         fn part(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
             out.write_all(&(bytes.len() as u32).to_le_bytes())?;
             out.write_all(bytes)
+        }
+        if let Some(level) = self.saved_level() {
+            out.write_all(&level)?;
         }
         if let Some(sessions) = self
             .saved_sessions()?
@@ -347,9 +340,20 @@ impl<S: State> Content<S> {
     }
 
     /// Reads what [`Content::save`] wrote. `empty` is a state without items.
-    pub fn restore(mut empty: S, from: &mut dyn Read) -> io::Result<Self> {
-        let mut format = [0];
+    pub fn restore(empty: S, from: &mut dyn Read) -> io::Result<Self> {
+        Self::restore_within(Level::NEWEST, empty, from)
+    }
+
+    /// Like [`Content::restore`]. The error holds a [`LacksLevel`](super::LacksLevel) if the
+    /// snapshot's level is above `supported`.
+    pub fn restore_within(supported: Level, mut empty: S, from: &mut dyn Read) -> io::Result<Self> {
+        let (mut format, mut level) = ([0], [BASE_LEVEL]);
         from.read_exact(&mut format)?;
+        if format == [LEVEL_FORMAT] {
+            from.read_exact(&mut level)?;
+            level::require(level[0], supported)?;
+            from.read_exact(&mut format)?;
+        }
         let (mut buffer, mut succession) = (Vec::new(), Succession::default());
         let mut sessions = None;
         if format == [SESSIONS_FORMAT] {
@@ -379,6 +383,7 @@ impl<S: State> Content<S> {
         (content.version, content.refused) = (head.version, head.refused);
         content.succession = succession;
         content.sessions = sessions;
+        content.level = level[0];
         content.fences = Fences::restore(head.fences);
         content.restore_clock(head.clock);
         for schema in &head.schemas {
@@ -472,6 +477,7 @@ impl<S: State> Content<S> {
         let head = parts
             .chain(self.saved_succession()?)
             .chain(self.saved_sessions()?)
+            .chain(self.saved_level().map(Vec::from))
             .fold(Digest::hash(&head), |digest, part| {
                 bytes += part.len();
                 digest.derive(part)

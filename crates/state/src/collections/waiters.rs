@@ -1,8 +1,8 @@
 //! [`Waiters`]: the order in which waiting attempts should ask for a lock.
 //!
 //! The order is only advice, which waiters follow before they submit an `Acquire`. It never decides
-//! who holds a lock, and is in neither snapshots nor digests. Members that run `bc0eff1`,
-//! and so keep no waiters, therefore still agree on every holder and token (ADR 15).
+//! who holds a lock, and is in neither snapshots nor digests. Members with other waiters, as after
+//! loading a snapshot, therefore still agree on every holder and token (ADR 15).
 
 use {
     super::{Cx, LeaseOperation, lease::ATTEMPT_ID_BYTES, leases::Name},
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(waiters.by_attempt.len(), 2);
     }
 
-    /// Nodes of `bc0eff1` cannot decode a `Wait`, and apply it as they do any malformed command.
+    /// A `Wait` must leave the replicated state as a malformed command does.
     // Guarantees: G8
     #[test]
     fn members_that_cannot_decode_a_wait_keep_the_same_state() {

@@ -14,7 +14,7 @@ use {
         Error, Key, OrderedKey, Token, Value, Version,
         client::Remote,
         replicated::{Replicated, release::release_in_background},
-        state::{Item, Next, Queue, QueueOperation, Remark, State, timers::millis},
+        state::{Item, Next, Queue, QueueOperation, Remark, timers::millis},
     },
     crate::{groups::Role, util::impl_debug},
     bytes::Bytes,
@@ -31,9 +31,6 @@ pub(super) use {
     search::Cancelled,
 };
 pub(crate) use {passed_over::PassedOver, search::parking_time};
-
-/// The delay after a failure while the queue is not upgraded, and so counts no attempts.
-const FIXED_BACKOFF_MS: u64 = 1_000;
 
 /// How a worker ends its claim.
 #[derive(Clone, Copy)]
@@ -153,22 +150,11 @@ impl<P: OrderedKey> Grant<P> {
         ending: Ending,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
         let claim = self.current();
-        let is_upgraded = self
-            .replica()
-            .is_none_or(|shared| shared.store.read().state.is_upgraded());
         let operation = match ending {
             Ending::Done | Ending::Released => QueueOperation::Settle {
                 claim,
                 is_done: matches!(ending, Ending::Done),
             },
-            // Nodes of `bc0eff1` know no delays, but an abandoned lease has the same effect.
-            Ending::Failed(Next::AfterBackoff) if !is_upgraded => QueueOperation::Renew {
-                claim,
-                lease: FIXED_BACKOFF_MS,
-            },
-            Ending::Failed(Next::AfterMillis(lease)) if !is_upgraded => {
-                QueueOperation::Renew { claim, lease }
-            }
             Ending::Failed(next) => QueueOperation::Fail { claim, next },
         };
         let error = self
@@ -273,7 +259,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
     }
 
     /// Says why this attempt fails, if the claim then ends as a failure. [`pending`](super::PriorityQueue::pending) shows the
-    /// first 512 bytes of the text. Members that run 0.6.0 or earlier ignore it.
+    /// first 512 bytes of the text.
     pub fn with_error(mut self, error: impl Display) -> Self {
         self.grant.error = Some(clip(&error.to_string(), MAX_ERROR_BYTES).into());
         self
@@ -297,12 +283,6 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
         self.settle(Ending::FAILED).await
     }
 
-    /// An alias of [`retry`](Self::retry).
-    #[doc(hidden)]
-    pub async fn fail(self) -> Result<Version, Error<Self>> {
-        self.retry().await
-    }
-
     /// Like [`Claim::retry`], but delays the job by `delay` instead of the policy's backoff.
     pub async fn retry_after(self, delay: Duration) -> Result<Version, Error<Self>> {
         let next = Next::AfterMillis(retry::delay_ms(delay));
@@ -310,21 +290,9 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
     }
 
     /// Like [`Claim::retry`], but makes the job a [dead letter](super::PriorityQueue::dead_letters)
-    /// however many attempts it has left. Fails with [`Error::OutdatedMember`] while a member runs
-    /// the release `bc0eff1`.
+    /// however many attempts it has left.
     pub async fn reject(self) -> Result<Version, Error<Self>> {
-        if let Some(shared) = self.grant.replica()
-            && let Err(error) = shared.check_upgrade().await
-        {
-            return Err(error.map(|()| self));
-        }
         self.settle(Ending::Failed(Next::Never)).await
-    }
-
-    /// An alias of [`reject`](Self::reject).
-    #[doc(hidden)]
-    pub async fn dead_letter(self) -> Result<Version, Error<Self>> {
-        self.reject().await
     }
 
     async fn settle(mut self, ending: Ending) -> Result<Version, Error<Self>> {

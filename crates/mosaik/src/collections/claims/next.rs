@@ -16,7 +16,6 @@ use {
         time::Duration,
     },
     mosaik_state::cluster::grants::Need,
-    std::sync::Once,
     tokio::time::Instant,
 };
 
@@ -90,9 +89,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 
     /// Like [`PriorityQueue::claim`], but `policy` decides what happens if the attempt fails.
     ///
-    /// While a member runs the release `bc0eff1`, the policy is ignored and attempts are not
-    /// counted. A job that is reported as failed is then delayed by a second.
-    ///
     /// # Cancel safety
     /// This method is cancel safe, see [`PriorityQueue::claim`].
     pub async fn claim_with(
@@ -147,23 +143,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 return Ok(None);
             }
         }
-        let upgraded = self.shared.check_upgrade().await;
         has_submitted.store(true, Ordering::Relaxed);
-        match upgraded {
-            Ok(()) => self.take(lease, policy.0).await,
-            Err(Error::OutdatedMember((), member)) => {
-                static WARNING: Once = Once::new();
-                WARNING.call_once(|| {
-                    tracing::warn!(
-                        collection = %self.shared.group, %member,
-                        "a member runs an older version of mosaik: until it is upgraded, attempts \
-                         are not counted, and inserting a claimed job again ends its claim",
-                    );
-                });
-                self.claim_first(lease).await
-            }
-            Err(error) => Err(error),
-        }
+        self.take(lease, policy.0).await
     }
 
     fn has_candidate(&self, lease: Duration) -> bool {
@@ -209,31 +190,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                     }
                 },
                 None => drop(counts.next()),
-            }
-            if !self.has_candidate(lease) {
-                break;
-            }
-        }
-        Ok(None)
-    }
-
-    /// Claims a job with the operation of `bc0eff1`, which always takes the first free one.
-    async fn claim_first(&self, lease: Duration) -> Outcome<P, K, V> {
-        // Jobs that cannot be decoded stay claimed until the search is past them.
-        let mut unreadable = Passed(Vec::new());
-        for _ in 0..self.len() {
-            let operation = QueueOperation::Claim(millis(lease));
-            let asked = Instant::now();
-            let claimed = self.worker().submit((), Ok(operation)).await?;
-            let Some((grant, item)) = Grant::of(&self.shared, claimed) else {
-                break;
-            };
-            match self.job(&item) {
-                Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
-                Err(why) => {
-                    self.pass_over(&item, why);
-                    unreadable.0.push(grant);
-                }
             }
             if !self.has_candidate(lease) {
                 break;
@@ -290,17 +246,5 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             }
         };
         self.shared.wait_for("a job", claiming).await
-    }
-}
-
-/// Claims on jobs that cannot be decoded. Dropping them delays the jobs, so that the next search
-/// does not have to claim them all again.
-struct Passed<P: OrderedKey>(Vec<Grant<P>>);
-
-impl<P: OrderedKey> Drop for Passed<P> {
-    fn drop(&mut self) {
-        for grant in self.0.drain(..) {
-            grant.end_in_background(Ending::FAILED);
-        }
     }
 }

@@ -7,10 +7,7 @@ use {
             client::{Listing, Remote},
             replicated::Replicated,
             service::wire::{STANDING, Selection},
-            state::{
-                Item, Queue, QueueOperation, Raw, Repair,
-                snapshot::{EXTENDED_REVISION, UPGRADED_REVISION},
-            },
+            state::{Item, Queue, QueueOperation, Raw, Repair},
         },
         util::progress::DELAY_TOO_LONG,
     },
@@ -23,7 +20,6 @@ const BATCH: usize = 256;
 
 /// A queue with or without a replica, by its encoded keys.
 pub(in crate::collections) trait Jobs: Sync {
-    /// Fails if a member is too old for the operation.
     fn change(
         &self,
         operation: QueueOperation<'_>,
@@ -39,11 +35,6 @@ pub(in crate::collections) trait Jobs: Sync {
 
 impl<P: OrderedKey> Jobs for Replicated<Queue<P>> {
     async fn change(&self, operation: QueueOperation<'_>) -> Result<Version, Error<()>> {
-        if operation.extends() {
-            self.check_revision(EXTENDED_REVISION).await?;
-        } else if operation.upgrades() {
-            self.check_revision(UPGRADED_REVISION).await?;
-        }
         self.submit((), Ok(operation)).await
     }
 
@@ -79,7 +70,7 @@ pub(in crate::collections) fn checked(due: Option<Due>) -> Result<Due, Error<()>
     due.ok_or_else(|| Error::Invalid((), DELAY_TOO_LONG.to_owned()))
 }
 
-/// A dead letter is retried with a command that older members know.
+/// Requeues a dead letter, or else ends the delay after a failure.
 pub(in crate::collections) async fn retry(
     jobs: &impl Jobs,
     key: &[u8],
@@ -133,19 +124,15 @@ impl Remote {
         decode: impl Fn(&[u8]) -> Result<K, Unreadable> + Send + 'static,
     ) -> Listing<(K, Progress)> {
         let read = move |_: &Self, item: &Item| {
-            // A server of 0.6.0 sends the jobs themselves.
             let standing = postcard::from_bytes(item.value()).ok();
             let Some(standing) = standing.filter(|_| item.schema() == STANDING) else {
                 return Ok(None);
             };
             Ok(Some((decode(item.key())?, Progress::of(standing))))
         };
-        let outdated = || {
-            let why = "listing the state of jobs needs servers that run mosaik 0.7.0 or later";
-            Error::Invalid((), why.to_owned())
-        };
+        let malformed = || Error::Invalid((), "the server's list of jobs is malformed".to_owned());
         let jobs = self.list_standings(read);
-        jobs.map(move |job| job?.ok_or_else(outdated)).boxed()
+        jobs.map(move |job| job?.ok_or_else(malformed)).boxed()
     }
 }
 
@@ -194,8 +181,6 @@ macro_rules! delays {
     ($priority:ty, $key:ty, $value:ty) => {
         /// Like [`insert_if_absent`](Self::insert_if_absent), for a job that is due after `delay`, at most
         /// [`MAX_DELAY`](crate::collections::MAX_DELAY). Until then it cannot be claimed, but [cancelled](Self::cancel).
-        ///
-        /// Fails with [`Error::OutdatedMember`] while a member runs 0.6.0 or earlier.
         pub async fn insert_after(
             &self,
             delay: core::time::Duration,

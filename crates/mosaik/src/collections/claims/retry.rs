@@ -113,8 +113,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// The write is submitted only when the future is polled.
     pub async fn requeue(&self, key: &K) -> Result<Version, Error<K>> {
-        let checked = self.shared.check_upgrade().await;
-        checked.map_err(|error| error.map(|()| key.clone()))?;
         let encoded = self.shared.encode_key(key);
         let operation = encoded
             .as_ref()

@@ -12,12 +12,12 @@ use {
             site::Site,
             state::{Item, Schemas, State},
         },
-        functions::{CallError, Caller},
+        functions::CallError,
         groups::{
             GroupConfig,
             naming::{CALL, SCAN},
         },
-        network::keepers::refusals,
+        network::keepers::positional::{self, Body, Caller, Message, Refused},
         tickets::Policy,
         util::{GroupId, PeerId, leases::history_mark},
     },
@@ -26,7 +26,6 @@ use {
         time::Duration,
     },
     futures::{StreamExt, TryStreamExt},
-    mosaik_primitives::Datum,
     mosaik_state::{
         cluster::{History, Stamp},
         request::Session,
@@ -55,7 +54,7 @@ pub(in crate::collections) struct Calls {
 
 impl Calls {
     pub(super) fn of(site: &Site) -> Arc<Self> {
-        fn caller<A: Datum, B: Datum>(site: &Site, function: &str) -> Caller<A, B, Fault> {
+        fn caller<A: Body, B: Body>(site: &Site, function: &str) -> Caller<A, B, Fault> {
             let caller = site
                 .functions
                 .caller()
@@ -105,8 +104,8 @@ pub(super) struct Connection {
     pub(super) idle_sessions: Mutex<Vec<Session>>,
 }
 
-fn fault(error: CallError<Fault>) -> Fault {
-    refusals::of_call(error, Refusal::from).into()
+fn fault(error: CallError<Refused<Fault>>) -> Fault {
+    positional::refusal(error).into()
 }
 
 impl Connection {
@@ -244,15 +243,9 @@ impl Connection {
                 )
                 .await?
         } else {
-            self.site.locator.require(&server, request.feature())?;
             let call = self.call(&server, stamp, history, request).await?;
-            let reply = Box::pin(
-                self.calls
-                    .requests
-                    .call_peer(&server, Call { sequence, ..call }),
-            )
-            .await
-            .map_err(|error| refusals::of_call(error, |fault| fault.decode(is_handshake)))?;
+            let call = Call { sequence, ..call };
+            let reply = Box::pin(positional::ask(&self.calls.requests, &server, call)).await?;
             if !wire::is_proof(
                 &reply.proof,
                 &wire::proof(&self.config, &server, &self.local()),
@@ -334,9 +327,12 @@ impl Connection {
             return Ok((pages, history));
         }
         let call = self.call(&server, None, history, scan).await?;
-        let pages = Box::pin(self.calls.scans.stream_peer(&server, call))
+        let pages = Box::pin(self.calls.scans.stream_peer(&server, Message(call)))
             .await
             .map_err(fault)?;
-        Ok((pages.map_err(fault).boxed(), history))
+        Ok((
+            pages.map_ok(|Message(page)| page).map_err(fault).boxed(),
+            history,
+        ))
     }
 }

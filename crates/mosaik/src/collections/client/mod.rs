@@ -17,7 +17,7 @@
 //!
 //! Reads are linearizable. An operation that finds no server for 10 s fails with
 //! [`Error::Offline`]. If a server fails, a write is repeated on another one, and takes effect at
-//! most once. Without servers at feature level 2, it fails with [`Error::Unknown`] instead, unless
+//! most once. Without servers, it fails with [`Error::Unknown`] instead, unless
 //! it certainly did not run. [`dynamic`](super::dynamic) has the untyped forms.
 //!
 //! # Cancel safety
@@ -117,13 +117,12 @@ macro_rules! client {
             ///
             /// A repeat returns the first result, and a different write with the id fails with
             /// [`Error::Invalid`]. A collection remembers the ids of its latest 100,000 such writes
-            /// that had an effect. Needs servers at feature level 2.
+            /// that had an effect. Needs servers.
             ///
             /// A call that reads first, such as `update`, sees its own earlier effect when it is
             /// repeated. It then gets that error, or finds its condition unmet.
             ///
-            /// A migration forgets the ids. Once a write has had one, replicas of mosaik 0.7.0
-            /// cannot follow the collection.
+            /// A migration forgets the ids.
             #[must_use = "writes of other handles do not carry the id"]
             pub fn with_write_id(&self, id: impl AsRef<[u8]>) -> Self {
                 Self { remote: self.remote.with_write_id(id.as_ref()), ..self.clone() }

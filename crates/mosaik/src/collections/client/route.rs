@@ -5,7 +5,6 @@ use {
     super::connection::{Connection, RETRY_DELAY, SLOW_CALL_THRESHOLD},
     crate::{
         collections::service::wire::{Answer, Fault, HEARTBEAT, Read, Refusal, Request, Sequence},
-        compat::Features,
         network::keepers::client::{self, Route},
         util::{Backoff, PeerId},
     },
@@ -15,7 +14,7 @@ use {
     tokio::time::{Instant, sleep, timeout_at},
 };
 
-const NO_SESSIONS: &str = "a write with an id needs servers at feature level 2 (`mosaik cluster upgrade`), no replica of mosaik 0.7.0 in the last minute, and no writer's replica on this client";
+const NO_SESSIONS: &str = "a write with an id needs servers that have adopted the collection, and no writer's replica on this client";
 
 type Answers = Vec<Result<Answer, Fault>>;
 
@@ -101,21 +100,14 @@ impl Route for CollectionRoute<'_> {
                 },
             ));
         }
-        // The cluster may have been upgraded since the last reply, and the id have run through another node.
+        // The servers may have adopted the collection since the last reply, and the id have run through another node.
         if self.request.has_id() && connection.session_version.lock().is_none() {
             let read = connection.ask(server, None, Request::Read(vec![Read::Len]));
             let answered = timeout_at(self.deadline, read).await;
             let answered = answered.unwrap_or_else(|_| Err(Fault::Offline.into()));
             answered.map_err(|refusal| refusal.uncertain(false))?;
         }
-        let version = *connection.session_version.lock();
-        self.version = version.filter(|_| {
-            connection
-                .site
-                .locator
-                .features(&server)
-                .has(Features::SESSIONS)
-        });
+        self.version = *connection.session_version.lock();
         match self.version {
             Some(_) => Ok((server, Repeat::Idempotently)),
             None if self.request.has_id() => Err(Fault::Invalid(NO_SESSIONS.to_owned()).into()),

@@ -8,9 +8,8 @@ use {
             replicated::ticking::Time,
             state::{
                 Census, Cx, History, Item, Notes, State, Step,
-                merge::{self, Findings, Journal, Rewriter},
-                sessions::{self, SESSIONS_REVISION},
-                snapshot::{Command, Content, EXTENDED_REVISION, SUCCESSION_REVISION},
+                merge::{Findings, Journal, Rewriter},
+                snapshot::{Command, Content},
             },
         },
         groups::{Carrier, Handover},
@@ -21,8 +20,8 @@ use {
     },
     bytes::Bytes,
     mosaik_primitives::UniqueId,
-    mosaik_protocol::consensus::{EntryBody, Term},
-    mosaik_state::cluster::grants::Need,
+    mosaik_protocol::consensus::EntryBody,
+    mosaik_state::cluster::{Level, grants::Need},
     parking_lot::{Mutex, RwLock, RwLockReadGuard},
     std::{
         io::{self, Read, Write},
@@ -30,12 +29,8 @@ use {
             Arc, OnceLock,
             atomic::{AtomicBool, AtomicU64, Ordering},
         },
-        time::{Duration, SystemTime, UNIX_EPOCH},
     },
-    tokio::{
-        sync::{Notify, watch},
-        time::Instant,
-    },
+    tokio::sync::watch,
 };
 
 /// Commands above this size are applied to a copy of the content, to avoid blocking readers.
@@ -67,14 +62,6 @@ pub(crate) struct Store<S> {
     /// Schedules ticks: empty commands that let entries expire while nobody writes. Updated
     /// while `content` is locked.
     pub(crate) time: Time,
-    /// When an upgrade stops waiting for absent members. Shared, so that cancelled calls count.
-    pub(crate) upgrade_deadline: Mutex<Option<Instant>>,
-    /// Notified when sessions keep a member from catching up.
-    pub(crate) older_member: Notify,
-    /// Set until the log is compacted past the end of the sessions. An earlier offer of a snapshot
-    /// could be answered with a cached one that still has them.
-    pub(crate) is_downgrading: AtomicBool,
-    pub(crate) sessions_ended_at: Mutex<Option<SystemTime>>,
     /// Gives reports the age of jobs.
     timeline: Mutex<Timeline>,
 }
@@ -101,10 +88,6 @@ impl<S: State> Store<S> {
             passed_over: Mutex::default(),
             metrics: OnceLock::new(),
             time: Time::default(),
-            upgrade_deadline: Mutex::default(),
-            older_member: Notify::new(),
-            is_downgrading: AtomicBool::new(false),
-            sessions_ended_at: Mutex::default(),
             timeline: Mutex::default(),
         }
     }
@@ -186,9 +169,6 @@ impl<S: State> Store<S> {
 
     /// Applies a command, and adds the items that it replaced or depended on to `findings`.
     fn apply(&self, command: &[u8], cx: Cx, findings: &mut Findings) {
-        if command == sessions::END {
-            *self.sessions_ended_at.lock() = UNIX_EPOCH.checked_add(Duration::from_millis(cx.at));
-        }
         let mut content = self.content.write();
         let is_watched = self.is_watched.load(Ordering::Relaxed);
         let mut notes = Notes::new(is_watched);
@@ -279,10 +259,8 @@ impl<S: State> Carrier for Store<S> {
                 }
             }
         }
-        let can_guard = !handover.has_legacy_peer;
         let (first, spare) = (handover.first, handover.spare);
-        (copy.content.version + 1 >= end)
-            .then(|| copy.rewrite(first, &handover.commands, spare, can_guard))
+        (copy.content.version + 1 >= end).then(|| copy.rewrite(first, &handover.commands, spare))
     }
 
     fn report_displaced(&self) -> u64 {
@@ -319,30 +297,6 @@ impl<S: State> Carrier for Store<S> {
         S::HAS_LEASES && self.read().state.len() == 0
     }
 
-    fn is_portable_term(&self, term: Term) -> bool {
-        !S::HAS_LEASES || term.epoch() == 0
-    }
-
-    fn revision(&self) -> u8 {
-        let revision = self.read().revision();
-        if self.is_downgrading.load(Ordering::Acquire) {
-            SESSIONS_REVISION
-        } else {
-            revision
-        }
-    }
-
-    fn downgrade_for(&self, revision: u8) -> bool {
-        let content = self.read();
-        // Revision 0 also lacks commands that no snapshot makes up for.
-        let is_possible =
-            revision >= content.lasting_revision() && (revision > 0 || content.sessions.is_some());
-        if is_possible {
-            self.older_member.notify_one();
-        }
-        is_possible
-    }
-
     fn is_transition(&self, command: &[u8]) -> bool {
         matches!(
             postcard::from_bytes(command),
@@ -352,22 +306,6 @@ impl<S: State> Carrier for Store<S> {
 
     fn need(&self, command: &[u8]) -> Need {
         Need::of_command::<S>(command)
-    }
-
-    fn is_portable(&self, command: &[u8], revision: u8) -> bool {
-        let is_extension = matches!(
-            postcard::from_bytes(command),
-            Ok(Command::Operate(_, operation) | Command::Fenced(_, _, operation) | Command::Guarded(_, operation) | Command::Displaced(_, operation))
-                if S::extends(&operation)
-        );
-        match revision {
-            _ if sessions::is_of_sessions(command) => revision >= SESSIONS_REVISION,
-            _ if is_extension => revision >= EXTENDED_REVISION,
-            _ if self.is_transition(command) => revision >= SUCCESSION_REVISION,
-            0 => merge::is_portable::<S>(command),
-            1 => !matches!(postcard::from_bytes(command), Ok(Command::<()>::Salt(_))),
-            _ => true,
-        }
     }
 
     fn parts(&self) -> u64 {
@@ -400,7 +338,7 @@ pub(crate) trait AnyStore: Send + Sync {
 
     fn freeze(&self) -> Arc<dyn AnyStore>;
 
-    fn restore(&self, from: &mut dyn Read) -> io::Result<()>;
+    fn restore(&self, supported: Level, from: &mut dyn Read) -> io::Result<()>;
 
     fn digest(&self) -> Option<UniqueId>;
 
@@ -448,11 +386,11 @@ impl<S: State> AnyStore for Store<S> {
         Arc::new(Self::of(self.read().clone()))
     }
 
-    fn restore(&self, from: &mut dyn Read) -> io::Result<()> {
+    fn restore(&self, supported: Level, from: &mut dyn Read) -> io::Result<()> {
         let mut empty = self.frozen();
         empty.clear();
         // Readers see the old content until the restore completes.
-        let restored = Content::restore(empty, from)?;
+        let restored = Content::restore_within(supported, empty, from)?;
         self.restart(|content| Some(core::mem::replace(content, restored)));
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Tests of running collections that need to damage a replica, or to pose as an older version.
+//! Tests of running collections that need to damage a replica, or to commit raw commands.
 
 use {
     super::*,
@@ -11,11 +11,11 @@ use {
             state::{
                 CellKind, Item, KeyHasher, Keyed, LeaseOperation, Leases, List, MapKind, OnceKind,
                 Queue, QueueOperation, Raw, Schema, SetKind, Single, State,
-                snapshot::{Command, Content, SUCCESSION_REVISION, encode},
+                snapshot::{Command, Content, encode},
                 succession::Transition,
             },
         },
-        groups::{Carrier, ConsensusConfig},
+        groups::ConsensusConfig,
         network::Preset,
     },
     core::time::Duration,
@@ -143,12 +143,10 @@ async fn all_members_of_every_kind_name_a_diverged_replica_until_it_is_replaced(
 async fn salt<S: Served>(nodes: &[Network], empty: S, grant: impl Fn() -> S::Operation<'static>) {
     let writer = open(&nodes[0], Role::Writer, true, &empty).await;
     let reader = open(&nodes[1], Role::Reader, false, &empty).await;
-    for revision in 0..=2 {
-        writer.group.bonds().pretend_revision(revision);
-        let version = writer.submit((), Ok(grant())).await.expect("committed");
-        reader.when.reaches(version).await;
-        assert_eq!(reader.store.read().salt().is_some(), revision == 2);
-    }
+    assert_eq!(writer.store.read().salt(), None);
+    let version = writer.submit((), Ok(grant())).await.expect("committed");
+    reader.when.reaches(version).await;
+    assert!(reader.store.read().salt().is_some());
 
     let (content, mut saved) = (reader.store.read().clone(), Vec::new());
     content.save(&mut saved).expect("saved");
@@ -158,20 +156,14 @@ async fn salt<S: Served>(nodes: &[Network], empty: S, grant: impl Fn() -> S::Ope
 
     // After a recovery, the state has the salt of the lineage that it was inherited from.
     let inherited = Packed(encode::<()>(&Command::Salt(7)).expect("encoded").into());
-    assert!(!writer.store.is_portable(&inherited.0, 1));
     writer.group.execute(inherited).await.expect("committed");
     writer.submit((), Ok(grant())).await.expect("committed");
     assert_eq!(writer.store.read().salt(), content.salt());
-
-    writer.group.bonds().pretend_revision(1);
-    let last = writer.version();
-    write_until(&writer, || !writer.status().outdated.is_empty()).await;
-    assert!(reader.version() <= last);
 }
 
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_are_salted_only_without_older_members_which_then_receive_nothing() {
+async fn tokens_are_salted_before_the_first_grant_and_again_after_a_recovery() {
     let nodes = &nodes(2).await;
     let acquire = || LeaseOperation::Acquire {
         attempt: Raw(&[1; 16]),
@@ -190,24 +182,6 @@ async fn tokens_are_salted_only_without_older_members_which_then_receive_nothing
     tokio::time::timeout(testkit::seconds(40), all)
         .await
         .expect("it ends");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transition_waits_for_older_members_and_is_withheld_from_them() {
-    let (nodes, empty) = (nodes(2).await, List::default());
-    let writer = open(&nodes[0], Role::Writer, true, &empty).await;
-    let _reader = open(&nodes[1], Role::Reader, false, &empty).await;
-    let command = encode::<()>(&Command::Transition(Transition::Full(true))).unwrap();
-    for revision in 0..=SUCCESSION_REVISION {
-        writer.group.bonds().pretend_revision(revision);
-        let outcome = writer.transition(Transition::Full(true)).await;
-        let seen = [
-            outcome.is_ok(),
-            writer.store.is_portable(&command, revision),
-            writer.store.revision() > 0,
-        ];
-        assert_eq!(seen, [revision == SUCCESSION_REVISION; 3]);
-    }
 }
 
 // Guarantees: I2

@@ -14,7 +14,7 @@ use {
             site::Site,
             state::{
                 Schema, State,
-                snapshot::{Content, SUCCESSION_REVISION},
+                snapshot::Content,
                 succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
             },
         },
@@ -221,8 +221,6 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             if let Some(why) = self.failure.take() {
                 return Err(Setback::Final(why));
             }
-            // The dry run must not be repeated while a member waits for its upgrade.
-            old.check_revision(SUCCESSION_REVISION).await?;
             self.convert(content.state).await.map_err(Setback::Final)?;
         }
         let seal = Seal {

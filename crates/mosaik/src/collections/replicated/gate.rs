@@ -8,7 +8,7 @@ use {
             state::{State, snapshot::Content, succession::Phase},
             when::{Conditions, Pending},
         },
-        groups::{Consistency, Group, Index},
+        groups::{Consistency, Group, Halted, Index, Shared},
         util::texts,
     },
     core::time::Duration,
@@ -55,6 +55,12 @@ fn lost_name<S: State>(store: &Store<S>, is_kept: bool) -> Option<Error<()>> {
     let why = "the servers have given this name to a collection with other types or settings; see `mosaik ls`";
     (!is_kept && store.read().succession.handover().is_some())
         .then(|| Error::NotKept((), why.to_owned()))
+}
+
+/// Returns an error if the replica has stopped at a feature level that this node lacks.
+pub(super) fn lacks_level(group: &Shared) -> Option<Error<()>> {
+    let halted = group.status.lock().halted.clone()?;
+    matches!(halted, Halted::FeatureLevel { .. }).then_some(Error::Halted((), halted))
 }
 
 impl<S: State> Store<S> {
@@ -186,13 +192,12 @@ impl<S: State> Gate<S> {
         &self,
     ) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
         let (answer, explain) = (self.group.query((), Consistency::Strong), self.explainer());
-        let verified = self.verified();
+        let (verified, group) = (self.verified(), self.group.shared());
         async move {
             verified.await?;
-            answer
-                .await
-                .map(drop)
-                .map_err(|error| explain(Error::of_query(error)))
+            answer.await.map(drop).map_err(|error| {
+                lacks_level(&group).unwrap_or_else(|| explain(Error::of_query(error)))
+            })
         }
     }
 
@@ -250,8 +255,17 @@ impl<S: State> Conditions for Gate<S> {
                     .seal
                     .is_some_and(|it| it.phase != Phase::Pending)
             };
+            let outdated = async {
+                self.group.ended().await;
+                match lacks_level(&self.group.shared()) {
+                    Some(error) => error,
+                    None => core::future::pending().await,
+                }
+            };
+            let mut outdated = core::pin::pin!(outdated);
             loop {
                 tokio::select! {
+                    error = &mut outdated => return error,
                     error = self.confirmed(|| self.objection()) => return error,
                     () = self.store.until(is_final) => if let Some(error) = self.objection() { return error; },
                 }

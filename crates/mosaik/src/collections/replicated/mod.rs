@@ -1,5 +1,6 @@
 //! [`Replicated`]: the group and local replica behind every collection handle.
 
+mod commands;
 pub(crate) mod duties;
 mod gate;
 mod opening;
@@ -8,7 +9,6 @@ pub(super) mod release;
 #[cfg(test)]
 mod tests;
 pub(super) mod ticking;
-mod upgrade;
 
 use {
     super::{
@@ -149,7 +149,7 @@ impl<S: State> Replicated<S> {
         tokio::select! {
             biased;
             result = call => result,
-            () = self.ended() => Err(Error::NetworkDown),
+            () = self.ended() => Err(gate::lacks_level(&self.group.shared()).unwrap_or(Error::NetworkDown)),
             _ = self.when.refused() => Err(Error::NotAllowed(())),
             error = self.when.unusable() => Err(error),
             never = remind => never,
@@ -288,12 +288,10 @@ impl<S: State> Replicated<S> {
             .check_grant(need)
             .inspect_err(|_| self.group.count_failed_write("this node lacks a grant"))?;
         if self.mismatch_of_values().is_some() {
-            let retyped = self.transition(Transition::Retype(self.reader.schema.declared()));
-            match (retyped.await, self.mismatch_of_values()) {
-                (Ok(()) | Err(Error::OutdatedMember(..)), Some(mismatch)) => {
-                    return Err(Error::OtherType((), mismatch));
-                }
-                (retyped, _) => retyped?,
+            self.transition(Transition::Retype(self.reader.schema.declared()))
+                .await?;
+            if let Some(mismatch) = self.mismatch_of_values() {
+                return Err(Error::OtherType((), mismatch));
             }
         }
         if needs_salt {
@@ -303,13 +301,6 @@ impl<S: State> Replicated<S> {
     }
 
     /// Encodes the operation, preceded by the value schema if that is not yet registered.
-    pub(super) fn commands(
-        &self,
-        operation: S::Operation<'_>,
-    ) -> Result<Vec<Packed>, WriteRejection> {
-        self.tagged_commands(operation, None)
-    }
-
     #[inline(never)]
     fn tagged_commands(
         &self,

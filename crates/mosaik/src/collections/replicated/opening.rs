@@ -18,9 +18,10 @@ use {
         groups::{GroupBuilder, GroupConfig, GroupKey, LeadershipPreference, naming::Naming},
         network::Network,
         tickets::TicketValidator,
-        util::GroupId,
+        util::{GroupId, level},
     },
     mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape},
+    mosaik_state::cluster::Level,
     std::sync::Arc,
 };
 
@@ -46,6 +47,8 @@ pub(crate) struct Opening {
     pub(crate) order: Option<Order>,
     /// Whether a server or a migration opens the collection, as opposed to a program that uses it.
     pub(crate) is_internal: bool,
+    /// The newest feature level that the replica applies.
+    pub(crate) supported: Level,
 }
 
 impl Opening {
@@ -61,6 +64,7 @@ impl Opening {
             store,
             order: None,
             is_internal: false,
+            supported: level::newest(),
             name: store.name(),
             types: Default::default(),
             seeded: None,
@@ -218,6 +222,8 @@ impl<S: Served> Blueprint<S> {
                 LeadershipPreference::Observer
             },
             sync: config.sync,
+            supported: opening.supported,
+            lacks: None,
         };
         let builder = site
             .groups

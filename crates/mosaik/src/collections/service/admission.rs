@@ -172,9 +172,7 @@ impl request::Request for Incoming<'_> {
         let Some(mut request) = self.request.take() else {
             return Ok(None);
         };
-        let keeper = self.keeper.as_ref();
-        let offers_sessions =
-            || keeper.is_some_and(|keeper| replica.offers_sessions(keeper.level()));
+        let offers_sessions = || self.keeper.is_some() && replica.offers_sessions();
         let has_sessions = offers_sessions();
         let is_tagged = match &request {
             Request::Write(writes) => writes.iter().any(|write| write.tag.is_some()),

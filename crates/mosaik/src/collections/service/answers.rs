@@ -5,7 +5,7 @@ use {
         Backend, Outlet, Served,
         wire::{
             Answer, Author, BATCH_BYTES, Fault, Read, Refusal, Reply, Request, Scan, Take, Types,
-            Write, is_declined, pack,
+            Write, pack,
         },
     },
     crate::{
@@ -17,10 +17,8 @@ use {
             replicated::Replicated,
             state::{
                 Remark, Schema,
-                merge::Rules,
                 planted::planted,
                 sessions::{MAX_SUM_BYTES, Tag},
-                snapshot::{EXTENDED_REVISION, UPGRADED_REVISION},
             },
         },
         groups::{GroupConfig, Role, Shared},
@@ -30,7 +28,7 @@ use {
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
     mosaik_state::{
-        cluster::{Level, grants::Need},
+        cluster::grants::Need,
         work::{MAX_ERROR_BYTES, MAX_WORKER_BYTES, clip},
     },
     std::{collections::BTreeSet, sync::Arc},
@@ -62,8 +60,8 @@ impl<S: Served> Backend for Replicated<S> {
         self.store.read().succession.handover().is_some()
     }
 
-    fn offers_sessions(&self, level: Level) -> bool {
-        self.can_use_sessions(level)
+    fn offers_sessions(&self) -> bool {
+        self.can_use_sessions()
     }
 
     fn shared(&self) -> Arc<Shared> {
@@ -97,10 +95,6 @@ impl<S: Served> Backend for Replicated<S> {
                     vec![Ok(Answer::default())]
                 }
             };
-            // Clients of 0.6.0 look for another server only if the whole request fails.
-            if !answers.is_empty() && is_declined(&answers) {
-                return Err(Fault::Offline.into());
-            }
             let (leader, content) = (self.group.leader().as_ref().map(node), self.store.read());
             let successor = content.succession.migration().map(|seal| seal.successor);
             Ok(Reply {
@@ -203,22 +197,6 @@ impl<S: Served> Replicated<S> {
     }
 
     async fn answer_writes(&self, writes: &[Write]) -> Result<Answers, Fault> {
-        let revision = |write: &Write| match postcard::from_bytes(&write.operation) {
-            Ok(operation) if S::extends(&operation) => EXTENDED_REVISION,
-            Ok(operation) if S::Merge::upgrades(&operation) => UPGRADED_REVISION,
-            _ => 0,
-        };
-        // The lowest revision that a write needs and a member lacks.
-        let mut outdated = None;
-        for needed in [UPGRADED_REVISION, EXTENDED_REVISION] {
-            if S::HAS_LEASES
-                && outdated.is_none()
-                && writes.iter().any(|write| revision(write) == needed)
-            {
-                let refusal = self.check_revision(needed).await.err();
-                outdated = refusal.map(|error| (needed, Fault::from(error)));
-            }
-        }
         // Catch up once for the whole batch, which keeps the writes in order and bounds the wait.
         if self.gate.is_waiting()
             || writes
@@ -228,9 +206,7 @@ impl<S: Served> Replicated<S> {
         {
             self.refreshed().await?;
         }
-        if outdated.is_none()
-            && let Some(answers) = self.answer_together(writes).await
-        {
+        if let Some(answers) = self.answer_together(writes).await {
             return Ok(answers);
         }
         // A session records its sums too, but may be evicted before its answers are complete.
@@ -252,11 +228,10 @@ impl<S: Served> Replicated<S> {
                     _ => None,
                 };
                 let writer = remarked.as_ref().unwrap_or(writer);
-                match &outdated {
-                    Some((needed, fault)) if revision(write) >= *needed => Err(fault.clone()),
-                    _ => Ok((self.has_claim_of(write) || self.is_repeat(write))
-                        .then(|| writer.submit_tagged((), Ok(operation), write.tag.as_ref()))),
-                }
+                Ok::<_, Fault>(
+                    (self.has_claim_of(write) || self.is_repeat(write))
+                        .then(|| writer.submit_tagged((), Ok(operation), write.tag.as_ref())),
+                )
             }));
         }
         let mut answers = Vec::with_capacity(writes.len());
@@ -407,7 +382,6 @@ impl<S: Served> Replicated<S> {
             if candidates.is_empty() && !(answer.is_waiting_out && count == CANDIDATES[0]) {
                 break;
             }
-            self.check_revision(UPGRADED_REVISION).await?;
             let worker = Remark::Worker(clip(&take.worker, MAX_WORKER_BYTES));
             let operation = S::claim(&candidates, take).ok_or_else(malformed)?;
             let tag = take.tag.map(|tag| Tag { position, ..tag });

@@ -17,22 +17,23 @@ pub(crate) mod wire;
 use {
     super::{replicated::Replicated, site::Site},
     crate::{
-        functions::{CallContext, Handler},
+        functions::CallContext,
         groups::{
             GroupConfig, Shared,
             naming::{CALL, SCAN},
         },
+        network::keepers::positional::{self, Handler, Received},
         peer::PeerInfo,
         tickets::{Denial, Policy},
         util::{GroupId, slots::Slots},
     },
     core::time::Duration,
     futures::{
-        StreamExt,
+        StreamExt, TryFutureExt, TryStreamExt,
         future::BoxFuture,
         stream::{self, BoxStream},
     },
-    mosaik_state::cluster::{Level, grants::Need},
+    mosaik_state::cluster::grants::Need,
     parking_lot::Mutex,
     std::{
         collections::HashMap,
@@ -70,7 +71,7 @@ trait Backend: Send + Sync {
     fn is_kept(&self) -> bool;
 
     fn is_handed_over(&self) -> bool;
-    fn offers_sessions(&self, level: Level) -> bool;
+    fn offers_sessions(&self) -> bool;
     fn shared(&self) -> Arc<Shared>;
     /// Classifies an encoded operation.
     fn need(&self, operation: &[u8]) -> Need;
@@ -137,13 +138,6 @@ impl Registration {
         if replica.votes && (site.keepers.is_none() || !replica.group.is_founded_once()) {
             site.services.handlers.get_or_init(|| serve(site));
         }
-        if replica.group.is_keeper() {
-            let ending = replica.clone().end_sessions_on_demand(site.groups.clone());
-            let dropped = service.dropped.clone();
-            site.discovery.tasks().spawn(async move {
-                dropped.run_until_cancelled(ending).await;
-            });
-        }
         Self(Arc::clone(site), service)
     }
 }
@@ -172,52 +166,42 @@ fn serve(site: &Arc<Site>) -> Handlers {
         .handler()
         .with_function_id(CALL)
         .with_max_concurrent(MAX_CALLS);
-    let calls = calls.serve(move |call: Call<Request>, context| {
-        let site = weak.upgrade();
-        async move {
-            let (site, is_write) = (site.ok_or(Fault::Offline)?, call.body.is_write());
-            let is_handshake = matches!(call.body, Request::Hello);
-            let service = find(&site, &call, &context)?;
-            let client = Sender {
-                peer: context.caller_info().clone(),
-                history: call.history,
-            };
-            let reply = tokio::select! {
+    let calls = calls.serve(move |call: Received<Call<Request>>, context| {
+let site = weak.upgrade();
+positional::reply(async move {
+let call = call.known()?;
+let (site, is_write) = (site.ok_or(Fault::Offline)?, call.body.is_write());
+let service = find(&site, &call, &context)?;
+let client = Sender { peer: context.caller_info().clone(), history: call.history };
+let reply = tokio::select! {
                 biased;
-                reply = service.reply(&site, &client, call.stamp, call.sequence, call.body) => {
-                    reply.map_err(|refusal| Fault::encode(refusal, is_handshake))?
-                }
-                () = site.functions.closing(), if !is_write => return Err(Fault::Offline),
+                reply = service.reply(&site, &client, call.stamp, call.sequence, call.body) => reply?,
+                () = site.functions.closing(), if !is_write => return Err(Refusal::from(Fault::Offline)),
             };
-            let local = site.discovery.links().local_id();
-            Ok(Reply {
-                proof: wire::proof(service.replica.config(), &local, context.caller().id()),
-                ..reply
-            })
-        }
-    });
+let local = site.discovery.links().local_id();
+Ok(Reply { proof: wire::proof(service.replica.config(), &local, context.caller().id()), ..reply })
+})
+});
     let scans = site
         .functions
         .handler()
         .with_function_id(SCAN)
         .with_max_concurrent(MAX_CALLS);
-    let scans = scans.serve_stream(move |call: Call<Scan>, context| {
+    let scans = scans.serve_stream(move |call: Received<Call<Scan>>, context| {
         let site = other.upgrade();
-        futures::TryFutureExt::try_flatten_stream(async move {
-            let site = site.ok_or(Fault::Offline)?;
+        let pages = async move {
+            let (call, site) = (call.known()?, site.ok_or(Fault::Offline)?);
             let service = find(&site, &call, &context)?;
             service
                 .admit_scan(&site, context.caller_info(), call.history)
                 .await?;
-            Ok(service.scan(
-                site,
-                call.body,
-                Sender {
-                    peer: context.caller_info().clone(),
-                    history: call.history,
-                },
-            ))
-        })
+            let client = Sender {
+                peer: context.caller_info().clone(),
+                history: call.history,
+            };
+            Ok(service.scan(site, call.body, client).map_err(Refusal::from))
+        };
+        pages.try_flatten_stream().map(positional::pack)
     });
     calls
         .ok()

@@ -7,25 +7,16 @@ use {
     },
     crate::{
         collections::{
-            machine::Packed,
             replicated::Replicated,
             state::{
                 Item,
-                sessions::{END, Effect, Recall, SESSIONS_REVISION, Tag},
+                sessions::{Effect, Recall, Tag},
             },
         },
-        groups::{Groups, sweep::Scope},
         util::PeerId,
     },
-    bytes::Bytes,
-    core::{sync::atomic::Ordering::Release, time::Duration},
     mosaik_primitives::Digest,
-    mosaik_state::cluster::Level,
 };
-
-/// How long sessions stay off after they have ended. Otherwise, a server that does not see the
-/// older replica would begin them again.
-const PAUSE: Duration = Duration::from_mins(1);
 
 /// Tags the writes, or the claim, of a call that has a sequence number.
 pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Sequence>) -> Request {
@@ -69,21 +60,10 @@ pub(super) fn tagged(mut request: Request, client: &PeerId, sequence: Option<Seq
 }
 
 impl<S: Served> Replicated<S> {
-    /// Returns whether all replicas support sessions. The level shows that only for servers, not
-    /// for clients' replicas, which may even vote until the group has been adopted.
-    pub(super) fn can_use_sessions(&self, level: Level) -> bool {
-        if self.store.read().has_write_ids() {
-            return true;
-        }
-        level >= Level::SECOND
-            && self
-                .store
-                .sessions_ended_at
-                .lock()
-                .is_none_or(|at| at.elapsed().is_ok_and(|since| since >= PAUSE))
-            && self.group.bonds().all_have_revision(SESSIONS_REVISION)
-            && (self.store.read().sessions.is_some()
-                || self.group.shared().has_only_listed_voters())
+    /// Returns whether writes may be repeated. Sessions begin only once the servers alone vote, because
+    /// until then the group may fork, and a write could run on both sides.
+    pub(super) fn can_use_sessions(&self) -> bool {
+        self.store.read().sessions.is_some() || self.group.shared().has_only_listed_voters()
     }
 
     /// Replaces the answers to tagged writes with their recorded results, because a repeated write
@@ -121,83 +101,5 @@ impl<S: Served> Replicated<S> {
                 Recall::New | Recall::Forgotten => continue,
             };
         }
-    }
-
-    /// Ends the sessions and compacts the log whenever a replica of 0.7.0 needs to catch up. That
-    /// release can read neither sessions nor tagged commands.
-    pub(super) async fn end_sessions_on_demand(self, groups: Groups) {
-        loop {
-            self.store.older_member.notified().await;
-            let has_sessions = self.store.read().sessions.is_some();
-            self.store.is_downgrading.store(has_sessions, Release);
-            if has_sessions {
-                if let Err(error) =
-                    Box::pin(self.group.execute(Packed(Bytes::from_static(END)))).await
-                {
-                    // The leader's next attempt to replicate asks again.
-                    tracing::debug!(%error, "cannot end a collection's sessions");
-                } else {
-                    tracing::warn!(collection = %self.group, "a replica runs mosaik 0.7.0 or earlier, so clients repeat no write, and can give none an id, while it runs");
-                }
-            }
-            for group in groups.overview_of(&Scope::Only([*self.id()].into())) {
-                Box::pin(group.compact()).await;
-            }
-            self.store.is_downgrading.store(false, Release);
-        }
-    }
-}
-
-// Guarantees: K3
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_replica_ends_the_sessions_unless_a_write_has_had_an_id() {
-    use crate::{
-        collections::{Error, Map},
-        network::{Network, Preset, keepers::Role},
-    };
-
-    let directory = tempfile::tempdir().unwrap();
-    let id = Digest::random();
-    let node = |role| {
-        Network::builder(id)
-            .with_preset(Preset::Local)
-            .with_role(role)
-    };
-    let server = node(Role::Keeper { of: 1 })
-        .with_data_dir(directory.path())
-        .build()
-        .await
-        .unwrap();
-    let other = node(Role::Client).build().await.unwrap();
-    for (name, has_id) in [("plain", false), ("with an id", true)] {
-        let kept = Map::<u8, u8>::writer(&server, name);
-        let replica = Map::<u8, u8>::reader(&other, name);
-        let client = Map::<u8, u8>::client(&other, name);
-        let with_id = client.with_write_id("first");
-        replica.when().online().await;
-        let first = if has_id { &with_id } else { &client };
-        let first = first.add(1, 1).await.unwrap();
-        assert!(kept.shared.store.read().sessions.is_some());
-
-        kept.shared
-            .group
-            .bonds()
-            .pretend_revision(SESSIONS_REVISION - 1);
-        let (repeat, plain) = tokio::join!(with_id.add(1, 1), client.add(1, 1));
-        let plain = plain.unwrap();
-        if has_id {
-            assert_eq!(repeat.unwrap(), first);
-            assert!(matches!(with_id.add(1, 2).await, Err(Error::Invalid(..))));
-            while kept.status().outdated.is_empty() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        } else {
-            assert!(matches!(repeat, Err(Error::Invalid(..))));
-            replica.when().reaches(plain).await;
-            assert_eq!(replica.get(&1), Some(2));
-            assert!(kept.status().outdated.is_empty());
-        }
-        assert_eq!(kept.get(&1), Some(2));
-        assert_eq!(kept.shared.store.read().sessions.is_some(), has_id);
     }
 }

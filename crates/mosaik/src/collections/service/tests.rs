@@ -9,6 +9,7 @@ use {
         Digest,
         collections::{Map, machine::tests::nodes},
         functions::CallError,
+        network::keepers::positional::{Message, Refused},
     },
     parking_lot::Mutex,
     std::sync::Arc,
@@ -25,11 +26,11 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
     );
     let (functions, group) = (nodes[1].functions(), *map.group_id());
     let calls = functions
-        .caller::<_, Reply, Fault>()
+        .caller::<_, Message<Reply>, Refused<Fault>>()
         .with_function_id(CALL)
         .build();
     let scans = functions
-        .caller::<_, Page, Fault>()
+        .caller::<_, Message<Page>, Refused<Fault>>()
         .with_function_id(SCAN)
         .build();
     for (from, to) in [
@@ -40,32 +41,33 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
     ] {
         let (proof, stamp) = (wire::proof(config, &from, &to), None);
         let read = calls
-            .call(Call {
+            .call(Message(Call {
                 history: None,
                 sequence: None,
                 group,
                 proof,
                 stamp,
                 body: Request::Read(vec![Read::Len]),
-            })
+            }))
             .await;
         let mut pages = scans
-            .call_stream(Call {
+            .call_stream(Message(Call {
                 history: None,
                 sequence: None,
                 group,
                 proof,
                 stamp,
                 body: Scan::new(Selection::All, false),
-            })
+            }))
             .await
             .unwrap();
         for outcome in [read.map(drop), pages.next().await.unwrap().map(drop)] {
             assert_eq!(outcome.is_ok(), (from, to) == (client, server));
-            assert!(matches!(
-                outcome,
-                Ok(()) | Err(CallError::Application(Fault::NotAllowed))
-            ));
+            if let Err(error) = outcome {
+                assert!(
+                    matches!(error, CallError::Application(Message(refusal)) if refusal.error() == Some(&Fault::NotAllowed))
+                );
+            }
         }
     }
 }
@@ -83,7 +85,7 @@ async fn a_write_reaches_only_a_proven_server_and_is_not_repeated_after_a_lost_r
         .functions()
         .handler()
         .with_function_id(CALL)
-        .serve(move |call: Call<Request>, _| {
+        .serve(move |Message(call): Message<Call<Request>>, _| {
             let mut log = log.lock();
             log.push(call.body.is_write());
             // First the client's own proof comes back, then none.
@@ -93,7 +95,7 @@ async fn a_write_reaches_only_a_proven_server_and_is_not_repeated_after_a_lost_r
                 .unwrap_or(valid);
             async move {
                 assert!(!call.body.is_write(), "the reply is lost");
-                Ok::<_, Fault>(Reply {
+                Ok::<_, Refused<Fault>>(Message(Reply {
                     history: None,
                     has_new_meaning: false,
                     session_version: None,
@@ -102,7 +104,7 @@ async fn a_write_reaches_only_a_proven_server_and_is_not_repeated_after_a_lost_r
                     successor: None,
                     types: None,
                     answers: vec![Ok(Answer::default())],
-                })
+                }))
             }
         })
         .unwrap();

@@ -10,9 +10,8 @@ use {
                 snapshot::Content,
             },
         },
-        compat::{Features, variants::released_variants},
         groups::GroupConfig,
-        util::{GroupId, PeerId, inspection::node},
+        util::{GroupId, PeerId, inspection::node, texts},
     },
     bytes::Bytes,
     core::{fmt, time::Duration},
@@ -20,15 +19,34 @@ use {
     mosaik_state::{
         cluster::Stamp,
         collections::sessions::{Tag, WriteId},
-        request::{self, Class},
+        request::{self, Class, Kind, ObjectError},
         topics::Turn,
     },
     serde::{Deserialize, Deserializer, Serialize, de},
     std::sync::Arc,
 };
 
-pub(crate) use crate::compat::collections::Fault;
+/// The error of one operation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Fault {
+    Offline,
+    Unknown,
+    Overloaded,
+    NotAllowed,
+    Fenced,
+    Full,
+    TooLarge(u64, u64),
+    OtherType(Box<str>, Box<str>, Box<str>),
+    OutdatedMember(Digest),
+    Migrated(GroupId),
+    MigrationFailed(String),
+    NotKept(String),
+    Invalid(String),
+}
 
+impl ObjectError for Fault {}
+
+/// Why a whole request has failed.
 pub(crate) type Refusal = request::Refusal<Fault>;
 
 /// The most reads or writes in one request.
@@ -95,11 +113,9 @@ pub(crate) struct Call<T> {
     pub(crate) stamp: Option<u64>,
     pub(crate) body: T,
     /// The stamp that the client expects, if it uses a cluster.
-    #[serde(default)]
     pub(crate) history: Option<Stamp>,
     /// The sequence number of a batch of writes that the client may repeat. A server that cannot
     /// honour it refuses the batch.
-    #[serde(default)]
     pub(crate) sequence: Option<Sequence>,
 }
 
@@ -111,7 +127,6 @@ pub(crate) struct Sequence {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub(crate) enum Request {
     /// Asks whether the node can serve. `applied` in the answer tells whether a migration has
     /// ended, and `item` why the node refuses writes.
@@ -122,18 +137,8 @@ pub(crate) enum Request {
     /// Long poll: returns when the version differs from this one, or after 2 s.
     Wait(u64),
 }
-released_variants!(Request, 5);
 
 impl Request {
-    /// Returns the feature without which a server must not get this request.
-    pub(crate) const fn feature(&self) -> Features {
-        match self {
-            Self::Hello | Self::Read(_) | Self::Write(_) | Self::Take(_) | Self::Wait(_) => {
-                Features::NONE
-            }
-        }
-    }
-
     pub(crate) const fn class(&self) -> Class {
         match self {
             Self::Hello => Class::Handshake,
@@ -191,10 +196,8 @@ pub(crate) struct Write {
     /// Whether the answer is to have the item that was written.
     pub(crate) wants_item: bool,
     /// The stamp under which the claim was granted.
-    #[serde(default)]
     pub(crate) claimed_in: Option<Stamp>,
     /// The caller's id for the write. It is ignored in a call without a sequence number.
-    #[serde(default)]
     pub(crate) id: Option<WriteId>,
     /// The server derives this from the call's sequence number.
     #[serde(skip)]
@@ -209,10 +212,8 @@ pub(crate) struct Take {
     /// The hashes of the items that the worker cannot decode.
     #[serde(deserialize_with = "at_most::<MAX_SKIPPED, _, _>")]
     pub(crate) skipped: Vec<Digest>,
-    #[serde(default)]
     pub(crate) worker: String,
     /// Like a [`Write`]'s. For a repeat, the answer is `applied`, and has the job if the first claim still holds.
-    #[serde(default)]
     pub(crate) id: Option<WriteId>,
     #[serde(skip)]
     pub(crate) tag: Option<Tag>,
@@ -229,13 +230,10 @@ pub(crate) struct Reply {
     #[serde(deserialize_with = "at_most::<MAX_BATCH, _, _>")]
     pub(crate) answers: Vec<Result<Answer, Fault>>,
     /// Set by keepers.
-    #[serde(default)]
     pub(crate) history: Option<Stamp>,
     /// Whether a migration has changed the meaning of the values.
-    #[serde(default)]
     pub(crate) has_new_meaning: bool,
     /// The collection's version, if the server takes writes in sessions.
-    #[serde(default)]
     pub(crate) session_version: Option<u64>,
 }
 
@@ -341,13 +339,10 @@ pub(crate) struct Scan {
     /// Whether the changes follow the content.
     pub(crate) is_watch: bool,
     /// Asks a queue for items of the type [`STANDING`], in place of its jobs.
-    #[serde(default)]
     pub(crate) wants_standings: bool,
     /// Leaves the content out of a watch, if the server still has the changes after this version.
-    #[serde(default)]
     pub(crate) since: Option<Since>,
     /// Asks a listing for one page, whose `is_last` tells whether other entries follow.
-    #[serde(default)]
     pub(crate) window: Option<Window>,
 }
 
@@ -421,6 +416,34 @@ impl Edit {
     }
 }
 
+/// Fails a whole request with the error of its operations.
+impl From<Fault> for Refusal {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            // Without a reason, the node may not be a server of this collection at all.
+            Fault::Offline => Self::unreachable(""),
+            Fault::Unknown => Self::unreachable("").uncertain(true),
+            Fault::NotKept(why) if texts::is_denial(&why) => Self::new(Kind::Denied, why, ""),
+            Fault::NotKept(why) => Self::rejected(why, ""),
+            fault => Self::object(fault),
+        }
+    }
+}
+
+/// Gives each operation of a refused request its error.
+impl From<Refusal> for Fault {
+    fn from(refusal: Refusal) -> Self {
+        let text = refusal.to_string();
+        match refusal.kind {
+            _ if refusal.may_have_run => Self::Unknown,
+            Kind::Unreachable | Kind::Unavailable => Self::Offline,
+            Kind::Rejected | Kind::Excluded | Kind::Denied | Kind::Untrusted => Self::NotKept(text),
+            Kind::Unsupported => Self::Invalid(text),
+            Kind::Object(fault) => fault,
+        }
+    }
+}
+
 impl From<Error<()>> for Fault {
     fn from(error: Error<()>) -> Self {
         match error {
@@ -475,15 +498,15 @@ impl From<Fault> for Error<()> {
 
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(bytes: &[u8]) -> bool {
-    use mosaik_primitives::Datum;
+    use {crate::network::keepers::positional::Message, mosaik_primitives::Datum};
     [
-        Call::<Request>::decode(bytes).is_ok(),
-        Call::<Scan>::decode(bytes).is_ok(),
-        Reply::decode(bytes).is_ok(),
-        Page::decode(bytes).is_ok(),
+        Message::<Call<Request>>::decode(bytes).is_ok(),
+        Message::<Call<Scan>>::decode(bytes).is_ok(),
+        Message::<Reply>::decode(bytes).is_ok(),
+        Message::<Page>::decode(bytes).is_ok(),
         unpack(bytes).is_ok(),
     ]
     .contains(&true)
 }
 
-crate::util::pinned::shapes!("calls of clients": Call<Request>, Reply, Call<Scan>, Page);
+crate::util::pinned::shapes!("calls of clients": Call<Request>, Reply, Call<Scan>, Page, Refusal);

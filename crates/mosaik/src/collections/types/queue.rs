@@ -8,7 +8,6 @@
 
 mod admission;
 mod unreadable;
-mod upgrade;
 
 pub use admission::Admission;
 pub(in crate::collections) use unreadable::{Skipped, without_priority};

@@ -18,7 +18,7 @@ use {
             replica::Outlet,
         },
         primitives::{Datum, encoding::try_serialize},
-        util::label,
+        util::{label, level::newest},
     },
     core::{
         task::{Context, Poll},
@@ -207,7 +207,7 @@ fn node() -> Node {
     let peer = secret.public();
     let entry = PeerEntry::starting_now(network, EndpointAddr::new(peer));
     let entry = PeerCell::new(Arc::new(entry.sign(&secret).expect("the key matches")));
-    let bond = BondState::new(UniqueId::zero(), entry, NoControl);
+    let bond = BondState::new(UniqueId::zero(), entry, newest(), NoControl);
     shared.bonds.insert(peer, bond);
     let outlet = Outlet {
         slot: 7,

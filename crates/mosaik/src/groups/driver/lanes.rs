@@ -291,6 +291,10 @@ impl Driver {
                 }
                 Ok(())
             }
+            Frame::Unknown(kind) => {
+                tracing::trace!(peer = %peer.fmt_short(), kind, "ignored a frame of an unknown kind");
+                Ok(())
+            }
         }
     }
 

@@ -101,9 +101,10 @@ impl Member {
             Ok(core) => core,
             Err(error) => return Err(NotStarted { join, error }),
         };
-        // A single keeper bootstraps at once, so the core must know of namesakes first.
-        let has_namesakes = !join.shared.namesakes.lock().is_empty();
-        if has_namesakes {
+        // A single keeper bootstraps at once, so the core must know first what bars that.
+        let is_barred = !join.shared.namesakes.lock().is_empty()
+            || super::membership::other_release(&join.config, io).is_some();
+        if is_barred {
             core.handle(io.now, Input::Refused(true), &mut outputs);
         }
         if let Some(kept) = &join.shared.kept {
@@ -142,7 +143,7 @@ impl Member {
         member.execute_outputs(&mut outputs, io);
         member.review_servers(io);
         member.review_namesakes(io);
-        if has_namesakes {
+        if is_barred {
             member.review_founding(io);
         }
         Ok(member)

@@ -192,7 +192,6 @@ impl Member {
                 .lost_voters()
                 .filter_map(status::peer_id)
                 .collect(),
-            outdated: self.outdated(),
             quiet: status.quiet,
             stall: shown.stall.take(),
             halted: shown.halted.take(),

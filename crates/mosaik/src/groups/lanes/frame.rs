@@ -8,12 +8,14 @@
 //! bye      kind 3 │ slot u32 BE │ code u32 BE
 //! sync     kind 4 │ slot u32 BE │ a message between state synchronisations
 //! probe    kind 5 │ answer u8 │ proof 32 │ consensus 32 │ machine 32 │ sync 32 │ auth 32
-//! lead     kind 6 │ slot u32 BE                    only to peers of revision 3 or later
+//! lead     kind 6 │ slot u32 BE
 //! ```
 //!
 //! A slot is the receiver's own id for a group, announced in its hello. Because the
 //! receiver chooses the ids, a sender cannot exhaust the receiver's memory by inventing new
 //! ones.
+//!
+//! A frame of any other kind is ignored, so that a later release can add kinds.
 
 use {
     crate::groups::peer_policy::Side,
@@ -35,7 +37,7 @@ const HELLO_BYTES: usize = 32 + 4 + 8 + 8 + 32;
 pub(super) const PREFIX: usize = 5;
 /// Header size of a `Core` or `Sync` frame: length, kind and the four-byte `slot`.
 const SLOTTED: usize = PREFIX + 4;
-/// Maximum size of a control frame, which is any frame other than `Core` and `Sync`.
+/// Maximum size of a control frame, which is any known frame other than `Core` and `Sync`.
 pub(super) const CONTROL_BYTES: usize = 256;
 
 /// The handshake message that establishes a bond between two members of a group.
@@ -53,7 +55,7 @@ pub(crate) struct Hello {
     pub(crate) heard: u64,
     /// Proof that the sender holds the group key, bound to the lane's connection.
     pub(crate) proof: Digest,
-    /// Sent by nodes with a role, to peers of revision 4 or later.
+    /// Sent by nodes with a role.
     pub(crate) side: Option<Side>,
 }
 
@@ -103,22 +105,22 @@ pub(crate) enum Frame {
     Lead {
         slot: u32,
     },
+    /// A frame of this unknown kind, without its body.
+    Unknown(u8),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error("a frame of {len} bytes exceeds the limit of {max}")]
     TooLarge { len: usize, max: usize },
-    #[error("unsupported frame kind {0}")]
-    Kind(u8),
     #[error("invalid length of {0} bytes for this frame kind")]
     Length(usize),
 }
 
 impl Frame {
-    /// Returns whether frames of this kind carry a variable-size payload.
+    /// Returns whether frames of this kind may carry a variable-size payload.
     pub(super) const fn is_payload(kind: u8) -> bool {
-        matches!(kind, CORE | SYNC)
+        !matches!(kind, HELLO | REFUSED | BYE | PROBE | LEAD)
     }
 
     /// Decodes a frame without its length prefix. Payloads share the memory of `body`.
@@ -136,7 +138,7 @@ impl Frame {
             LEAD => 4,
             BYE => 4 + 4,
             PROBE => 1 + 5 * 32,
-            other => return Err(FrameError::Kind(other)),
+            other => return Ok(Self::Unknown(other)),
         };
         if body.len() != fixed {
             return Err(FrameError::Length(len));
@@ -240,6 +242,10 @@ impl Frame {
             }
             Self::Lead { slot } => {
                 put_slotted(bytes, LEAD, slot, 0);
+                None
+            }
+            Self::Unknown(kind) => {
+                put_prefix(bytes, kind, 0);
                 None
             }
             Self::Bye { slot, code } => {
@@ -357,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_lengths_and_kinds_are_rejected() {
+    fn invalid_lengths_are_rejected_but_unknown_kinds_are_not() {
         for frame in all() {
             let payload = matches!(frame, Frame::Core { .. } | Frame::Sync { .. });
             let bytes = bytes(frame);
@@ -370,7 +376,7 @@ mod tests {
         }
         assert_eq!(Frame::decode(Bytes::new()), Err(FrameError::Length(0)));
         let unknown = Bytes::from_static(&[7, 0]);
-        assert_eq!(Frame::decode(unknown), Err(FrameError::Kind(7)));
+        assert_eq!(Frame::decode(unknown), Ok(Frame::Unknown(7)));
     }
 
     proptest! {

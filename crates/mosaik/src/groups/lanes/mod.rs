@@ -16,6 +16,6 @@ pub(super) use reader::reparse;
 pub(super) use {
     frame::{ConfigDigests, Frame, Hello, Probe},
     reader::{Read, Reader, ReaderError},
-    serve::{Greeting, LaneKind, REVISION, open, serve},
+    serve::{Greeting, LaneKind, open, serve},
     writer::{Flushes, LaneSender},
 };

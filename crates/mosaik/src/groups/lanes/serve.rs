@@ -8,21 +8,14 @@ use {
     crate::{
         groups::link::Link,
         transport::links::{Incoming, LinkError, Links, Protocol, SendStream},
+        util::level,
     },
     bytes::Bytes,
     iroh::EndpointAddr,
     mosaik_primitives::{Digest, codec::Versioned},
+    mosaik_state::cluster::Level,
     serde::{Deserialize, Serialize},
 };
-
-/// The revision of the group protocol that this node reads. Revision 1 added recovery, merging by
-/// effect and upgraded queues. Revision 2 added salted fencing tokens and background digests.
-/// Revision 3 added migrations, and requests for the leadership. Revision 4 added clusters. Revision 5 added
-/// the shapes of commands, and revision 6 the second feature level.
-pub(crate) const REVISION: u8 = 6;
-/// Sent as the resource id in a stream's header to ask which protocol revision the peer supports.
-/// Nodes of `bc0eff1` ignore the request and send an empty reply.
-const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum LaneKind {
@@ -43,7 +36,8 @@ impl LaneKind {
     }
 }
 
-/// The first message on a lane.
+/// The first message on a lane. The reply starts with a byte for the newest feature level that the
+/// receiver supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Greeting {
     pub(crate) kind: LaneKind,
@@ -71,15 +65,15 @@ pub(crate) async fn open(
         .to_versioned()
         .map_err(|_| LinkError::Malformed)?;
     let opened = links
-        .open(peer, Protocol::Groups, ASK_REVISION, greeting)
+        .open(peer, Protocol::Groups, Digest::zero(), greeting)
         .await?;
+    let level = Level::from(*opened.reply.first().ok_or(LinkError::Malformed)?);
     // The driver writes regular traffic to the stream itself. Bulk data is left to the lane's
     // writer task, because writing it would hold up the driver.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
-    let (mut sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
-    sender.set_revision(opened.reply.first().copied().unwrap_or(0));
+    let (sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
     Ok(OpenedLane {
-        sender,
+        sender: sender.with_level(level),
         writer,
         send: opened.send,
         link: Link::new(opened.link),
@@ -88,12 +82,8 @@ pub(crate) async fn open(
 
 /// Accepts a lane that a peer opened; `None` when the peer has gone.
 pub(crate) async fn serve(incoming: Incoming) -> Option<(Reader, Link)> {
-    let reply: &[u8] = if incoming.resource == ASK_REVISION {
-        &[REVISION]
-    } else {
-        &[]
-    };
-    let (mut send, recv, link) = incoming.accept(Bytes::from_static(reply)).await?;
+    let reply = Bytes::copy_from_slice(&[level::newest().into()]);
+    let (mut send, recv, link) = incoming.accept(reply).await?;
     // Lanes are one-way, so close our half. This fails only if the peer is gone.
     let _ = send.finish();
     Some((Reader::new(recv), Link::new(link)))

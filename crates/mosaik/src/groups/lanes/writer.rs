@@ -12,6 +12,7 @@ use {
     },
     iroh::endpoint::VarInt,
     mosaik_primitives::time::Instant,
+    mosaik_state::cluster::Level,
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::sync::Notify,
@@ -173,7 +174,7 @@ impl Flushes {
 #[derive(Debug)]
 pub(crate) struct LaneSender {
     shared: Arc<Shared>,
-    revision: u8,
+    level: Level,
 }
 
 impl LaneSender {
@@ -191,25 +192,20 @@ impl LaneSender {
         (
             Self {
                 shared,
-                revision: 0,
+                level: Level::NEWEST,
             },
             writer,
         )
     }
 
-    /// Returns whether the peer runs a mosaik version that is too old to accept the messages
-    /// for recovering from a lost majority.
-    pub(crate) const fn is_legacy(&self) -> bool {
-        self.revision == 0
+    /// Returns the newest feature level that the peer supports.
+    pub(crate) const fn level(&self) -> Level {
+        self.level
     }
 
-    /// Returns the revision of the group protocol that the peer reads.
-    pub(crate) const fn revision(&self) -> u8 {
-        self.revision
-    }
-
-    pub(super) const fn set_revision(&mut self, revision: u8) {
-        self.revision = revision;
+    pub(super) const fn with_level(mut self, level: Level) -> Self {
+        self.level = level;
+        self
     }
 
     /// Queues a frame.

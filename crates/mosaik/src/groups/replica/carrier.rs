@@ -1,10 +1,7 @@
-//! [`Carrier`]: what a group needs from a collection for merges, upgrades and comparing replicas.
+//! [`Carrier`]: what a group needs from a collection for merges and for comparing replicas.
 
 use {
-    bytes::Bytes,
-    core::any::Any,
-    mosaik_primitives::Digest,
-    mosaik_protocol::consensus::{Entry, Term},
+    bytes::Bytes, core::any::Any, mosaik_primitives::Digest, mosaik_protocol::consensus::Entry,
     mosaik_state::cluster::grants::Need,
 };
 
@@ -21,8 +18,6 @@ pub(crate) struct Handover {
     /// The maximum number of bytes by which rewriting may increase the total size of
     /// `commands`.
     pub(crate) spare: usize,
-    /// Whether a connected peer runs `bc0eff1`, which merges commands unchanged.
-    pub(crate) has_legacy_peer: bool,
 }
 
 /// Rewrites commands when two forks of a group merge, so that the losing fork's commands have the
@@ -51,18 +46,6 @@ pub(crate) trait Carrier: Any + Send + Sync {
 
     /// Returns whether the state is a free lock or an empty queue, whose loss needs no warning.
     fn is_idle(&self) -> bool;
-
-    /// Returns whether peers of protocol revision 0 apply the commands of `term` as this node does.
-    fn is_portable_term(&self, term: Term) -> bool;
-
-    /// Returns the protocol revision that a peer needs to reach and continue the state.
-    fn revision(&self) -> u8;
-
-    /// Returns whether a peer of protocol revision `revision` applies `command` as this node does.
-    fn is_portable(&self, command: &[u8], revision: u8) -> bool;
-
-    /// Asks the server to return the state to a form that this revision reads, and to compact the log. Returns `false` if that is impossible.
-    fn downgrade_for(&self, revision: u8) -> bool;
 
     /// Returns about how many separate parts a digest of the state has to hash.
     fn parts(&self) -> u64;

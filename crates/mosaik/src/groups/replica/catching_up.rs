@@ -143,10 +143,16 @@ impl<M: StateMachine> Replica<M> {
                 guarded("decoding a message", decode).ok().flatten()
             }
             Some((Kind::Digest, payload)) if self.on_digest(peer, payload) => return Ok(()),
-            Some((Kind::Digest, _)) | None => None,
+            Some((Kind::Digest, _)) => None,
+            None if message.is_empty() => {
+                self.report_violation(peer, "empty state sync message");
+                return Ok(());
+            }
+            // A later release may add kinds.
+            None => return Ok(()),
         };
         let Some(message) = message else {
-            self.report_violation(peer);
+            self.report_violation(peer, "malformed state sync message");
             return Ok(());
         };
         let is_torn = self.is_torn();
@@ -195,10 +201,10 @@ impl<M: StateMachine> Replica<M> {
                 None => Poll::Pending,
             }
         })?;
+        guarded("state machine", || self.parts.machine.review())??;
         if let Some(why) = self.parts.failed.take() {
             return Err(Halted::Other(why.into()));
         }
-        guarded("state machine", || self.parts.machine.review())??;
         let Poll::Ready(reached) = reached else {
             return Ok(None);
         };
@@ -225,9 +231,9 @@ impl<M: StateMachine> Replica<M> {
         }))
     }
 
-    fn report_violation(&self, peer: PeerId) {
+    fn report_violation(&self, peer: PeerId, what: &str) {
         let outlet = &self.parts.outlet;
-        let what = "malformed state sync message".to_owned();
+        let what = what.to_owned();
         tracing::warn!(peer = %peer.fmt_short(), what, "peer violated the protocol");
         outlet.shared.metrics.violations.increment(1);
         outlet.shared.notify(Event::Violation { peer, what });

@@ -29,8 +29,6 @@ use {
 
 /// Number of digests that are retained of each member, for comparison with members that lag.
 const MAX_DIGESTS: usize = 64;
-/// The protocol revision from which peers hash collections in the background.
-const AUDIT_REVISION: u8 = 2;
 
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -108,7 +106,7 @@ impl<M: StateMachine> Replica<M> {
             let Committed { term, time, .. } = commands[position];
             self.run_in_intervals(core::mem::replace(&mut commands, rest))?;
             if let Some(mut at) = self.checkpoint()
-                && !self.peers_from(AUDIT_REVISION).is_empty()
+                && !self.parts.bonds().is_empty()
                 && let Some(audit) = &mut self.digests.audit
             {
                 let command = [term.as_u64(), time.0].map(u64::to_le_bytes);
@@ -130,7 +128,7 @@ impl<M: StateMachine> Replica<M> {
             self.run_all(core::mem::replace(&mut commands, rest))?;
             let digest = guarded("state machine", || self.parts.machine.digest())?;
             if let (Some(at), Some(digest)) = (self.checkpoint(), digest) {
-                self.broadcast(Statement { at, digest }, 0);
+                self.broadcast(Statement { at, digest });
                 self.review_peers();
             }
         }
@@ -144,17 +142,9 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// Returns the connected peers that read at least this protocol revision.
-    fn peers_from(&self, revision: u8) -> Vec<PeerId> {
-        let peers = self.parts.bonds().revisions().into_iter();
-        peers
-            .filter_map(|(peer, theirs)| (theirs >= revision).then_some(peer))
-            .collect()
-    }
-
     pub(super) fn poll_audit(&mut self, cx: &mut Context<'_>) {
         if let Some(own) = self.digests.audit.as_mut().and_then(|it| it.poll(cx)) {
-            self.broadcast(own, AUDIT_REVISION);
+            self.broadcast(own);
         }
         while self.digests.divergence.any_differs() {
             let review = self
@@ -170,10 +160,10 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Sends this member's digest to the peers, and compares it with those that they have sent.
-    fn broadcast(&mut self, own: Statement, revision: u8) {
+    fn broadcast(&mut self, own: Statement) {
         self.digests.own.add(own);
         let payload = codec::try_serialize(&own).expect("a statement always encodes");
-        for peer in self.peers_from(revision) {
+        for peer in self.parts.bonds().all_peers() {
             self.parts.send(peer, Kind::Digest, &payload);
             if let Some(ahead) = self.digests.ahead.get_mut(&peer)
                 && let Some(theirs) = ahead.find(own.at)

@@ -57,6 +57,8 @@ enum End {
     Unreadable { last: Cursor, count: u64 },
     /// This member cannot decode the next command, but others may be able to.
     Undecodable(String),
+    /// The state machine must not apply the next command, or any later one.
+    Refused(Halted),
 }
 
 enum Read<C> {
@@ -64,6 +66,7 @@ enum Read<C> {
     /// No member could ever decode this command.
     Never,
     Failed(String),
+    Refused(Halted),
 }
 
 /// A group's state on this node.
@@ -152,6 +155,7 @@ impl<M: StateMachine> Replica<M> {
                 End::Reached => break,
                 End::Before => {}
                 End::Unreadable { last, count } => self.skip_unreadable(last, count),
+                End::Refused(why) => return Err(why),
                 End::Undecodable(message) => {
                     self.notify_provider()?;
                     return Err(Halted::Undecodable {
@@ -181,7 +185,11 @@ impl<M: StateMachine> Replica<M> {
                 .iter()
                 .zip(Index::from(committed.before).as_u64() + 1..);
             for (bytes, index) in numbered.filter(|(_, index)| applied < *index) {
-                match (decode::<M>(&bytes, encoded.is_read_back), unreadable) {
+                let read = match self.parts.machine.check_command(&bytes) {
+                    Ok(()) => decode::<M>(&bytes, encoded.is_read_back),
+                    Err(why) => Read::Refused(why),
+                };
+                match (read, unreadable) {
                     (Read::Never, None) if !commands.is_empty() => {
                         return Ok((commands, End::Before));
                     }
@@ -198,6 +206,7 @@ impl<M: StateMachine> Replica<M> {
                         time,
                     }),
                     (Read::Failed(why), None) => return Ok((commands, End::Undecodable(why))),
+                    (Read::Refused(why), None) => return Ok((commands, End::Refused(why))),
                 }
             }
         }

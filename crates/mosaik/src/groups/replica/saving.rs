@@ -213,6 +213,10 @@ impl<M: StateMachine> Replica<M> {
         let (mut from, position) = ChunkReader::new(store, group, chunks).map_err(unreadable)?;
         let machine = &mut self.parts.machine;
         let restored = guarded("state machine", || machine.restore(&mut from))?;
+        if restored.is_err() {
+            // The machine may know that the store is not at fault.
+            guarded("state machine", || machine.review())??;
+        }
         if !restored.map_err(unreadable)? {
             let why = "the log was compacted, but the state machine cannot restore the snapshot: \
                        implement `StateMachine::restore`";

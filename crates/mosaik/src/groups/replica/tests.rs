@@ -26,6 +26,7 @@ use {
     mosaik_protocol::consensus::{
         self, Entry, LogIndex, Member, OpRun, Origin, PeerKey, Position, SnapshotMeta, entry,
     },
+    mosaik_state::cluster::Level,
     serde::{Deserialize, Serialize},
     std::sync::Arc,
 };
@@ -199,7 +200,12 @@ impl Node {
     fn bond(&self, id: u8) {
         let peer = entry_of(id);
         let id = *peer.id();
-        let bond = BondState::new(UniqueId::zero(), PeerCell::new(Arc::new(peer)), NoControl);
+        let bond = BondState::new(
+            UniqueId::zero(),
+            PeerCell::new(Arc::new(peer)),
+            Level::NEWEST,
+            NoControl,
+        );
         self.shared.bonds.insert(id, bond);
     }
 }
@@ -547,7 +553,9 @@ fn legacy_commands_that_no_member_can_decode_are_skipped() {
 fn malformed_sync_message_closes_the_bond() {
     let mut node = node(1);
     let peer = *entry_of(2).id();
-    node.replica.receive(peer, &[0xff; 40]).unwrap();
+    node.replica
+        .receive(peer, &[&[0], &[0xff; 40][..]].concat())
+        .unwrap();
     let payload = node.commands();
     let [Command::Action { slot: 7, action }] = &payload[..] else {
         panic!("{payload:?}");

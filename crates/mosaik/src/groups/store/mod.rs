@@ -5,7 +5,7 @@
 mod chunks;
 mod disk;
 mod memory;
-pub(super) mod stored;
+pub(super) mod offline;
 pub(super) mod token_floor;
 
 pub(crate) use {

@@ -72,7 +72,7 @@ impl Core {
         state.heard.retain(|peer, _| {
             self.links.contains(peer) || membership.counted().any(|voter| voter.peer == *peer)
         });
-        if hello.profile.as_ref().is_some_and(|it| !it.trusted) {
+        if !hello.profile.trusted {
             state.heard.insert(peer, Position::ZERO);
             return false;
         }

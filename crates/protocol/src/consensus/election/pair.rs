@@ -33,8 +33,7 @@ impl Core {
             progress.matched >= self.commit
                 && self.now.since(progress.heard) < self.retry_interval()
         });
-        // Proceed only if the other voter has sent its `Profile`. Nodes of `bc0eff1` send none,
-        // and they could not rejoin the group after this member has continued it alone.
+        // The partner's `Profile` tells whether the partner has a disk.
         let report = self
             .lineages
             .survey()

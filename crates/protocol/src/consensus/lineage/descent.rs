@@ -58,9 +58,10 @@ impl Core {
             shared: Prefix::default(),
             inherited: Index::ZERO,
         };
-        let Some(profile) = hello.profile.as_ref().filter(|profile| profile.trusted) else {
+        let profile = &hello.profile;
+        if !profile.trusted {
             return kinship;
-        };
+        }
         let (ours, theirs) = (&self.storing.hard().history.ancestry, &profile.ancestry);
         if ours.root_of(self.lineage()) == theirs.root_of(lineage) && !mutant!("generations-merge")
         {
@@ -133,15 +134,15 @@ impl Core {
         else {
             return false;
         };
-        if !self.can_follow(&report.hello, &kinship) {
-            self.yield_to_restore(&report, kinship.shared, out);
-        } else if let Some(profile) = report.hello.profile {
+        if self.can_follow(&report.hello, &kinship) {
             self.follow_descendant(
-                (report.lineage, profile.ancestry),
+                (report.lineage, report.hello.profile.ancestry),
                 report.member,
                 kinship.shared,
                 out,
             );
+        } else {
+            self.yield_to_restore(&report, kinship.shared, out);
         }
         true
     }

@@ -55,10 +55,6 @@ impl Core {
         self.log.seal(self.lineage())
     }
 
-    pub(crate) fn is_compacted(&self) -> bool {
-        !self.log.base().commands.is_zero()
-    }
-
     /// Returns whether this member resubmits its commands after losing a merge. Observers never do.
     fn hands_over(&self) -> bool {
         self.config.merge != MergePolicy::Discard
@@ -188,8 +184,8 @@ impl Core {
         }
         let silence = self.now.since(self.following.heard);
         let heavier = self.is_outranked(lineage, hello, inherited);
-        // Check whether the other lineage is the successor of this one. Nodes of `bc0eff1` send
-        // no ancestry, and only name their parent lineage in `hello.continues`.
+        // Check whether the other lineage is the successor of this one. An outlived member
+        // need not be cut off if the sender itself has continued this lineage.
         let goes_on = descends && self.is_cut_off()
             || hello.continues == self.lineage() && self.is_outlived();
         // A non-voter can leave without affecting elections in this lineage.

@@ -131,9 +131,6 @@ impl Core {
 /// all of which kept their state only in memory. No writer is left to vouch for that peer's
 /// copy of the state, so the copy is ignored.
 fn is_orphan(report: &Report) -> bool {
-    report.hello.profile.as_ref().is_some_and(|profile| {
-        !profile.trusted
-            && profile.cut_off
-            && profile.volatile.len() >= report.hello.voters as usize
-    })
+    let profile = &report.hello.profile;
+    !profile.trusted && profile.cut_off && profile.volatile.len() >= report.hello.voters as usize
 }

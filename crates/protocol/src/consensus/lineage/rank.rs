@@ -17,8 +17,8 @@ use {
     mosaik_primitives::time::Instant,
 };
 
-/// Set in [`Hello::age_ms`] if the other bits are the age of the sender's lineage. `e3556a92`
-/// ignores the field in such a hello, and relays it unchanged.
+/// Set in [`Hello::age_ms`] if the other bits are the age of the sender's lineage, and not
+/// the sender's uptime.
 const LINEAGE_AGE: u64 = 1 << 48;
 
 /// Lineages that are founded further apart than this did not start together: the older one existed
@@ -72,11 +72,7 @@ impl Core {
     pub(crate) fn is_outranked(&self, lineage: Lineage, theirs: &Hello, inherited: Index) -> bool {
         let ours = self.hello(false);
         // The loser must resubmit its commands, which is impossible once they are compacted.
-        let must_win = |hello: &Hello| {
-            let profile = hello.profile.as_ref();
-            let is_cut = profile.map_or(hello.cut, |profile| profile.compacted > inherited);
-            (!hello.sealed, is_cut)
-        };
+        let must_win = |hello: &Hello| (!hello.sealed, hello.profile.compacted > inherited);
         let size = |hello: &Hello, lineage| (hello.committed, hello.voters, Reverse(lineage));
         (must_win(theirs).cmp(&must_win(&ours)))
             .then(self.compare_standing(theirs, &ours))
@@ -85,7 +81,7 @@ impl Core {
     }
 
     /// Ranks an established lineage above one that was just founded beside it, and otherwise several
-    /// voters above a lone one. `e3556a92` knows neither rule, so it gets neither.
+    /// voters above a lone one.
     fn compare_standing(&self, one: &Hello, other: &Hello) -> Ordering {
         let (Some(one_age), Some(other_age)) = (age_in(one), age_in(other)) else {
             return Ordering::Equal;

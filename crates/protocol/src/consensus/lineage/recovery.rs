@@ -61,17 +61,10 @@ impl Core {
             ..self.tip()
         };
         // If commands may have been lost, advance the term to the next epoch, which raises the
-        // fencing tokens of locks. `bc0eff1` would compute different tokens, so do
-        // this only if every peer is recent enough to send a profile in its hello.
-        let knows_epochs = self
-            .lineages
-            .survey
-            .reports
-            .values()
-            .all(|report| report.hello.profile.is_some());
+        // fencing tokens of locks.
         let hard = self.storing.change();
         hard.lineage = lineage;
-        hard.term = if complete || !knows_epochs {
+        hard.term = if complete {
             hard.term.next()
         } else {
             hard.term.next_epoch()

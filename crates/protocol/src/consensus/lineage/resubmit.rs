@@ -247,12 +247,7 @@ impl Core {
         let fits = counted == resubmit.commands.len() as u64
             && counted <= limits::ENTRY_COMMANDS as u64
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
-        // Read-only members running `bc0eff1` also resubmit commands. They may not write, so
-        // acknowledge their batches without appending them.
-        let report = self.lineages.survey.reports.get(&from.peer);
-        let reads_only =
-            report.is_some_and(|report| !report.votes() && report.hello.profile.is_none());
-        if leading && fits && !reads_only && !resubmit.commands.is_empty() {
+        if leading && fits && !resubmit.commands.is_empty() {
             if !self.has_capacity(self.backlog_entries()) {
                 // The backlog is full, so drop the batch. Its sender will retry.
                 return;
@@ -269,8 +264,8 @@ impl Core {
             leading,
             leader: self.following.leader,
             upto: resubmit.upto,
-            taken: reads_only || resubmit.runs.iter().all(in_log),
-            committed: reads_only || resubmit.runs.iter().all(in_commit),
+            taken: resubmit.runs.iter().all(in_log),
+            committed: resubmit.runs.iter().all(in_commit),
         };
         self.send(from, body, out);
     }

@@ -31,10 +31,7 @@ impl Report {
     /// Returns the profile from the peer's hello, but only if the peer has write permission.
     /// Profiles from read-only peers are not trusted.
     pub(crate) fn trusted(&self) -> Option<&Profile> {
-        self.hello
-            .profile
-            .as_ref()
-            .filter(|profile| profile.trusted)
+        Some(&self.hello.profile).filter(|profile| profile.trusted)
     }
 
     pub(crate) fn votes(&self) -> bool {

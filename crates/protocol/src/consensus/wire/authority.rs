@@ -24,10 +24,8 @@ impl Message {
     /// Marks the sender as a read-only member, so that the core trusts neither the sender's copy of
     /// the state nor its reports about other members.
     pub fn distrust(&mut self) {
-        if let Body::Hello(hello) = &mut self.body
-            && let Some(profile) = &mut hello.profile
-        {
-            profile.trusted = false;
+        if let Body::Hello(hello) = &mut self.body {
+            hello.profile.trusted = false;
         }
     }
 

@@ -82,7 +82,17 @@ impl Message {
     }
 }
 
-variants! { Body, "message":
+impl WireError {
+    /// Returns whether [`Message::decode`] has met a kind of message that a later release may have
+    /// added. The receiver ignores such a message.
+    pub fn is_unknown_message(&self) -> bool {
+        matches!(self, Self::UnknownTag { what: BODY, .. })
+    }
+}
+
+const BODY: &str = "message";
+
+variants! { Body, BODY:
     0 => Hello(hello),
     1 => Genesis(entry: Blob("genesis")),
     2 => GenesisAnswer { granted },
@@ -143,37 +153,28 @@ fields! { Plain => Resubmit { upto, runs, commands: Commands } }
 struct HelloStart;
 
 fields! { HelloStart => Hello {
-    group, age_ms, preference, formed, leader, committed, voters: VOTERS, last, continues, sealed, cut,
+    group, age_ms, preference, formed, leader, committed, voters: VOTERS, last, continues, sealed,
     sees: Members("fresh members", limits::FRESH_MEMBERS)
 } ..Hello::default() }
 
 impl Codec<Box<Hello>> for Plain {
     fn put(self, buf: &mut BytesMut, hello: &Box<Hello>) {
         HelloStart.put(buf, hello);
-        // Bit 0 is `answer`, and bit 1 says that a profile follows. Without a profile, the byte is 0 or
-        // 1, which `bc0eff1` reads as a plain boolean. Bit 2 says that the profile ends with
-        // former identities, which only guarded members have.
-        let parts = match &hello.profile {
-            None => 0,
-            Some(profile) if profile.former.is_empty() => 2,
-            Some(_) => 6,
-        };
-        buf.put_u8(u8::from(hello.answer) | parts);
-        if let Some(profile) = &hello.profile {
-            profile.encode(buf);
-        }
+        // Bit 0 is `answer`. Bit 1 says that the profile ends with former identities, which only
+        // guarded members have.
+        let has_former = !hello.profile.former.is_empty();
+        buf.put_u8(u8::from(hello.answer) | u8::from(has_former) << 1);
+        hello.profile.encode(buf);
     }
 
     fn get(self, reader: &mut Reader) -> Result<Box<Hello>, WireError> {
         let mut hello = HelloStart.get(reader)?;
         let tag = reader.u8()?;
-        if !matches!(tag, 0..=3 | 6 | 7) {
+        if tag > 3 {
             return Err(WireError::UnknownTag { what: "hello", tag });
         }
         hello.answer = tag & 1 != 0;
-        if tag & 2 != 0 {
-            hello.profile = Some(Profile::decode(reader, tag & 4 != 0)?);
-        }
+        hello.profile = Profile::decode(reader, tag & 2 != 0)?;
         Ok(Box::new(hello))
     }
 }

@@ -194,7 +194,7 @@ macro_rules! fields {
 /// Encodes an enum as a tag byte and the variant's fields. `[flag = …]` adds a boolean after the
 /// tag. A codec may use the flag and earlier fields.
 macro_rules! variants {
-    ($type:ident, $what:literal: $(
+    ($type:ident, $what:tt: $(
         $tag:literal => $variant:ident
         $([$flag:ident = $is_set:expr])?
         $(($inner:ident $(: $inner_codec:expr)?))?

@@ -30,22 +30,6 @@ pub struct Message {
     pub body: Body,
 }
 
-impl Message {
-    /// Converts this message for a peer that predates [`Profile`]s. Returns `None` if that peer
-    /// does not know this kind of message.
-    pub fn for_legacy_peer(mut self) -> Option<Self> {
-        match &mut self.body {
-            Body::Hello(hello) | Body::Foreign { hello, .. } => hello.profile = None,
-            Body::Farewell { .. }
-            | Body::CopyRequest { .. }
-            | Body::Copy { .. }
-            | Body::CopySnapshot(_) => return None,
-            _ => {}
-        }
-        Some(self)
-    }
-}
-
 /// The payload of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -275,15 +259,12 @@ pub struct Hello {
     pub continues: Lineage,
     /// Whether the sender's lineage lost a merge and therefore accepts no more entries.
     pub sealed: bool,
-    /// Whether compaction has removed commands that the sender would have to resubmit in a merge.
-    pub cut: bool,
     /// The members that the sender hears from and that have no lineage yet.
     pub sees: Vec<Member>,
     /// Whether the sender requests a hello in return.
     pub answer: bool,
-    /// How the sender stores its state, and its lineage's history. `None` if the sender or the
-    /// receiver runs a mosaik version that predates this field.
-    pub profile: Option<Profile>,
+    /// How the sender stores its state, and its lineage's history.
+    pub profile: Profile,
 }
 
 /// Commands on their way to the leader.

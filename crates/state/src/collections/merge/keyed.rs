@@ -101,7 +101,7 @@ fn after_expiry<'a>(operation: KeyedOperation<'a>, past: Past<'_>) -> Carried<Ke
         .iter()
         .filter_map(|key| (past.expired)(key.0))
         .collect();
-    if expired.is_empty() || !past.can_guard {
+    if expired.is_empty() {
         return Carried::new(Form::Plain, operation);
     }
     Carried::new(Form::Guarded, operation).finding(&expired)

@@ -28,10 +28,10 @@ use {
 pub use {
     journal::{Findings, Journal},
     reports::{Report, Reports},
-    rewrite::{Rewriter, is_portable},
+    rewrite::Rewriter,
 };
 
-/// Merge metadata appended to a command from the losing side. Older mosaik versions ignore it.
+/// Merge metadata appended to a command from the losing side.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Trailer {
     /// Whether the write was unconditional. Such a write is not reported as a conflict if the
@@ -95,18 +95,15 @@ pub struct Past<'a> {
     /// Given a key, returns its item that most recently expired before the command ran. Returns
     /// `None` if there is no such item, or if the command acted on a newer entry for that key.
     expired: &'a dyn Fn(&[u8]) -> Option<Item>,
-    /// Whether all members run a version of mosaik that supports [`Form::Guarded`].
-    can_guard: bool,
 }
 
 impl Past<'_> {
     /// Makes `operation` apply only if the winning side holds the items that it replaced on the
-    /// losing side. Marks it as a conflict instead if those items are no longer known, or if a
-    /// member runs a mosaik version that cannot check them.
+    /// losing side. Marks it as a conflict instead if those items are no longer known.
     fn guard<O>(&self, operation: O) -> Carried<O> {
         let form = match self.found {
-            Some(_) if self.can_guard => Form::Guarded,
-            _ => Form::Displaced,
+            Some(_) => Form::Guarded,
+            None => Form::Displaced,
         };
         Carried::new(form, operation).finding(self.found.unwrap_or_default())
     }
@@ -115,11 +112,6 @@ impl Past<'_> {
 pub trait Rules<S: State> {
     /// Whether the operation issues a fencing token.
     fn grants(_operation: &S::Operation<'_>) -> bool {
-        false
-    }
-
-    /// Whether the operation [upgrades](State::is_upgraded) the state.
-    fn upgrades(_operation: &S::Operation<'_>) -> bool {
         false
     }
 

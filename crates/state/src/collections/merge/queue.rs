@@ -33,10 +33,6 @@ impl<P: Priority> Rules<Self> for Queue<P> {
         )
     }
 
-    fn upgrades(operation: &QueueOperation<'_>) -> bool {
-        operation.upgrades()
-    }
-
     /// A job that has gone keeps its delay, or it could run before its removal is replayed.
     fn anchor<'a>(
         state: &Self,
@@ -64,8 +60,7 @@ impl<P: Priority> Rules<Self> for Queue<P> {
             | QueueOperation::Fail { .. }
             | QueueOperation::Adopt { .. },
             Some([item]),
-            true,
-        ) = (operation, past.found, past.can_guard)
+        ) = (operation, past.found)
         else {
             return None;
         };
@@ -90,12 +85,9 @@ impl<P: Priority> Rules<Self> for Queue<P> {
             Some(Carried::new(Form::Plain, exchange).blind(true))
         };
         let push = |operation| {
-            let form = if past.can_guard {
-                Form::Guarded
-            } else {
-                Form::Plain
-            };
-            Carried::new(form, operation).blind(true).finding(found)
+            Carried::new(Form::Guarded, operation)
+                .blind(true)
+                .finding(found)
         };
         Some(match (&operation, past.found) {
             (
@@ -109,23 +101,15 @@ impl<P: Priority> Rules<Self> for Queue<P> {
             )
             | (QueueOperation::Clear | QueueOperation::Settle { .. }, Some([])) => return None,
             (QueueOperation::Requeue(_) | QueueOperation::Repair(_, Repair::Hasten), _)
-            | (QueueOperation::Repair(..), None) => {
-                return past.can_guard.then(|| Carried::new(Form::Plain, operation));
-            }
-            (QueueOperation::InsertEvicting(..) | QueueOperation::Schedule(..), _)
-                if past.can_guard =>
-            {
-                push(operation)
-            }
+            | (QueueOperation::Repair(..), None) => Carried::new(Form::Plain, operation),
+            (QueueOperation::InsertIfAbsent(entry), _) => push(QueueOperation::Insert(*entry)),
             (
-                QueueOperation::InsertIfAbsent(entry) | QueueOperation::InsertEvicting(entry, _),
+                QueueOperation::Insert(_)
+                | QueueOperation::Extend(_)
+                | QueueOperation::InsertEvicting(..)
+                | QueueOperation::Schedule(..),
                 _,
-            ) => push(QueueOperation::Insert(*entry)),
-            // A member that knows no delays would run the job early.
-            (QueueOperation::Schedule(entry, _), _) => {
-                Carried::new(Form::Displaced, QueueOperation::Insert(*entry))
-            }
-            (QueueOperation::Insert(_) | QueueOperation::Extend(_), _) => push(operation),
+            ) => push(operation),
             (QueueOperation::Exchange { .. }, _) => {
                 Carried::new(Form::Plain, operation).finding(found)
             }

@@ -9,21 +9,6 @@ use {
     bytes::Bytes,
 };
 
-/// Returns whether `command` has the same effect on older mosaik versions, which ignore the
-/// metadata (trailer) that follows the operation.
-pub fn is_portable<S: State>(command: &[u8]) -> bool {
-    match postcard::take_from_bytes::<Command<'_, S::Operation<'_>>>(command) {
-        Ok((Command::Guarded(..) | Command::RaiseTokens(_) | Command::Salt(_), _)) => false,
-        Ok((Command::Operate(_, operation) | Command::Fenced(_, _, operation), _))
-            if S::Merge::upgrades(&operation) =>
-        {
-            false
-        }
-        Ok((_, trailer)) => Trailer::read(trailer).is_none_or(|trailer| trailer.ttls.is_empty()),
-        Err(_) => true,
-    }
-}
-
 /// Rewrites commands for a merge, using a private copy of the losing side's state.
 #[derive(Clone)]
 pub struct Rewriter<S> {
@@ -40,14 +25,8 @@ impl<S: State> Rewriter<S> {
     }
 
     /// Rewrites each of `commands`, which start at log index `first`. Their total size grows by at
-    /// most `spare` bytes. If `can_guard` is false, all results are [portable](is_portable).
-    pub fn rewrite(
-        &self,
-        first: u64,
-        commands: &[Bytes],
-        mut spare: usize,
-        can_guard: bool,
-    ) -> Vec<Bytes> {
+    /// most `spare` bytes.
+    pub fn rewrite(&self, first: u64, commands: &[Bytes], mut spare: usize) -> Vec<Bytes> {
         let expired = self.journal.expired();
         let timeline = Timeline::new(&self.content, &self.journal);
         let rewritten = commands.iter().zip(first..).map(|(command, index)| {
@@ -70,7 +49,6 @@ impl<S: State> Rewriter<S> {
                 let past = Past {
                     found,
                     expired: &expired,
-                    can_guard,
                 };
                 self.rewrite_one(index, command, past, &timeline)
             });
@@ -101,7 +79,7 @@ impl<S: State> Rewriter<S> {
                 trailer,
             )) => (schema, operation, Trailer::read(trailer)),
             // The winning side keeps its own salt.
-            Ok((Command::RaiseTokens(_) | Command::Salt(_), _)) => return self.raise_tokens(past),
+            Ok((Command::RaiseTokens(_) | Command::Salt(_), _)) => return self.raise_tokens(),
             Ok((Command::Transition(it), _))
                 if !it.is_carried() || self.content.had_effect(index) == Some(false) =>
             {
@@ -111,6 +89,7 @@ impl<S: State> Rewriter<S> {
                 Command::Transition(_)
                 | Command::Declare(_)
                 | Command::Tick
+                | Command::Raise(_)
                 | Command::Displaced(..),
                 _,
             ))
@@ -123,13 +102,13 @@ impl<S: State> Rewriter<S> {
             return Self::pack_carried(schema, carried);
         }
         if S::Merge::grants(&operation) {
-            return self.raise_tokens(past);
+            return self.raise_tokens();
         }
         let carried = match (self.content.had_effect(index), trailer) {
             (Some(false), None) => None,
             (Some(true), earlier) => S::Merge::carry(operation, past).map(|mut carried| {
                 carried.trailer.is_blind |= earlier.is_some_and(|earlier| earlier.is_blind);
-                if past.can_guard && past.found.is_some() {
+                if past.found.is_some() {
                     carried.trailer.ttls = timeline.ttls(index, &carried.operation);
                 }
                 carried
@@ -151,8 +130,8 @@ impl<S: State> Rewriter<S> {
     }
 
     /// Builds a command that raises the winning side's fencing tokens above the losing side's.
-    fn raise_tokens(&self, past: Past<'_>) -> Vec<u8> {
-        let timers = self.content.state.timers().filter(|_| past.can_guard);
+    fn raise_tokens(&self) -> Vec<u8> {
+        let timers = self.content.state.timers();
         Self::pack(&timers.map_or(Command::Tick, |timers| {
             Command::RaiseTokens(timers.token(self.content.version))
         }))

@@ -1,12 +1,13 @@
 //! Tests merges against simple reference models, and leases across recoveries.
 
 use {
-    super::{Journal, Rewriter, is_portable},
+    super::{Journal, Rewriter},
+    crate::cluster::Level,
     crate::collections::{
         Cx, Edit, Entry, Integer, Item, Keyed, KeyedOperation, Lease, LeaseOperation, List,
         ListOperation, MapKind, Pushed, Queue, QueueOperation, Queued, Raw, SetKind, State,
         keyed::Kind,
-        snapshot::{Command, Content, encode},
+        snapshot::{Command, Content, check_level, encode},
         tests::{key_hasher, saved_and_restored},
     },
     bytes::Bytes,
@@ -69,15 +70,13 @@ impl<S: State> Side<S> {
         }
     }
 
-    fn carried(&self, spare: usize, can_guard: bool) -> Vec<Bytes> {
+    fn carried(&self, spare: usize) -> Vec<Bytes> {
         let first = self.cx.index + 1 - self.log.len() as u64;
-        self.copy.rewrite(first, &self.log, spare, can_guard)
+        self.copy.rewrite(first, &self.log, spare)
     }
 
     fn absorb(&mut self, loser: &Self) {
-        let for_legacy = loser.carried(1 << 20, false);
-        assert!(for_legacy.iter().all(|command| is_portable::<S>(command)));
-        for command in loser.carried(1 << 20, true) {
+        for command in loser.carried(1 << 20) {
             self.commit(command);
         }
         self.reload();
@@ -332,15 +331,7 @@ proptest! {
                 displaced.extend(write.merge(&before, &model(loser.state().items()), &mut merged));
             }
         }
-        // Simulate an older mosaik version, which ignores the merge data appended to each command.
-        let mut legacy = winner.clone();
-        for command in loser.carried(1 << 20, true) {
-            let command: Command<'_, KeyedOperation<'_>> = postcard::from_bytes(&command).unwrap();
-            prop_assert!(matches!(command, Command::Operate(..) | Command::Tick));
-            legacy.commit(encode(&command).unwrap().into());
-        }
         winner.absorb(&loser);
-        prop_assert_eq!(legacy.copy.content.digest()?, winner.copy.content.digest()?);
         // Merging the result again must preserve its entries and its reports of discarded writes.
         base.absorb(&winner);
         for side in [winner, base] {
@@ -479,7 +470,7 @@ fn write_too_short_to_add_a_condition_is_reported() {
     let mut winner = MapSide::new(Keyed::new(key_hasher()));
     let mut loser = winner.fork();
     loser.run(KeyedOperation::Insert(entry(&1, &2)));
-    let carried = loser.carried(0, true).remove(0);
+    let carried = loser.carried(0).remove(0);
     assert!(carried.len() <= loser.log[0].len());
     assert!(!winner.commit(carried));
     let report = &winner.copy.content.reports.latest[0];
@@ -548,4 +539,16 @@ fn a_new_epoch_delays_claims_of_earlier_jobs_only() {
     assert_eq!([claim(&mut side), claim(&mut side)], [Some(2), None]);
     side.wait(1_000);
     assert_eq!(claim(&mut side), Some(1));
+}
+
+#[test]
+fn a_merge_carries_a_raise_of_the_level() {
+    let mut winner = Side::new(List::default());
+    let mut loser = winner.fork();
+    loser.commit(encode::<()>(&Command::Raise(4)).unwrap().into());
+    let carried = loser.carried(0).remove(0);
+    assert!(check_level(&carried, Level::NEWEST).is_err());
+    assert!(check_level(&carried, Level::PRETENDED).is_ok());
+    winner.commit(carried);
+    assert_eq!(winner.copy.content.level, 4);
 }

@@ -53,8 +53,8 @@ pub enum QueueOperation<'a> {
         #[serde(borrow)] Bound<Raw<'a>>,
         #[serde(borrow)] Bound<Raw<'a>>,
     ),
-    /// Claims the first unclaimed entry for the given milliseconds. An upgraded queue refuses this,
-    /// because the sender may be an older version that no longer sees the queue's content.
+    /// Claims the first unclaimed entry for the given milliseconds. Only stored logs have this
+    /// operation, and an upgraded queue refuses it.
     Claim(u64),
     /// Restarts a claim's lease.
     Renew {
@@ -113,8 +113,8 @@ pub enum Repair {
 }
 
 impl QueueOperation<'_> {
-    /// Returns whether this operation upgrades the queue, as all do that nodes of `bc0eff1`
-    /// cannot decode.
+    /// Returns whether this operation upgrades the queue, which from then on counts attempts, and
+    /// keeps a claim whose job is inserted again.
     pub const fn upgrades(&self) -> bool {
         matches!(
             self,
@@ -127,7 +127,7 @@ impl QueueOperation<'_> {
         ) || self.extends()
     }
 
-    /// Returns whether nodes of 0.6.0 cannot decode this operation.
+    /// Returns whether this operation adds the schedule to the queue's snapshots and digests.
     pub const fn extends(&self) -> bool {
         matches!(self, Self::Schedule(..) | Self::Repair(..))
     }

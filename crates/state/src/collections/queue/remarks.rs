@@ -41,7 +41,7 @@ impl<P: Priority> Queue<P> {
         }
     }
 
-    /// Forgets the worker of an earlier attempt, because a released version does not name the next.
+    /// Forgets the worker of an earlier attempt, because a claim need not name its worker.
     pub(super) fn note_attempt(&mut self, key: &[u8]) {
         if let Some(remarks) = self.remarks.get_mut(key) {
             remarks.worker = None;

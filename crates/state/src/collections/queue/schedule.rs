@@ -6,7 +6,7 @@ use {
     super::{Queue, Repair},
     crate::{
         collections::{Notes, Priority},
-        compat::SCHEDULE_MARK,
+        stored::SCHEDULE_MARK,
     },
     imbl::{OrdMap, OrdSet},
     std::sync::Arc,
@@ -85,7 +85,7 @@ impl<P: Priority> Queue<P> {
         }
     }
 
-    /// The first record only says that the queue has had such operations. Released versions refuse it.
+    /// The first record only says that the queue has had such operations.
     pub(super) fn saved_schedule(&self) -> impl Iterator<Item = Vec<u8>> {
         let jobs = self.schedule.by_key.iter();
         let jobs = jobs.map(|(key, due)| [&SCHEDULE_MARK[..], &due.to_le_bytes(), key].concat());

@@ -1,4 +1,4 @@
-//! Model tests of upgraded queues, and their behaviour in merges and beside nodes of `bc0eff1`.
+//! Model tests of upgraded queues, and their behaviour in merges and with stored logs.
 
 use {
     super::{
@@ -7,8 +7,8 @@ use {
     crate::{
         collections::{
             Cx, Item, Priority, Raw, Remark, State,
-            merge::{Journal, Rewriter, is_portable},
-            snapshot::{Command, Content, EXTENDED_REVISION, encode},
+            merge::{Journal, Rewriter},
+            snapshot::{Command, Content, encode},
             tests::{key_hasher, saved_and_restored},
         },
         work::{self, Due},
@@ -73,10 +73,9 @@ impl<P: Priority> Replica<P> {
         self.copy.content = saved_and_restored(&self.copy.content, &Self::empty());
     }
 
-    fn carried(&self, after: usize, can_guard: bool) -> Vec<Bytes> {
+    fn carried(&self, after: usize) -> Vec<Bytes> {
         let commands = &self.log[after..];
-        self.copy
-            .rewrite(after as u64 + 1, commands, 1 << 20, can_guard)
+        self.copy.rewrite(after as u64 + 1, commands, 1 << 20)
     }
 
     /// Returns each key's priority, value, attempts, and whether it is dead.
@@ -375,14 +374,12 @@ proptest! {
         for step in lost {
             model.step(&mut loser, step);
         }
-        let for_legacy = loser.carried(0, false);
-        prop_assert!(for_legacy.iter().all(|command| is_portable::<Queue<u8>>(command)));
         let (mut winner, mut last) = (Replica::<u8>::new(), Replica::<u8>::new());
         (winner.cx.at, last.cx.at) = (loser.cx.at, loser.cx.at);
-        for command in loser.carried(0, true) {
+        for command in loser.carried(0) {
             winner.commit(command);
         }
-        for command in winner.carried(0, true) {
+        for command in winner.carried(0) {
             last.commit(command);
         }
         for mut side in [winner, last] {
@@ -428,7 +425,7 @@ fn a_merge_neither_ends_the_winners_claim_nor_evicts_its_job() {
     assert!(loser.run(QueueOperation::InsertEvicting(pushed(&0, &9, &0), End::Max)));
     winner.run(take(&[0]));
     winner.run(take(&[3]));
-    for command in loser.carried(fork, true) {
+    for command in loser.carried(fork) {
         winner.commit(command);
     }
     assert!(winner.state().is_claimed(&[0]) && winner.state().is_claimed(&[3]));
@@ -439,20 +436,19 @@ fn a_merge_neither_ends_the_winners_claim_nor_evicts_its_job() {
 }
 
 #[test]
-fn a_queue_is_compatible_with_older_versions_until_it_is_upgraded() {
+fn a_stored_queue_keeps_its_rules_and_format_until_it_is_upgraded() {
     let format = |replica: &Replica<u8>| {
         let mut saved = Vec::new();
         replica.copy.content.save(&mut saved).unwrap();
         saved[0]
     };
-    let is_sent = |command: &Bytes| is_portable::<Queue<u8>>(command);
     let entry = pushed(&1, &1, &1);
     let mut old = Replica::<u8>::new();
     old.run(QueueOperation::Insert(entry));
     assert!(old.run(QueueOperation::Claim(LEASE)));
     old.run(QueueOperation::Insert(entry));
     assert!(old.run(QueueOperation::Claim(LEASE)), "the claim has ended");
-    assert!(old.log.iter().all(is_sent) && format(&old) == 1);
+    assert_eq!(format(&old), 1);
     let (claim, next) = (0, Next::Never);
     for operation in [
         take(&[]),
@@ -464,7 +460,7 @@ fn a_queue_is_compatible_with_older_versions_until_it_is_upgraded() {
         let mut new = old.clone();
         new.run(operation);
         new.reload();
-        assert!(!is_sent(new.log.last().unwrap()) && format(&new) == 2);
+        assert_eq!(format(&new), 2);
         assert_eq!(new.state().evicted(new.cx.index), Err(Forgotten));
         new.run(QueueOperation::Insert(entry));
         assert!(new.state().claimed(old.cx.index).is_some());
@@ -474,7 +470,7 @@ fn a_queue_is_compatible_with_older_versions_until_it_is_upgraded() {
 }
 
 #[test]
-fn a_worker_and_its_error_are_kept_but_change_nothing_for_older_versions() {
+fn a_worker_and_its_error_are_kept_but_change_no_digest() {
     let (mut plain, mut remarked) = (Replica::<u8>::new(), Replica::<u8>::new());
     let (entry, error) = (pushed(&1, &1, &1), "é".repeat(999));
     let (claim, is_done) = (2, false);
@@ -492,8 +488,8 @@ fn a_worker_and_its_error_are_kept_but_change_nothing_for_older_versions() {
         remarked.reload();
         let [ours, theirs] = [&remarked, &plain].map(|it| &it.copy.content);
         assert_eq!(
-            (ours.digest().unwrap(), ours.revision()),
-            (theirs.digest().unwrap(), 0)
+            (ours.digest().unwrap(), ours.state.is_upgraded()),
+            (theirs.digest().unwrap(), false)
         );
     }
     let standing = remarked.state().standing(&[1]);
@@ -505,5 +501,5 @@ fn a_worker_and_its_error_are_kept_but_change_nothing_for_older_versions() {
 
     remarked.run(QueueOperation::Schedule(pushed(&2, &2, &2), Due::After(1)));
     remarked.reload();
-    assert_eq!(remarked.copy.content.revision(), EXTENDED_REVISION);
+    assert!(remarked.state().is_extended);
 }

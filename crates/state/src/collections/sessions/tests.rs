@@ -169,7 +169,7 @@ fn the_formats_are_pinned_and_the_end_restores_the_released_one() {
 
     apply(&mut tagged, END);
     apply(&mut plain, &[]);
-    assert_eq!((saved(&tagged), tagged.revision()), (saved(&plain), 0));
+    assert_eq!(saved(&tagged), saved(&plain));
     for command in [&command, END] {
         assert_eq!(Need::of_command::<Map>(command), Need::Administer);
     }

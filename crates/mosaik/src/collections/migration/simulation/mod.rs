@@ -256,7 +256,7 @@ fn a_merge_repeats_the_copy_but_not_the_seal() {
             journal: Journal::after(content.version),
             content,
         };
-        for command in rewriter.rewrite(first, &logs[to], 0, true) {
+        for command in rewriter.rewrite(first, &logs[to], 0) {
             winner.commit(to, &command);
         }
     }

@@ -23,8 +23,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Adds an entry unless its key is in the queue, whether free, claimed, delayed or a dead
     /// letter. [`Version::applied`] is `false` in that case, and if the queue is full.
     ///
-    /// The write is submitted only when the future is polled. It fails with
-    /// [`Error::OutdatedMember`] while a member runs the release `bc0eff1`.
+    /// The write is submitted only when the future is polled.
     pub async fn insert_if_absent(
         &self,
         priority: P,
@@ -43,7 +42,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Claimed entries are never evicted. Among entries of equal priority, the newest is.
     ///
     /// The write is submitted only when the future is polled. It fails with
-    /// [`Error::OutdatedMember`] while a member runs the release `bc0eff1`, and with
     /// [`Error::Unknown`] if this node fell too far behind to tell what was evicted.
     pub async fn insert_evicting_min(
         &self,
@@ -92,7 +90,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         (priority, key, value): &(P, K, V),
         evict: Option<End>,
     ) -> Result<Version, Error<()>> {
-        self.shared.check_upgrade().await?;
         let encoded = Encoded::default()
             .key(priority)
             .and_then(|encoded| self.shared.keys().append(encoded, key));

@@ -7,19 +7,13 @@
 //! Operation ids stay the same, so the winning side still applies each write only once.
 
 use {
-    crate::{
-        groups::{
-            driver::{io::Io, member::Member},
-            lanes::REVISION,
-            replica::carrier::{Carrier, Handover},
-            store::{self, Store},
-        },
-        util::PeerId,
+    crate::groups::{
+        driver::{io::Io, member::Member},
+        replica::carrier::{Carrier, Handover},
+        store::{self, Store},
     },
     bytes::Bytes,
-    mosaik_protocol::consensus::{
-        Body, Entry, EntryBody, Lineage, Message, OpRun, PeerKey, limits, message::Resubmit,
-    },
+    mosaik_protocol::consensus::{Body, Lineage, Message, OpRun, limits, message::Resubmit},
     std::sync::{Arc, OnceLock},
 };
 
@@ -36,19 +30,12 @@ type Rewritten = Arc<OnceLock<Option<Vec<Bytes>>>>;
 struct Batch {
     lineage: Lineage,
     runs: Vec<OpRun>,
-    has_legacy_peer: bool,
 }
 
-/// Tracks the commands being rewritten for a merge, and the peers that run `e3556a92` or earlier.
+/// Tracks the commands being rewritten for a merge.
 #[derive(Default)]
 pub(crate) struct Carrying {
     current: Option<(Batch, Rewritten)>,
-    /// The losing lineage of the last merge in which a warning about an outdated peer was
-    /// logged. Used to log that warning only once per merge.
-    warned_of: Option<Lineage>,
-    /// Peers from which entries are withheld, because their mosaik version is too old to apply
-    /// those entries. Disconnected peers are removed from this list whenever a peer is added.
-    withheld: Vec<PeerKey>,
 }
 
 impl Member {
@@ -59,52 +46,8 @@ impl Member {
                 let carrier = self.machine.carrier();
                 carrier.is_none_or(|carrier| self.rewrite(carrier, message.lineage, batch, io))
             }
-            Body::ResubmitAnswer { lineage, .. } => {
-                if self.runs_legacy(&message.to.peer) && self.machine.carrier().is_some() {
-                    self.warn_of_legacy(*lineage);
-                }
-                true
-            }
-            Body::Append { entries, .. } | Body::Copy { entries, .. } => {
-                self.may_replicate(message.to.peer, entries)
-            }
-            // A leader of `bc0eff1` would commit commands that it does not apply itself.
-            Body::Forward(batch) => {
-                self.older(&message.to.peer)
-                    .is_none_or(|(revision, carrier)| {
-                        revision >= carrier.revision()
-                            && batch
-                                .commands
-                                .iter()
-                                .all(|it| carrier.is_portable(it, revision))
-                    })
-            }
-            Body::Snapshot(_) | Body::CopySnapshot(_) if self.is_left_behind(&message.to.peer) => {
-                self.withhold(message.to.peer);
-                false
-            }
             _ => true,
         }
-    }
-
-    /// Returns whether `peer` is too old for the collection's state, and must not catch up.
-    pub(crate) fn is_left_behind(&self, peer: &PeerKey) -> bool {
-        self.older(peer)
-            .is_some_and(|(revision, carrier)| revision < carrier.revision())
-    }
-
-    /// If this is a collection and `peer` reads an older protocol revision, returns that revision.
-    fn older(&self, peer: &PeerKey) -> Option<(u8, Arc<dyn Carrier>)> {
-        let revision = self.revision_of(peer).filter(|it| *it < REVISION)?;
-        Some((revision, self.machine.carrier()?))
-    }
-
-    fn revision_of(&self, peer: &PeerKey) -> Option<u8> {
-        Some(self.membership.up(peer)?.state.revision())
-    }
-
-    fn runs_legacy(&self, peer: &PeerKey) -> bool {
-        self.revision_of(peer) == Some(0)
     }
 
     /// Rewrites a batch's commands for the winning side of a merge. The work runs in the
@@ -119,7 +62,6 @@ impl Member {
         let batch = Batch {
             lineage,
             runs: resubmit.runs.clone(),
-            has_legacy_peer: self.membership.peers().any(|peer| self.runs_legacy(peer)),
         };
         if let Some((current, rewritten)) = &self.log.carrying.current {
             match rewritten.get() {
@@ -131,21 +73,12 @@ impl Member {
                 Some(_) => {}
             }
         }
-        if batch.has_legacy_peer {
-            self.warn_of_legacy(lineage);
-        }
-        let rewritten = self.start_rewrite(carrier, resubmit, batch.has_legacy_peer, io);
+        let rewritten = self.start_rewrite(carrier, resubmit, io);
         self.log.carrying.current = Some((batch, rewritten));
         false
     }
 
-    fn start_rewrite(
-        &self,
-        carrier: Arc<dyn Carrier>,
-        resubmit: &Resubmit,
-        has_legacy_peer: bool,
-        io: &Io,
-    ) -> Rewritten {
+    fn start_rewrite(&self, carrier: Arc<dyn Carrier>, resubmit: &Resubmit, io: &Io) -> Rewritten {
         let status = self.core.status();
         let commands = resubmit.commands.clone();
         let bytes = commands
@@ -158,7 +91,6 @@ impl Member {
             committed: status.committed.0,
             uncommitted: Vec::new(),
             spare: BATCH_BYTES.saturating_sub(bytes),
-            has_legacy_peer,
         };
         // Read all uncommitted entries at once. `limits::BACKLOG_BYTES` bounds their total size.
         let tail = (status.commit.next(), status.last.index);
@@ -183,72 +115,6 @@ impl Member {
             result.get_or_init(|| carrier.rewrite(&handover));
         });
         rewritten
-    }
-
-    fn warn_of_legacy(&mut self, loser: Lineage) {
-        if self.log.carrying.warned_of.replace(loser) != Some(loser) {
-            tracing::warn!(
-                group = ?self.config.group_id(), %loser,
-                "a node with an older version of mosaik takes part in this merge: conflicting \
-                 writes may replace each other without being reported",
-            );
-        }
-    }
-
-    /// Returns whether the peer would apply `entries` identically. If not, they are withheld, so
-    /// that the peer falls behind instead of diverging.
-    fn may_replicate(&mut self, peer: PeerKey, entries: &[Entry]) -> bool {
-        let Some((revision, carrier)) = self.older(&peer) else {
-            return true;
-        };
-        let is_portable = entries.iter().all(|entry| {
-            revision >= carrier.revision()
-                && (revision > 0 || carrier.is_portable_term(entry.term))
-                && match entry.decode() {
-                    Ok(EntryBody::Commands(all)) => {
-                        all.iter().all(|one| carrier.is_portable(&one, revision))
-                    }
-                    _ => true,
-                }
-        });
-        if !is_portable {
-            self.withhold(peer);
-        }
-        is_portable
-    }
-
-    fn withhold(&mut self, peer: PeerKey) {
-        if self.shared.is_keeper()
-            && self
-                .older(&peer)
-                .is_some_and(|(revision, carrier)| carrier.downgrade_for(revision))
-        {
-            return;
-        }
-        let withheld = &mut self.log.carrying.withheld;
-        if !withheld.contains(&peer) {
-            withheld.retain(|peer| self.membership.peers().any(|known| known == peer));
-            withheld.push(peer);
-            tracing::error!(
-                group = ?self.config.group_id(), ?peer,
-                "a member runs an older version of mosaik that cannot follow this collection's \
-                 merge, recovery or upgrade: it receives no further writes until it is upgraded",
-            );
-            self.shared.status.lock().outdated = self.outdated();
-        }
-    }
-
-    /// Returns the connected members whose mosaik version is too old to be sent some entries.
-    pub(crate) fn outdated(&self) -> Vec<PeerId> {
-        let peers = self
-            .log
-            .carrying
-            .withheld
-            .iter()
-            .filter(|peer| self.runs_legacy(peer) || self.is_left_behind(peer));
-        peers
-            .filter_map(|peer| PeerId::from_bytes(&peer.0).ok())
-            .collect()
     }
 
     /// Logs that this node has resubmitted its commands after losing a merge, and frees the state

@@ -18,7 +18,7 @@ use {
             },
             event::{Event, Side},
             lanes::{Frame, Hello, LaneSender},
-            peer_policy::{SIDE_REVISION, Side as Role, Verdict},
+            peer_policy::{Side as Role, Verdict},
         },
         peer::PeerInfo,
         tickets::Denial,
@@ -202,9 +202,7 @@ impl Member {
             slot: self.slot,
             nonce,
             heard,
-            side: peer_policy
-                .map(|it| it.side)
-                .filter(|_| lane.revision() >= SIDE_REVISION),
+            side: peer_policy.map(|policy| policy.side),
             proof: self
                 .config
                 .key()
@@ -451,7 +449,7 @@ impl Member {
             // The peer has left the catalog. Let the handshake time out.
             return;
         };
-        let state = BondState::new(id, cell, control);
+        let state = BondState::new(id, cell, lane.level(), control);
         // The grants or the peer's credentials may have changed since its hello.
         let (grants, entry) = (self.shared.grants(), state.entry());
         if grants.is_some_and(|it| it.bond_verdict(&entry, bond.side) != Verdict::Bond) {
@@ -460,7 +458,7 @@ impl Member {
         let is_outdated = self
             .shared
             .peer_policy()
-            .is_some_and(|peer_policy| lane.revision() < peer_policy.keepers_revision);
+            .is_some_and(|peer_policy| Some(lane.level()) < peer_policy.keepers_level);
         if is_outdated && bond.side.is_some_and(|side| side.is_keeper) {
             return;
         }
@@ -468,7 +466,6 @@ impl Member {
             return;
         }
         state.set_may_write(rights.may_write() && grants.is_none_or(|it| it.access.trusts(&entry)));
-        state.set_revision(lane.revision());
         self.shared.bonds.insert(peer, Arc::clone(&state));
         let Some(bond) = self.membership.bonds.get_mut(&key) else {
             return;

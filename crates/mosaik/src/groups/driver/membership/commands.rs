@@ -22,13 +22,12 @@ use {
     mosaik_primitives::shape::Shape,
 };
 
-/// The first byte of a [`Frame::Sync`] with a shape, and the protocol revision from which peers read it.
+/// The first byte of a [`Frame::Sync`] with a shape.
 pub(super) const SHAPE: u8 = 2;
-const SHAPE_REVISION: u8 = 5;
 
 /// Sends the shape of a program's commands. Returns `false` if the lane is full, so that the handshake must be repeated.
 pub(super) fn announce(config: &GroupConfig, lane: &LaneSender, slot: Slot) -> bool {
-    if !config.is_programs() || lane.revision() < SHAPE_REVISION {
+    if !config.is_programs() {
         return true;
     }
     let wire = (config.commands)().map(|shape| shape.to_exact_wire());

@@ -21,9 +21,6 @@ use {
     mosaik_state::cluster::grants::Need,
 };
 
-/// The protocol revision from which peers read [`Frame::Lead`].
-const LEAD_REVISION: u8 = 3;
-
 impl Member {
     /// Queues a message for a peer. The message is dropped if the send queue is full or the
     /// peer is disconnected. That is safe, because the consensus core retransmits.
@@ -34,14 +31,6 @@ impl Member {
         if !self.is_screened(&message.to.peer) {
             return;
         }
-        let readable = if up.lane.is_legacy() {
-            message.for_legacy_peer()
-        } else {
-            Some(message)
-        };
-        let Some(message) = readable else {
-            return;
-        };
         self.log.note_sent(&message, now);
         let can_wait = self.can_wait(&message, now);
         let parts = message.into_parts();
@@ -75,7 +64,14 @@ impl Member {
             metrics.messages_dropped.increment(1);
             return Ok(());
         }
-        let mut message = Message::decode(message).map_err(|_| "malformed consensus message")?;
+        let mut message = match Message::decode(message) {
+            Ok(message) => message,
+            Err(error) if error.is_unknown_message() => {
+                metrics.messages_dropped.increment(1);
+                return Ok(());
+            }
+            Err(_) => return Err("malformed consensus message"),
+        };
         if message.from.peer != key {
             return Err("message with a forged sender");
         }
@@ -154,7 +150,6 @@ impl Member {
 
     pub(crate) fn ask_to_lead(&self, leader: PeerId) {
         if let Some(up) = self.membership.up(&peer_key(&leader))
-            && up.lane.revision() >= LEAD_REVISION
             && up.lane.send(Frame::Lead { slot: up.slot }).is_err()
         {
             self.shared.metrics.messages_dropped.increment(1);
@@ -185,9 +180,6 @@ impl Member {
         let Some(up) = self.membership.up(&peer_key(&peer)) else {
             return;
         };
-        if self.is_left_behind(&peer_key(&peer)) {
-            return;
-        }
         let frame = Frame::Sync {
             slot: up.slot,
             message,

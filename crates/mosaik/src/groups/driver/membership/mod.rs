@@ -16,6 +16,8 @@ mod refusals;
 mod servers;
 mod urgency;
 
+pub(super) use servers::other_release;
+
 use {
     super::{
         io::{Io, peer_key},

@@ -146,10 +146,7 @@ impl Member {
         let refuses_merges = peer_policy.refuses_merges && !states_role;
         let screening = &mut bond.up.as_mut()?.screening;
         if refuses_merges && let Body::Hello(hello) = &message.body {
-            let root = hello
-                .profile
-                .as_ref()
-                .map(|it| it.ancestry.root)
+            let root = Some(hello.profile.ancestry.root)
                 .filter(|root| !root.is_none())
                 .unwrap_or(message.lineage);
             screening.has_passed = root.is_none() || root == self.core.origin();

@@ -1,14 +1,16 @@
-//! Keeps a member without a role from founding a private copy of what servers keep. It may still join their group.
+//! Keeps a member from founding a second copy of what others may keep: servers, if the member has no role, or a node of
+//! another release. The member may still join their group.
 
 use {
     crate::{
         groups::{
+            GroupConfig,
             driver::{io::Io, member::Member},
             keeping::HostingMode,
             known_servers::{self, Reservation},
             peer_policy::Side,
         },
-        util::inspection::{problem_kind, report::Problem},
+        util::inspection::report::Problem,
     },
     core::time::Duration,
     mosaik_primitives::time::Instant,
@@ -32,26 +34,35 @@ impl Servers {
     }
 }
 
+/// Returns the node of another release that may hold the group.
+pub(in crate::groups::driver) fn other_release(
+    config: &GroupConfig,
+    io: &Io,
+) -> Option<Reservation> {
+    // Only the registry founds an unlisted group, and it knows whether the group exists.
+    let other = (!config.naming.is_unlisted).then(|| io.discovery.other_release())?;
+    other.map(Reservation::OtherRelease)
+}
+
 impl Member {
     pub(in crate::groups::driver) fn review_servers(&mut self, io: &mut Io) {
         let (group, name) = (*self.config.group_id(), self.config.naming.on_servers);
         let is_exempt = name.is_none() && matches!(self.config.hosting_mode, HostingMode::Exempt);
-        if is_exempt || self.shared.kept.is_some() || io.warden.is_some() {
-            return;
-        }
+        let could_copy = !is_exempt && self.shared.kept.is_none() && io.warden.is_none();
         let is_fresh = self.core.role() == RoleName::Fresh;
-        if !is_fresh
+        if could_copy
+            && !is_fresh
             && !core::mem::replace(&mut self.membership.servers.is_noted, true)
             && let Some(stamp) = self.bonded_server().and_then(|side| side.stamp)
         {
             known_servers::note_use(&io.discovery, stamp.cluster, group, name);
         }
-        let reservation = (is_fresh && !self.membership.observes)
-            .then(|| {
-                io.known_servers()
-                    .reservation(&[name.unwrap_or(group), group])
-            })
-            .flatten();
+        let other = is_fresh.then(|| other_release(&self.config, io)).flatten();
+        let reservation = other.or_else(|| {
+            let keys = [name.unwrap_or(group), group];
+            let may_found = could_copy && is_fresh && !self.membership.observes;
+            may_found.then(|| io.known_servers().reservation(&keys))?
+        });
         let before = self.membership.servers.barred_since;
         let since = reservation.map(|_| before.unwrap_or(io.now));
         if since != before {
@@ -60,7 +71,7 @@ impl Member {
         }
         self.show_reservation(reservation.filter(|_| {
             since.is_some_and(|since| io.now.since(since) >= GRACE)
-                && self.bonded_server().is_none()
+                && (other.is_some() || self.bonded_server().is_none())
                 // These have more exact reports.
                 && !self.membership.namesakes.exist()
                 && !self.membership.is_refused
@@ -79,19 +90,22 @@ impl Member {
     }
 
     fn show_reservation(&mut self, reservation: Option<Reservation>) {
-        if core::mem::replace(&mut self.membership.servers.shown, reservation) == reservation {
+        let before = core::mem::replace(&mut self.membership.servers.shown, reservation);
+        if before == reservation {
             return;
         }
-        match reservation {
-            Some(reservation) => self.shared.raise(Problem {
+        if let Some(before) = before {
+            self.shared.withdraw(before.kind());
+        }
+        if let Some(reservation) = reservation {
+            self.shared.raise(Problem {
                 is_error: true,
-                kind: problem_kind::KEPT_BY_SERVERS.to_owned(),
+                kind: reservation.kind().to_owned(),
                 subject: self.config.subject(),
                 peers: Vec::new(),
-                detail: reservation.detail().to_owned(),
+                detail: reservation.detail(),
                 remedy: reservation.remedy(),
-            }),
-            None => self.shared.withdraw(problem_kind::KEPT_BY_SERVERS),
+            });
         }
         let why = reservation.as_ref().map(ToString::to_string);
         self.shared

@@ -22,6 +22,7 @@ use {
     },
     iroh::{EndpointAddr, SecretKey, endpoint::ApplicationClose},
     mosaik_primitives::{Digest, Encoded, UniqueId, time::UnixMillis},
+    mosaik_state::cluster::Level,
     std::{
         collections::VecDeque,
         io::{self, Read, Write},
@@ -379,6 +380,7 @@ impl World {
         let bond = BondState::new(
             Digest::random(),
             PeerCell::new(Arc::new(other.entry.clone())),
+            Level::NEWEST,
             NoControl,
         );
         self.joiner.bonds.insert(other.id(), bond);
