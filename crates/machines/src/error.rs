@@ -115,7 +115,7 @@ impl From<Refusal<Self>> for Error {
             Kind::Object(error) => error,
             _ if refusal.may_have_run => Self::Unknown(text),
             Kind::Unreachable | Kind::Unavailable => Self::Unavailable(text),
-            Kind::Rejected | Kind::Excluded => Self::Invalid(text),
+            Kind::Rejected | Kind::Excluded | Kind::Unsupported => Self::Invalid(text),
             Kind::Denied | Kind::Untrusted => Self::NotAllowed(text),
         }
     }

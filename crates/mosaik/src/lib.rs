@@ -44,7 +44,6 @@
 
 pub mod channels;
 pub mod collections;
-mod compat;
 pub mod credentials;
 pub mod declare;
 pub mod deployments;

@@ -44,7 +44,7 @@ impl Large {
             .map(|at| Digest::hash(&at.to_le_bytes()))
             .collect();
         let state = &mut large.state;
-        (state.level, state.keepers) = (Level::SECOND, servers[..3].to_vec());
+        (state.level, state.keepers) = (Level::OLDEST, servers[..3].to_vec());
         for (at, id) in servers.iter().enumerate() {
             let zone = if situation == Situation::Constrained {
                 at.min(2)

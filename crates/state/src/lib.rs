@@ -14,8 +14,8 @@
 
 pub mod cluster;
 pub mod collections;
-pub mod compat;
 pub mod request;
+pub mod stored;
 pub mod topics;
 pub mod work;
 

@@ -268,10 +268,18 @@ impl Access {
     pub(crate) fn check_replica(&self, peer: &PeerEntry, is_client: bool) -> Result<(), Refused> {
         match self.presented(peer) {
             Ok(it) if it.enforces && is_client => Ok(()),
-            Ok(it) => self.refuse_request(peer, Refused::because(
-                Cause::NotEnforcing(*peer.id()),
-                format_args!("node {} of {} does not enforce credentials, and so gets no replica", peer.id().fmt_short(), it.certificate.holder),
-                "Give it mosaik 0.7.0 and a file without `report-only`, or use a handle without a replica.")),
+            Ok(it) => self.refuse_request(
+                peer,
+                Refused::because(
+                    Cause::NotEnforcing(*peer.id()),
+                    format_args!(
+                        "node {} of {} does not enforce credentials, and so gets no replica",
+                        peer.id().fmt_short(),
+                        it.certificate.holder
+                    ),
+                    "Give it a file without `report-only`, or use a handle without a replica.",
+                ),
+            ),
             Err(why) => self.refuse_request(peer, Refused::stranger(peer, &why)),
         }
     }

@@ -231,7 +231,7 @@ impl Credentials {
         self.is_report_only
     }
 
-    /// Signs a ticket for a node of mosaik 0.6.0, which cannot read the file. That node has the holder's rights, but gets no replica.
+    /// Signs a ticket for a node that does not have the file. That node has the holder's rights, but gets no replica.
     pub fn ticket(&self, node: &PeerId, lifetime: Duration) -> Result<Ticket, Error> {
         self.check_expiry()?;
         Ok(self.sign(node, after(lifetime)?, false))

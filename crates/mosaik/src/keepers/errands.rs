@@ -1,18 +1,21 @@
 //! [`Errands`]: what a server asks of an object's holders on behalf of an administrator (ADR 70).
 //!
-//! Clients of all releases send a listing, a drop or an import to any one server. That server checks the
+//! Clients send a listing, a drop or an import to any one server. That server checks the
 //! client's rights, and then asks a holder in its own name. Reads and writes of objects are never
 //! forwarded.
 
 use {
     super::admin::{
-        Error, Object, failed,
+        Error, Object,
         wire::{Call, ObjectRef, Piece},
     },
     crate::{
-        functions::{CallError, Caller, Functions},
+        functions::{CallError, Functions},
         groups::naming::{ERRANDS, RELAYED_EXPORT},
-        network::keepers::Keeper,
+        network::keepers::{
+            Keeper,
+            positional::{self, Caller, Message, Refused},
+        },
         topics::state::Rules,
         util::{GroupId, PeerId, inspection::report::TopicReport},
     },
@@ -63,11 +66,8 @@ pub(super) fn unexpected() -> Error {
 }
 
 /// Describes the failure of a call that has changed nothing.
-pub(super) fn interrupted(error: CallError<Error>) -> Error {
-    match failed(error) {
-        Error::Unknown(why) => Error::Unavailable(why),
-        error => error,
-    }
+pub(super) fn interrupted(error: CallError<Refused<Error>>) -> Error {
+    positional::refusal(error).uncertain(false).into()
 }
 
 impl Errands {
@@ -117,12 +117,12 @@ impl Errands {
         let is_write = matches!(errand, Errand::Begin(_) | Errand::Import(..));
         let call = &self.call(errand)?;
         let attempt = |holder| async move {
-            let answer = Box::pin(self.requests.call_peer(&holder, call.clone()));
+            let answer = Box::pin(positional::ask(&self.requests, &holder, call.clone()));
             if is_write {
-                return answer.await.map_err(failed);
+                return Ok(answer.await?);
             }
             match timeout(READ_TIMEOUT, answer).await {
-                Ok(answer) => answer.map_err(interrupted),
+                Ok(answer) => answer.map_err(|refusal| refusal.uncertain(false).into()),
                 Err(_) => Err(Error::Unavailable("its server does not answer".to_owned())),
             }
         };
@@ -133,13 +133,17 @@ impl Errands {
     pub(super) async fn export(
         &self,
         target: ObjectRef,
-    ) -> Result<impl Stream<Item = Result<Piece, CallError<Error>>> + Unpin + use<>, Error> {
+    ) -> Result<impl Stream<Item = Result<Piece, Error>> + Unpin + use<>, Error> {
         let call = &self.call(target)?;
         let attempt = |holder| async move {
-            let pieces = self.exports.stream_peer(&holder, call.clone()).await;
+            let pieces = self
+                .exports
+                .stream_peer(&holder, Message(call.clone()))
+                .await;
             let mut pieces = Box::pin(pieces.map_err(interrupted)?);
             let first = pieces.next().await.unwrap_or(Err(CallError::Unavailable));
-            first.map(|_| pieces).map_err(interrupted)
+            first.map_err(interrupted)?;
+            Ok(pieces.map(|piece| piece.map(|Message(piece)| piece).map_err(interrupted)))
         };
         self.with_holders(&target.0, attempt).await
     }

@@ -45,5 +45,7 @@ pub use {
 /// Implements `mosaik group verify`. Blocks, and fails once `wanted` returns `false`.
 #[doc(hidden)]
 pub fn verify_backup(backup: &Path, wanted: &dyn Fn() -> bool) -> Result<Verified, Refused> {
-    control::verify(backup, |store| topics::stored::missing_items(store, wanted))
+    control::verify(backup, |store| {
+        topics::offline::missing_items(store, wanted)
+    })
 }

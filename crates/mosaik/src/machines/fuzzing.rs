@@ -1,7 +1,8 @@
 //! The entry point for fuzzing a machine's messages, entries and snapshots.
 
 use {
-    super::{Context, Machine, Position, raw::Raw, wire},
+    super::{Context, Machine, Position, wire},
+    crate::{Datum, network::keepers::positional::Message},
     bytes::Bytes,
     mosaik_machines::{
         Batch, Build, Encoded, Entry, Link, Order, Origin, Place, Replica, Timers, View,
@@ -101,10 +102,9 @@ fn serve(replica: &mut Replica, bytes: &Bytes) -> Option<Bytes> {
 
 /// Returns whether each decoder has accepted `bytes`.
 pub(crate) fn decode(bytes: &[u8]) -> [bool; 7] {
-    let raw = Raw(Bytes::copy_from_slice(bytes));
     let text = String::from_utf8_lossy(bytes);
     let (mut replica, _) = founded();
-    let is_command = serve(&mut replica, &raw.0).is_some();
+    let is_command = serve(&mut replica, &Bytes::copy_from_slice(bytes)).is_some();
     let is_entry = replica.apply(bytes, PLACE).is_some();
     settle(&mut replica);
     let (mut restored, _) = founded();
@@ -113,8 +113,8 @@ pub(crate) fn decode(bytes: &[u8]) -> [bool; 7] {
         is_command,
         is_entry,
         restored.save(&mut io::sink()).is_ok(),
-        wire::decode_call(&raw).is_ok(),
-        wire::decode_response(&raw).is_ok(),
+        Message::<wire::Call>::decode(bytes).is_ok(),
+        Message::<wire::Response>::decode(bytes).is_ok(),
         Link::parse(&text).is_some(),
         text.parse::<Position>().is_ok(),
     ]
@@ -122,7 +122,7 @@ pub(crate) fn decode(bytes: &[u8]) -> [bool; 7] {
 
 #[test]
 fn changed_messages_entries_and_snapshots_cause_no_panic() {
-    use mosaik_primitives::{Datum, prng::Prng};
+    use mosaik_primitives::prng::Prng;
 
     let leaf = Tree::Leaf {
         weight: f32::NAN,
@@ -147,7 +147,7 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
         request: wire::Request::Query(command),
         shard: None,
     };
-    let response = Ok::<_, ()>(wire::Response {
+    let response = wire::Response {
         history: None,
         lineage: None,
         leader: None,
@@ -155,8 +155,8 @@ fn changed_messages_entries_and_snapshots_cause_no_panic() {
         versions: Vec::new(),
         answer: wire::Answer::Page(page),
         shards: 1,
-    });
-    samples.extend([wire::encode(&call).0, wire::encode(&response).0]);
+    };
+    samples.extend([Message(call).encode(), Message(response).encode()].map(Result::unwrap));
 
     let mut accepted = [0; 7];
     for seed in 0..if testkit::all_variations() {

@@ -2,7 +2,7 @@
 
 use {bytes::Bytes, core::convert::Infallible, mosaik_primitives::Datum};
 
-/// An encoded entry, message or output. It has no shape, so handles compare none.
+/// An encoded entry or output. It has no shape, so handles compare none.
 #[derive(Clone, Debug)]
 pub(super) struct Raw(pub(super) Bytes);
 

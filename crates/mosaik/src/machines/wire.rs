@@ -1,13 +1,11 @@
 //! The messages between a machine's clients and its members, and the names by which they meet.
-//!
-//! The messages travel as plain bytes, so a later release can add variants at the end.
 
 use {
-    super::{Error, Types, raw::Raw},
+    super::{Error, Types},
     crate::{groups::naming::MACHINE_PREFIX, topics::state::check_name, util::FunctionId},
     bytes::Bytes,
     mosaik_machines::{Encoded, Link, MAX_COMMAND_BYTES, Order, Page, Pair, Pending, Shard},
-    mosaik_primitives::{Digest, codec},
+    mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{MachineDescription, Stamp, grants::Need},
         request::{self, Class},
@@ -18,7 +16,7 @@ use {
 
 /// The most commands in a batch. A batch also ends once it has [`MAX_COMMAND_BYTES`].
 pub(super) const MAX_BATCH: usize = 256;
-const MAX_CALL_BYTES: usize = 3 * MAX_COMMAND_BYTES;
+pub(super) const MAX_CALL_BYTES: usize = 3 * MAX_COMMAND_BYTES;
 /// The header of an item in the outputs' topic that has the output's place in the chain.
 pub(super) const LINK_HEADER: &str = "mosaik-link";
 
@@ -138,20 +136,6 @@ pub(super) enum Answer {
     Pair(Pair, Option<Pending>),
 }
 
-pub(super) fn encode(message: &impl Serialize) -> Raw {
-    Raw(codec::try_serialize(message).expect("a message always encodes"))
-}
-
-pub(super) fn decode_call(Raw(bytes): &Raw) -> Result<Call, Error> {
-    codec::decode_bounded(bytes, MAX_CALL_BYTES)
-        .map_err(|why| Error::Invalid(format!("the member does not know this request: {why}")))
-}
-
-pub(super) fn decode_response(Raw(bytes): &Raw) -> Result<Response, Refusal> {
-    let decoded = codec::decode_bounded::<Result<Response, Error>>(bytes, usize::MAX);
-    Ok(decoded.map_err(|_| unexpected())??)
-}
-
 pub(super) fn unexpected() -> Refusal {
     Refusal::rejected(
         "the member's answer is not known to this release",
@@ -160,4 +144,4 @@ pub(super) fn unexpected() -> Refusal {
     .uncertain(true)
 }
 
-crate::util::pinned::shapes!("machines' messages": Call, Result<Response, Error>);
+crate::util::pinned::shapes!("machines' messages": Call, Response, Refusal);

@@ -219,6 +219,11 @@ impl Network {
         if let Some(exporter) = exporter {
             exporter.serve(&tasks);
         }
+        let guarded = config.guard.as_ref().and_then(|guard| guard.store.as_ref());
+        let stores = opened.iter().map(|opened| &opened.store);
+        for store in stores.chain(guarded.map(Sealed::inner)).collect::<Vec<_>>() {
+            super::format::raise(store, &discovery).await?;
+        }
         let streams = Streams::start(&links, &discovery, streams_config);
         let functions = Functions::start(&links, &discovery, functions_config);
         let channels = Channels::start(&links, &discovery);

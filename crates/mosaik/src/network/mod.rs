@@ -11,6 +11,7 @@ mod derived;
 #[doc(hidden)]
 pub mod environment;
 pub mod error;
+mod format;
 mod handle;
 #[cfg(feature = "tdx")]
 pub(crate) mod host;
@@ -34,7 +35,7 @@ pub(crate) use {builder::Guard, store::open_strictly};
 
 pub use {
     crate::{
-        transport::{CloseReason, LinkError, PeerPath, Preset, UnknownPreset},
+        transport::{CloseReason, LinkError, OtherRelease, PeerPath, Preset, UnknownPreset},
         util::{NetworkId, PeerId},
     },
     builder::{NetworkBuilder, NetworkConfig},

@@ -195,31 +195,6 @@ impl From<StoredError> for Error {
     }
 }
 
-#[doc(hidden)]
-impl From<Error> for StoredError {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Unavailable(text) => Self::Unavailable(text),
-            Error::Unknown(text) => Self::Unknown(text),
-            Error::Closed => Self::Closed,
-            Error::NotFound => Self::NotFound,
-            Error::NoGroup(text) => Self::NoGroup(text),
-            Error::NotAllowed(text) => Self::NotAllowed(text),
-            Error::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
-            Error::Full { slowest } => Self::Full { slowest },
-            Error::DiskFull(text) => Self::DiskFull(text),
-            Error::Overloaded => Self::Overloaded,
-            Error::WrongType(text) => Self::WrongType(text),
-            Error::Unreadable { offset, reason } => Self::Unreadable { offset, reason },
-            Error::Gap { missed, first } => Self::Gap { missed, first },
-            Error::Ahead { next } => Self::Ahead { next },
-            Error::Stale => Self::Stale,
-            Error::Damaged { first, next } => Self::Damaged { first, next },
-            other => Self::Invalid(other.to_string()),
-        }
-    }
-}
-
 pub(crate) type Refusal = request::Refusal<Error>;
 
 #[doc(hidden)]
@@ -245,7 +220,7 @@ impl From<Refusal> for Error {
         let text = refusal.to_string();
         let error = match refusal.kind {
             Kind::Unreachable | Kind::Unavailable => Self::Unavailable(text),
-            Kind::Rejected | Kind::Excluded => Self::Invalid(text),
+            Kind::Rejected | Kind::Excluded | Kind::Unsupported => Self::Invalid(text),
             Kind::Denied | Kind::Untrusted => {
                 Self::NotAllowed(denial(&text).unwrap_or(&text).to_owned())
             }
@@ -260,7 +235,7 @@ impl From<Refusal> for Error {
 }
 
 fn full(slowest: &str) -> String {
-    if mosaik_state::compat::is_delayed_items(slowest) {
+    if mosaik_state::stored::is_delayed_items(slowest) {
         "it has too many delayed items".to_owned()
     } else {
         format!("consumer group {slowest:?} has not acknowledged its oldest items")

@@ -5,7 +5,7 @@ use {
         state::{Command, Operation, Settings, State},
         wire::{Call, Reply},
     },
-    crate::compat::envelope::Envelope,
+    crate::network::keepers::positional::Message,
     bytes::Bytes,
     mosaik_primitives::Datum,
     mosaik_storage::segments::verify,
@@ -30,8 +30,8 @@ pub(crate) fn topic(bytes: &[u8]) -> bool {
     [
         !appended.is_empty(),
         verify(bytes).0 > 0,
-        Envelope::<Call>::decode(bytes).is_ok(),
-        Envelope::<Reply>::decode(bytes).is_ok(),
+        Message::<Call>::decode(bytes).is_ok(),
+        Message::<Reply>::decode(bytes).is_ok(),
     ]
     .contains(&true)
 }

@@ -6,17 +6,12 @@ use {
         state::{Claim, Filter, Operation, Outcome, Place, Rank, Reach, Settings, Turn, Type},
     },
     crate::{
-        compat::{
-            Features,
-            envelope::Envelope,
-            topics::{self as released, Fault},
-        },
         discovery::Discovery,
-        functions::{CallError, Caller, Functions},
+        functions::Functions,
         groups::naming::TOPICS,
+        network::keepers::positional::Caller,
         peer::PeerInfo,
         tickets::{Denial, Policy},
-        transport::close::ProtocolViolation,
         util::{
             PeerId,
             inspection::{millis, report::TopicReport},
@@ -44,10 +39,10 @@ pub(crate) const MAX_BUNDLED: usize = 128;
 const MAX_BUNDLED_BYTES: usize = 16 << 10;
 const MAX_BUNDLED_SETTLEMENTS: usize = 32;
 
-/// The encoded [`Envelope`]s that answer a bundle of them, in its order.
-pub(crate) type Replies = Vec<Result<Bytes, Fault>>;
+/// The encoded [`Reply`] to each call of a bundle, in its order.
+pub(crate) type Replies = Vec<Result<Bytes, Refusal>>;
 
-pub(crate) type Calls = Caller<Envelope<Call>, Envelope<Reply>, Fault>;
+pub(crate) type Calls = Caller<Call, Reply, Error>;
 
 pub(crate) fn caller(functions: &Functions) -> Calls {
     let caller = functions
@@ -60,39 +55,13 @@ pub(crate) fn caller(functions: &Functions) -> Calls {
         .build()
 }
 
-/// Sends a call that expects the data with this stamp. Returns the reply with its stamp.
-pub(crate) async fn call(
-    calls: &Calls,
-    server: &PeerId,
-    stamp: Option<Stamp>,
-    call: Call,
-) -> Result<(Option<Stamp>, Reply), CallError<Fault>> {
-    // Keep a copy for a server of 0.6.0, unless the cluster has an epoch and so has no such server.
-    let bare = stamp
-        .is_none_or(|stamp| stamp.epoch.time == 0)
-        .then(|| call.clone());
-    match (
-        calls
-            .call_peer(server, Envelope::Stamped(stamp, call))
-            .await,
-        bare,
-    ) {
-        (Err(CallError::Rejected(why)), Some(bare)) if ProtocolViolation == why => {
-            let Some(request) = bare.request.downgraded() else {
-                return Err(CallError::Application(Fault::Refused(released::outdated())));
-            };
-            Box::pin(calls.call_peer(server, Envelope::Bare(Call { request, ..bare }))).await
-        }
-        (reply, _) => reply,
-    }
-    .map(Envelope::open)
-}
-
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Call {
     pub(crate) topic: String,
+    /// The data that the caller expects.
+    pub(crate) stamp: Option<Stamp>,
     /// The version of the topic's types that the caller has.
-    pub(crate) types: u64,
+    pub(crate) types: Option<u64>,
     pub(crate) request: Request,
 }
 
@@ -102,12 +71,13 @@ pub(crate) enum Request {
     Hello {
         declared: Settings,
         create: bool,
+        /// Whether a topic that this request creates is tentative, even if the client may publish.
+        is_worker: bool,
     },
     List,
     Status,
     Seek(Seek),
     Read(Place),
-    Claim(Turn, Claim),
     Execute(Turn, Operation),
     /// Asks for bytes of the segment that starts at `segment`. Only for keepers.
     Fetch {
@@ -115,7 +85,6 @@ pub(crate) enum Request {
         from: u64,
         len: u32,
     },
-    // 0.6.0 knows none of the following.
     Lease(Turn, Claim, Applicant),
     /// Like `Read`, for the items before the offset `end` that the filter selects.
     Select {
@@ -176,26 +145,6 @@ pub(crate) struct Repair {
 }
 
 impl Request {
-    /// Returns the feature without which a server must not get this request.
-    pub(crate) const fn feature(&self) -> Features {
-        match self {
-            Self::LeaseOnce(..) | Self::Execute(_, Operation::SettleOnce(..)) => Features::SESSIONS,
-            Self::Hello { .. }
-            | Self::List
-            | Self::Status
-            | Self::Seek(_)
-            | Self::Read(_)
-            | Self::Claim(..)
-            | Self::Execute(..)
-            | Self::Fetch { .. }
-            | Self::Lease(..)
-            | Self::Select { .. }
-            | Self::Pending(..)
-            | Self::Repair(..)
-            | Self::Preview(_) => Features::NONE,
-        }
-    }
-
     pub(crate) const fn class(&self) -> Class {
         match self {
             Self::Hello { .. } | Self::List => Class::Handshake,
@@ -205,11 +154,9 @@ impl Request {
             | Self::Pending(..)
             | Self::Preview(_) => Class::Read,
             // A claim whose answer is lost only delays its items until their leases end.
-            Self::Read(_)
-            | Self::Select { .. }
-            | Self::Claim(..)
-            | Self::Lease(..)
-            | Self::LeaseOnce(..) => Class::Poll,
+            Self::Read(_) | Self::Select { .. } | Self::Lease(..) | Self::LeaseOnce(..) => {
+                Class::Poll
+            }
             Self::Execute(..) | Self::Repair(..) => Class::Write,
         }
     }
@@ -229,22 +176,6 @@ impl Request {
         matches!(self.class(), Class::Poll)
     }
 
-    /// Returns the nearest request that 0.6.0 knows.
-    fn downgraded(self) -> Option<Self> {
-        match self {
-            Self::Execute(turn, new) => Some(Self::Execute(turn, released::operation(new)?)),
-            Self::Lease(turn, claim, worker) => {
-                worker.filter.is_none().then_some(Self::Claim(turn, claim))
-            }
-            Self::Select { .. }
-            | Self::Pending(..)
-            | Self::Repair(..)
-            | Self::Preview(_)
-            | Self::LeaseOnce(..) => None,
-            request => Some(request),
-        }
-    }
-
     /// Returns whether the request is small, and takes one commit that may be repeated.
     pub(crate) fn fits_a_bundle(&self) -> bool {
         match self {
@@ -252,7 +183,7 @@ impl Request {
                 drafts.len() <= MAX_BUNDLED_BYTES
             }
             Self::Execute(_, Operation::Settle(_, all)) => all.len() <= MAX_BUNDLED_SETTLEMENTS,
-            Self::Claim(..) | Self::Lease(..) => true,
+            Self::Lease(..) => true,
             _ => false,
         }
     }
@@ -264,12 +195,6 @@ pub(crate) enum Seek {
     Offset(u64),
     Time(u64),
     Now,
-}
-
-pub(crate) fn no_lease_ids() -> super::Error {
-    super::Error::invalid(
-        "a claim or verdict with an id needs servers at feature level 2 (`mosaik cluster upgrade`)",
-    )
 }
 
 pub(crate) fn unix_ms(time: SystemTime) -> u64 {
@@ -290,6 +215,7 @@ impl From<Start> for Seek {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Reply {
+    pub(crate) stamp: Option<Stamp>,
     /// Whether the keeper leads the topic and can store items.
     pub(crate) is_preferred: bool,
     /// The number of commands that the keeper has applied.
@@ -305,8 +231,6 @@ pub(crate) enum Answer {
     #[default]
     Nothing,
     Settings(Settings),
-    /// `Reports`, to or from a node of 0.6.0.
-    Topics(Vec<released::Report>),
     Found {
         at: Place,
         end: u64,
@@ -315,9 +239,8 @@ pub(crate) enum Answer {
         at: Place,
         records: Bytes,
     },
-    /// A command's outcome, with the records that a claim has leased, or [the
-    /// end](released::encode_end) before a publish.
-    Done(Outcome, Bytes),
+    /// A command's outcome.
+    Done(Outcome, Attached),
     /// The consumer group has acknowledged every item.
     Drained,
     Part(Bytes),
@@ -332,6 +255,16 @@ pub(crate) enum Answer {
     /// How many items were changed, and the request for the rest.
     Repaired(u32, Option<Repair>),
     Count(u64),
+}
+
+/// What a client needs besides a command's outcome.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Attached {
+    Nothing,
+    /// The records that a claim has leased.
+    Records(Bytes),
+    /// Where the topic ended before a publish, which tells new items from repeats.
+    End(u64),
 }
 
 /// Checks the current tickets of a node.
@@ -391,4 +324,4 @@ pub(crate) fn unguarded(who: &str) -> Error {
     ))
 }
 
-crate::util::pinned::shapes!("requests to topics": Call, Reply, Fault);
+crate::util::pinned::shapes!("requests to topics": Call, Reply, Refusal);

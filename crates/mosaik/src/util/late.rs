@@ -217,7 +217,7 @@ impl Handle<Gauge> {
         // Cannot fail: the closure always returns `Some`.
         let _ = self
             .buffered
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, add);
+            .try_update(Ordering::AcqRel, Ordering::Acquire, add);
         if self.real().is_some() {
             self.flush();
         }

@@ -10,6 +10,7 @@ mod ids;
 pub(crate) mod inspection;
 pub(crate) mod late;
 pub(crate) mod leases;
+pub(crate) mod level;
 mod log_once;
 pub(crate) mod logged;
 mod meter;

@@ -1,5 +1,5 @@
 //! Holds wire and disk formats to the hashes in `tests/fixtures/formats.txt`. Other releases read and
-//! write these formats, so a changed hash needs a new version of the format, or a fallback.
+//! write these formats, so a changed hash needs a new wire version, or a conversion of stored bytes.
 
 /// Adds a test that pins the shapes of these types: the names, order and types of their fields and
 /// variants. `mosaik-primitives` pins how a shape is encoded.

@@ -7,7 +7,7 @@ use {
     mosaik_primitives::{Digest, ShortFmtExt},
 };
 
-/// Starts the text of a refusal for lack of rights. The messages of 0.6.0 have no variant for one.
+/// Starts the text of a refusal for lack of rights.
 pub(crate) const DENIED: &str = "not allowed: ";
 /// Starts a server's refusal of a collection whose name has content under another id.
 pub(crate) const STRANDED: &str = "stranded data: ";
@@ -62,7 +62,7 @@ pub(crate) fn without_missing_voters(message: &str) -> &str {
     }
 }
 
-/// Returns an entry of `Object::rules`. Servers of 0.7.0 list rules in no other form.
+/// Returns an entry of `Object::rules`.
 pub(crate) fn rule(kind: &str, signature: &Digest) -> String {
     format!("{kind} {}", signature.short())
 }

@@ -9,7 +9,7 @@ use {
         ledger::{Ledger, MANY, join},
         support::{
             groups::{self, Counter, join_machine, quick},
-            on_disk, succeeds, unpacked, within,
+            lock_fixture, on_disk, succeeds, unpacked, within,
         },
     },
     mosaik::{
@@ -56,14 +56,6 @@ impl StateMachine for Tagged {
     fn state_sync(&self) -> LogReplaySync<Self> {
         LogReplaySync::default()
     }
-}
-
-/// Locks the fixture file, so that parallel tests do not both use the node identity stored in it.
-fn lock_fixture() -> std::fs::File {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tgz");
-    let file = std::fs::File::open(path).expect("the fixture exists");
-    file.lock().expect("the fixture can be locked");
-    file
 }
 
 // Guarantees: G6

@@ -5,7 +5,7 @@ use {
     crate::support::{
         groups::{Counter, event, formed, sum},
         isolated, network_id, nodes,
-        raw::{GROUPS, MOSAIK, bare_header, connect, stranger_with},
+        raw::{self, GROUPS, MOSAIK, RecvStream, bare_header, connect, stranger_with},
         start_node, succeeds, within,
     },
     mosaik::{
@@ -13,7 +13,7 @@ use {
         groups::{self, Event, Group, GroupKey, Side},
         iroh::{
             Endpoint,
-            endpoint::{Connection, RecvStream, SendStream, VarInt},
+            endpoint::{Connection, SendStream, VarInt},
         },
     },
     std::time::Duration,
@@ -22,9 +22,13 @@ use {
 /// The handshake bytes that open the main group sub-stream, in protocol version 1.
 const MAIN_LANE: &[u8] = &[1, 0, 0];
 
+/// The answer that accepts a group sub-stream, from a node that supports feature level 3.
+const ACCEPTED: &[u8] = &[0, 0, 0, 2, 0, 3];
+
 const CORE: u8 = 0;
 const HELLO: u8 = 1;
 const BYE: u8 = 3;
+const SYNC: u8 = 4;
 
 /// A raw endpoint connected to the first of two group members.
 struct Stranger {
@@ -57,7 +61,7 @@ impl Stranger {
 
     /// Opens a group sub-stream with the given handshake, without reading the reply.
     async fn open(&self, greeting: &[u8]) -> (SendStream, RecvStream) {
-        let (mut send, recv) = self.connection.open_bi().await.expect("a sub-stream");
+        let (mut send, recv) = raw::open(&self.connection).await.expect("a sub-stream");
         let bytes = bare_header(GROUPS, self.network, greeting);
         send.write_all(&bytes).await.expect("written");
         (send, recv)
@@ -66,7 +70,7 @@ impl Stranger {
     async fn lane(&self) -> SendStream {
         let (send, mut recv) = self.open(MAIN_LANE).await;
         let answer = within("an answer", recv.read_to_end(64)).await;
-        assert_eq!(answer.expect("an answer"), [0, 0, 0, 1, 0], "accepted");
+        assert_eq!(answer.expect("an answer"), ACCEPTED);
         send
     }
 
@@ -82,12 +86,12 @@ impl Stranger {
     async fn told(&self) -> Vec<u8> {
         loop {
             let (mut answer, mut theirs) =
-                succeeds("a sub-stream", self.connection.accept_bi()).await;
+                succeeds("a sub-stream", raw::accept(&self.connection)).await;
             let mut head = [0; 8];
             succeeds("its header", theirs.read_exact(&mut head)).await;
             // Skip the sub-streams that discovery opens.
             if head[7] == GROUPS {
-                answer.write_all(&[0, 0, 0, 1, 0]).await.expect("written");
+                answer.write_all(ACCEPTED).await.expect("written");
                 let all = within("what it says", theirs.read_to_end(4_096)).await;
                 return all.expect("it ends when all is said");
             }
@@ -143,7 +147,7 @@ impl Stranger {
     async fn hello_of(&self, group: &Digest) -> (RecvStream, u32, u64) {
         loop {
             let (mut answer, mut theirs) =
-                succeeds("a sub-stream", self.connection.accept_bi()).await;
+                succeeds("a sub-stream", raw::accept(&self.connection)).await;
             let mut head = [0; 8];
             succeeds("its header", theirs.read_exact(&mut head)).await;
             if head[7] != GROUPS {
@@ -155,7 +159,7 @@ impl Stranger {
                 .read_exact(&mut rest)
                 .await
                 .expect("the header's rest");
-            answer.write_all(&[0, 0, 0, 1, 0]).await.expect("written");
+            answer.write_all(ACCEPTED).await.expect("written");
             loop {
                 let mut prefix = [0; 5];
                 succeeds("a frame", theirs.read_exact(&mut prefix)).await;
@@ -240,16 +244,40 @@ async fn a_member_sending_malformed_messages_is_disconnected_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_that_a_later_release_adds_are_ignored() {
+    let stranger = Stranger::meets_a_group().await;
+    let mut events = stranger.groups[0].events();
+    let (mut lane, _from, slot) = stranger.is_bonded().await;
+    let slot = slot.to_be_bytes();
+    // A consensus message has a version, a lineage, two members and a term before its kind.
+    let consensus = [&slot[..], &[2], &[0; 32 + 2 * 40 + 1], &[200, 1]].concat();
+    let unknown = [
+        frame(77, &[]),
+        frame(77, &vec![1; 100_000]),
+        frame(CORE, &consensus),
+        frame(SYNC, &[&slot[..], &[200, 1]].concat()),
+        // An empty message is malformed. The node reads it only after all the others.
+        frame(SYNC, &slot),
+    ];
+    lane.write_all(&unknown.concat()).await.expect("written");
+    let first = event(&mut events, |event| match event {
+        Event::Violation { what, .. } => Some(what),
+        _ => None,
+    });
+    assert_eq!(first.await, "empty state sync message");
+    stranger.group_goes_on(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn malformed_lanes_are_stopped_and_the_group_continues() {
     let stranger = Stranger::meets_a_group().await;
     let huge = [&(60u32 << 20).to_be_bytes()[..], &[CORE]].concat();
     let early = [&(1u32 << 20).to_be_bytes()[..], &[CORE]].concat();
     let nobody = frame(CORE, &9_999u32.to_be_bytes());
-    let cases: [(&str, Vec<u8>); 6] = [
+    let cases: [(&str, Vec<u8>); 5] = [
         ("not frames at all", vec![0xff; 64]),
         ("a frame beyond any limit", huge),
         ("a large frame before any proof", early),
-        ("a frame of no known kind", frame(77, &[1, 2, 3])),
         ("a control frame of another length", frame(BYE, &[1, 2, 3])),
         ("a frame for a group there never was", nobody),
     ];

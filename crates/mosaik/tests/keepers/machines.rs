@@ -295,15 +295,13 @@ async fn a_machines_ticket_rule_covers_its_outputs_its_listing_and_its_drop() {
 
 // Guarantees: R6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_on_a_released_server_is_listed_once_the_level_is_raised() {
+async fn a_machine_on_a_released_server_is_listed_without_an_upgrade() {
     // That release's `mosaik server -n shop --data-dir a` wrote this directory, without any object.
     let directory = unpacked("server-a4585e67.tgz");
     let builder = isolated("shop".into()).with_role(Role::Keeper { of: 1 });
     let server = Running::start(builder.with_data_dir(directory.file("a")), Server::new()).await;
     let bank = open(&server);
     assert_eq!(deposit(&bank, 2).await, Some(1));
-    lists(&server.node, &[]).await;
-    succeeds("the upgrade", Cluster::new(&server.node).upgrade()).await;
     lists(&server.node, &["bank in use version 2"]).await;
     assert_eq!(deposit(&bank, 2).await, Some(2));
 }

@@ -1,6 +1,5 @@
 //! Roles, servers, and what keepers refuse. The tool's tests kill and partition real servers.
 
-mod aliases;
 mod backups;
 mod churn;
 mod clients;

@@ -154,7 +154,7 @@ impl Plan {
         // `Err` only means that the counter needed no update.
         let _ = self
             .checked
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next);
         is_readable
     }
 }

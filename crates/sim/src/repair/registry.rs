@@ -68,7 +68,7 @@ impl Replica {
     }
 
     pub(super) fn has_begun(&self) -> bool {
-        self.state.is_upgraded() && self.state.directory.epoch.id == self.epoch_id()
+        self.state.has_begun() && self.state.directory.epoch.id == self.epoch_id()
     }
 
     pub(super) fn is_disputed(&self) -> bool {
@@ -223,14 +223,14 @@ impl Run {
         let (process, node, of) = (self.process(id), digest(id), self.stated_copies(id));
         let (replica, state) = (&process.replica, &process.replica.state);
         let role = (self.servers[id].kind != Kind::Keeper).then_some(of);
-        if state.level < Level::SECOND {
-            Some(Command::Raise(Level::SECOND))
-        } else if !replica.has_begun() {
+        if !replica.has_begun() {
             Some(Command::Begin {
                 id: replica.epoch_id(),
                 after: 0,
                 founded_at: 1,
             })
+        } else if state.level < Level::OLDEST {
+            Some(Command::Raise(Level::OLDEST))
         } else if replica.superseded_by
             > state
                 .directory

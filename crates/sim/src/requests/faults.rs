@@ -32,7 +32,7 @@ enum Fault {
     LostMajority,
     LostGrant(usize),
     LostTicket(usize),
-    OlderReplica,
+    NoSessions,
     Restore,
     Drop,
     Flood,
@@ -56,7 +56,7 @@ pub(super) async fn run(sim: Sim, mut floods: bool) {
                 6 => Fault::Restore,
                 7 => Fault::Drop,
                 _ if core::mem::take(&mut floods) => Fault::Flood,
-                _ => Fault::OlderReplica,
+                _ => Fault::NoSessions,
             };
             world.note(|| format!("{fault:?} for {lasts:?}"));
             world.begin(fault, lasts);
@@ -93,7 +93,7 @@ impl World {
                 .for_each(|server| server.is_cut_off = true),
             Fault::LostGrant(client) => self.set_grant(client, false),
             Fault::LostTicket(client) => self.lapses[client].ticket = Some(self.clock.now),
-            Fault::OlderReplica => {
+            Fault::NoSessions => {
                 self.commit(Entry::EndSessions);
                 self.sessions_resume = self.clock.now + lasts;
             }
@@ -117,7 +117,7 @@ impl World {
                 .for_each(|server| server.is_cut_off = false),
             Fault::LostGrant(client) => self.set_grant(client, true),
             Fault::LostTicket(client) => self.lapses[client].ticket = None,
-            Fault::OlderReplica | Fault::Restore | Fault::Drop | Fault::Flood => {}
+            Fault::NoSessions | Fault::Restore | Fault::Drop | Fault::Flood => {}
         }
     }
 

@@ -69,7 +69,7 @@ struct World {
     servers: [Server; SERVERS + 1],
     registry: registry::State,
     lapses: [Lapses; CLIENTS],
-    /// Until when an older replica keeps the map from having sessions.
+    /// Until when the map's servers offer no sessions, as a replica on a client never does.
     sessions_resume: Duration,
     writes: u32,
     /// The writes of which a client was told that they have not run.

@@ -166,8 +166,7 @@ impl fmt::Display for Serial {
     }
 }
 
-/// A change of the grants, as the registry's log stores it. Add no variant: released servers would
-/// refuse all requests of a client that has one.
+/// A change of the grants, as the registry's log stores it. Add variants last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     Grant(Vec<Grant>),

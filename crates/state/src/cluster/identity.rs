@@ -12,7 +12,7 @@ use {
 /// The span from one recovery or restore of a cluster to the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {
-    /// Orders epochs, in Unix milliseconds. Zero while a server still runs 0.6.0.
+    /// Orders epochs, in Unix milliseconds. Zero until the first epoch has begun.
     pub time: u64,
     /// The start of the registry's lineage. Data never goes back while this stays the same.
     pub id: u64,
@@ -26,7 +26,7 @@ pub struct Generation {
 }
 
 impl Generation {
-    /// The generation of data that is older than its record: adopted, or created by 0.6.0.
+    /// The generation of data that is older than its record: adopted, or created before the first epoch.
     pub const ADOPTED: Self = Self { epoch: 0, index: 0 };
 }
 
@@ -96,7 +96,7 @@ impl fmt::Display for Distrust {
                 "outdated servers: those in reach have the data from before a recovery or restore that this node has seen. \
                  Start the servers that continued the cluster"),
             Self::Unidentified => f.write_str(
-                "the server does not state its cluster, because it has not joined one yet, or runs mosaik 0.6.0"),
+                "the server does not state its cluster, because it has not joined one yet"),
         }
     }
 }
@@ -147,7 +147,7 @@ impl Trust {
     pub fn accept(&mut self, stamp: Option<Stamp>) -> Result<(), Distrust> {
         let time = self.seen.map_or(0, |seen| seen.epoch.time);
         let Some(stamp) = stamp else {
-            // A cluster that has begun an epoch has no server of 0.6.0.
+            // Only a server that has not joined a cluster states none.
             return if (self.is_pinned || time > 0) && !planted("unidentified") {
                 Err(Distrust::Unidentified)
             } else {

@@ -1,6 +1,7 @@
 //! [`Level`]: which formats and commands the servers of a cluster use (ADR 58).
 
 use {
+    crate::collections::LacksLevel,
     core::fmt,
     serde::{Deserialize, Serialize},
 };
@@ -8,20 +9,34 @@ use {
 /// A cluster's feature level. Servers propose no command and write no format above it.
 ///
 /// Applying a command must not depend on the level, because an object's log is not ordered with the
-/// registry's.
+/// registry's. Every number decodes, so whoever reads a stored level must [check](Self::check) it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "u8", into = "u8")]
+#[serde(from = "u8", into = "u8")]
 pub struct Level(u8);
 
 impl Level {
-    /// The formats of 0.7.0.
+    /// The level of a registry that has never been raised.
     pub const FIRST: Self = Self(1);
-    /// The formats of 0.8.0.
-    pub const SECOND: Self = Self(2);
-    pub const NEWEST: Self = Self::SECOND;
+    /// The lowest level at which this release serves. Its servers raise a lower registry by themselves.
+    pub const OLDEST: Self = Self(3);
+    /// The highest level that this release supports.
+    pub const NEWEST: Self = Self(3);
+    /// The level with which tests stand in for the next release.
+    pub const PRETENDED: Self = Self(Self::NEWEST.0 + 1);
 
     pub const fn number(self) -> u32 {
         self.0 as u32
+    }
+
+    /// Fails if data of this level needs a later release than one that has the `supported` level.
+    pub fn check(self, supported: Self) -> Result<(), LacksLevel> {
+        if self > supported {
+            return Err(LacksLevel {
+                needed: self.number(),
+                supported: supported.number(),
+            });
+        }
+        Ok(())
     }
 }
 
@@ -31,17 +46,9 @@ impl Default for Level {
     }
 }
 
-/// A later release's level cannot be decoded, so the registry stops on a server that lacks the
-/// level.
-impl TryFrom<u8> for Level {
-    type Error = String;
-
-    fn try_from(number: u8) -> Result<Self, String> {
-        (number <= Self::NEWEST.0)
-            .then_some(Self(number))
-            .ok_or_else(|| {
-                format!("the cluster has feature level {number}, which needs a newer mosaik")
-            })
+impl From<u8> for Level {
+    fn from(number: u8) -> Self {
+        Self(number)
     }
 }
 

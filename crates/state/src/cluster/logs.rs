@@ -66,7 +66,7 @@ impl State {
     pub(super) fn share(&mut self, topic: Digest, log: Digest, now: u64) {
         let listed = self.directory.objects.get(&topic);
         let is_new = listed.is_some_and(|object| object.generation == self.directory.position());
-        if is_new && self.is_upgraded() {
+        if is_new && self.has_begun() {
             let relative = self
                 .topic_name(&topic)
                 .and_then(|name| self.log_of_relative(name));
@@ -112,7 +112,7 @@ mod tests {
             founded_at: 1,
         };
         state.apply(begin, 1);
-        state.apply(Command::Raise(Level::SECOND), 1);
+        state.apply(Command::Raise(Level::OLDEST), 1);
         let (mut seen, mut moves, mut shares) = (vec![Generation::ADOPTED], 0, 0);
         for now in 2..5_000 {
             let description = [TOPIC_PREFIX, &[b'a' + (random.next() % 3) as u8]].concat();

@@ -11,7 +11,7 @@ use {
     },
     crate::{
         collections::planted::planted,
-        compat::{RAISED, UPGRADED},
+        stored::{RAISED, UPGRADED},
         topics::DEAD,
     },
     mosaik_primitives::Digest,
@@ -32,8 +32,7 @@ pub const MIN_UNWRITTEN: usize = 64;
 const MIN_UNWRITTEN_OF_PREFIX: u64 = 16;
 const MAX_EPOCHS: usize = 1_024;
 
-/// Add variants last. Those after `Change` wait until no keeper runs 0.6.0, and `Begin` is the
-/// first of them. Those after `Raise` need [`Level::SECOND`].
+/// Add variants last, and propose a new one only from the [`Level`] that introduces it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// A node has registered its stored groups. The first `of` nodes become the keepers.
@@ -46,7 +45,7 @@ pub enum Command {
     Adopt(Vec<GroupId>),
     /// Records a group's genesis, unless the group has a record.
     Found(GroupId, Vec<u8>),
-    /// Creates an object, unless `limit` objects hold a slot. A machine needs [`Level::SECOND`].
+    /// Creates an object, unless `limit` objects hold a slot.  
     Describe {
         group: GroupId,
         description: Vec<u8>,
@@ -209,7 +208,7 @@ pub enum Fate {
     Unknown,
 }
 
-/// The part of the registry that 0.6.0 lacks.
+/// The objects and epochs. The oldest format of snapshots lacks this part.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Directory {
     /// The number of commands since the first epoch began.
@@ -272,7 +271,7 @@ pub fn name_of(description: &[u8]) -> Digest {
     }
 }
 
-/// Decodes a part at the end of a snapshot, which is left out while it is empty.
+/// Decodes a part at the end of a snapshot, which stored snapshots may lack.
 fn take_optional<'a, T: Default + Deserialize<'a>>(
     bytes: &'a [u8],
 ) -> postcard::Result<(T, &'a [u8])> {
@@ -437,35 +436,23 @@ impl Directory {
 
 impl State {
     pub fn encode(&self) -> postcard::Result<Vec<u8>> {
-        if self.level > Level::FIRST {
-            let parts = (
-                self.level,
-                self,
-                &self.directory,
-                &self.directory.tentative,
-                &self.grants,
-                &self.roster,
-            );
-            let bytes = postcard::to_extend(&parts, RAISED.to_vec())?;
-            if self.placement != Placement::default() {
-                return postcard::to_extend(&(&self.logs, &self.placement), bytes);
-            }
-            if self.logs.all.is_empty() {
-                return Ok(bytes);
-            }
-            postcard::to_extend(&self.logs, bytes)
-        } else if self.is_upgraded() {
-            postcard::to_extend(&(self, &self.directory, &self.grants), UPGRADED.to_vec())
-        } else {
-            postcard::to_allocvec(self)
-        }
+        let parts = (
+            self.level,
+            self,
+            &self.directory,
+            &self.directory.tentative,
+            &self.grants,
+            &self.roster,
+            &self.logs,
+            &self.placement,
+        );
+        postcard::to_extend(&parts, RAISED.to_vec())
     }
 
-    /// Fails with the reason if a snapshot is of a later release. The errors of [`Self::decode`]
-    /// have no text.
-    pub fn check_level(bytes: &[u8]) -> Result<(), String> {
-        let level = bytes.strip_prefix(RAISED).and_then(<[u8]>::first);
-        level.map_or(Ok(()), |number| Level::try_from(*number).map(drop))
+    /// Returns a snapshot's level. Check it before decoding, because a later level may have another format.
+    pub fn level_of(snapshot: &[u8]) -> Level {
+        let number = snapshot.strip_prefix(RAISED).and_then(<[u8]>::first);
+        number.map_or(Level::FIRST, |number| Level::from(*number))
     }
 
     pub fn decode(bytes: &[u8]) -> postcard::Result<Self> {
@@ -502,7 +489,7 @@ impl State {
     }
 
     /// Returns whether the first epoch has begun.
-    pub const fn is_upgraded(&self) -> bool {
+    pub const fn has_begun(&self) -> bool {
         self.directory.epoch.time > 0
     }
 
@@ -636,7 +623,7 @@ impl State {
     /// Applies a command that was committed at the time `now`. Returns `None` if a condition of it
     /// does not hold.
     pub fn apply(&mut self, command: Command, now: u64) -> Option<()> {
-        self.directory.index += u64::from(self.is_upgraded());
+        self.directory.index += u64::from(self.has_begun());
         // Without a limit, the command only records that the object has content.
         if let Command::Keep { group, limit, .. } | Command::Bind { group, limit, .. } = &command
             && *limit < u32::MAX
@@ -856,10 +843,10 @@ impl State {
         {
             self.remove(&oldest);
         }
-        // Record no time before the first epoch, because a snapshot of 0.6.0 has none, and all
+        // Record no time before the first epoch, because the oldest snapshots have none, and all
         // keepers must reach the same state.
-        let now = if self.is_upgraded() { now } else { 0 };
-        let is_adopted = !self.is_upgraded() || self.origins.contains_key(&group);
+        let now = if self.has_begun() { now } else { 0 };
+        let is_adopted = !self.has_begun() || self.origins.contains_key(&group);
         self.directory.list(group, &description, is_adopted, now);
         self.descriptions.insert(group, description);
     }

@@ -36,7 +36,7 @@ pub enum Repeat {
 pub enum Input<E> {
     /// The request is new, or a wait has ended.
     Ready,
-    /// A server has completed the handshake. Whether a write can be repeated depends on that server's release.
+    /// A server has completed the handshake. Whether a write can be repeated depends on that server's sessions.
     Connected(Repeat),
     /// The handshake or the request has failed. The number is random, and spreads the clients' retries.
     Refused(Refusal<E>, u8),

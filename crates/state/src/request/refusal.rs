@@ -1,9 +1,13 @@
 //! [`Refusal`]: why a request has no answer, whether it may have run, and whether to repeat it.
 
-use {crate::cluster::Distrust, core::fmt};
+use {
+    crate::cluster::Distrust,
+    core::fmt,
+    serde::{Deserialize, Serialize},
+};
 
 /// Decisions use `kind` and `may_have_run`. The texts are only for people.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal<E> {
     pub kind: Kind<E>,
     /// Whether the request may have taken effect, or may still do so.
@@ -13,7 +17,7 @@ pub struct Refusal<E> {
     pub remedy: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind<E> {
     /// No server that the client trusts has answered.
     Unreachable,
@@ -27,6 +31,8 @@ pub enum Kind<E> {
     Denied,
     /// The client does not accept the credentials of the servers in reach.
     Untrusted,
+    /// The server does not know the request, or the cluster's feature level does not allow it yet.
+    Unsupported,
     /// The object's own error, such as a full topic.
     Object(E),
 }
@@ -40,7 +46,7 @@ pub trait ObjectError {
 }
 
 /// The error type of refusals that concern the cluster. They convert to those of any object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NoObject {}
 
 impl<E> Refusal<E> {
@@ -85,6 +91,14 @@ impl<E> Refusal<E> {
 
     pub fn excluded(detail: impl Into<String>, remedy: &str) -> Self {
         Self::new(Kind::Excluded, detail, remedy)
+    }
+
+    pub fn unsupported(detail: impl Into<String>) -> Self {
+        Self::new(
+            Kind::Unsupported,
+            detail,
+            "Upgrade every server, and run `mosaik cluster upgrade`.",
+        )
     }
 
     pub fn object(error: E) -> Self {
@@ -152,6 +166,7 @@ impl<E: ObjectError> From<Refusal<NoObject>> for Refusal<E> {
                 Kind::Excluded => Kind::Excluded,
                 Kind::Denied => Kind::Denied,
                 Kind::Untrusted => Kind::Untrusted,
+                Kind::Unsupported => Kind::Unsupported,
             },
             may_have_run: refusal.may_have_run,
             detail: refusal.detail,

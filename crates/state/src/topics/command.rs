@@ -1,5 +1,5 @@
 //! The commands in a topic's log, and their outcomes. Both are stored and sent by position, so add
-//! variants only at the end. Nodes of 0.6.0 cannot decode those, and must not receive them.
+//! variants only at the end, and propose a new one only from the feature level that introduces it.
 
 use {
     super::{Filter, MAX_HEADER_BYTES, Refusal, Resolution, Rules, Scan, Settings},
@@ -99,13 +99,12 @@ pub enum Operation {
     Resolve(Resolution),
     /// Moves the kept items with these handles and records to a new shelf.
     Shelve(Vec<u64>, Bytes),
-    /// Sets [`State::counts_exactly`](super::State::counts_exactly). Needs the second feature
-    /// level.
+    /// Sets [`State::counts_exactly`](super::State::counts_exactly).  
     CountExactly,
     /// Like `Lease`, for one item. A repeat of the id renews and returns the first lease, or has the
-    /// outcome `Settled` if that has ended. Needs the second feature level.
+    /// outcome `Settled` if that has ended.  
     LeaseOnce(u128, Claim, String, Scan),
-    /// Like `Settle`. A settlement that repeats its id is not stale. Needs the second feature level.
+    /// Like `Settle`. A settlement that repeats its id is not stale.  
     SettleOnce(String, Vec<(Settlement, Option<u128>)>),
 }
 
@@ -116,8 +115,8 @@ pub struct Whole {
 }
 
 impl Operation {
-    /// Returns whether servers of 0.6.0 can apply the operation.
-    pub fn is_released(&self) -> bool {
+    /// Returns whether the operation leaves a state unextended. Stored logs rely on this list.
+    pub(super) fn is_basic(&self) -> bool {
         match self {
             Self::Settle(_, all) => !all
                 .iter()
@@ -333,7 +332,7 @@ pub struct Claim {
     pub until_drained: bool,
 }
 
-/// The sizes and key hashes of consecutive items: the form of a [`Scan`] that 0.6.0 knows.
+/// The sizes and key hashes of consecutive items: what a stored `Claim` has in place of a [`Scan`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Listing {
     pub at: Place,

@@ -27,7 +27,7 @@ struct Selection {
     tag: u32,
 }
 
-/// The parts of a group that 0.6.0 does not know.
+/// The parts of a group that only an extended state has.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Later {
     /// The version that created or reset the group.
@@ -260,7 +260,7 @@ impl Consumers {
             && until <= now
         {
             self.window.change(offset, |pending| {
-                // Set the error only if a worker is recorded, because a state that 0.6.0 can read
+                // Set the error only if a worker is recorded, because an unextended state
                 // has neither.
                 if matches!(pending.phase, Phase::Leased { .. }) && pending.details.worker.is_some()
                 {

@@ -82,7 +82,7 @@ impl State {
     ///
     /// Applying even a refused operation releases due items and enforces retention, and the
     /// consumer groups that are not imported yet would miss those items. `apply` must keep doing
-    /// so, for released logs to replay unchanged.
+    /// so, for stored logs to replay unchanged.
     pub fn check_proposal(&self, operation: &Operation) -> Result<(), Refusal> {
         if self.is_importing() {
             return Err(refusal(operation));

@@ -1,6 +1,6 @@
 //! Claims and settlements with an id, which any client can repeat (ADR 67).
 //!
-//! Both set [`State::counts_exactly`], so that 0.7.0 refuses the snapshot.
+//! Both set [`State::counts_exactly`], which stored logs rely on.
 
 use {
     super::{Claim, Outcome, Refusal, Scan, Settlement, State},

@@ -28,7 +28,7 @@ mod tests;
 
 use {
     crate::{
-        compat::is_loss,
+        stored::is_loss,
         work::{MAX_WORKER_BYTES, clip},
     },
     bytes::Bytes,
@@ -127,12 +127,12 @@ pub struct State {
     ids: Ids,
     /// The keepers that have every item, with their incarnations, the latest last.
     pub holders: Vec<(Digest, u64)>,
-    /// Whether a command has been applied that 0.6.0 does not know. Until then, the remaining
+    /// Whether a command has been applied that is not basic. Until then, the remaining
     /// fields are empty.
     #[serde(skip)]
     pub is_extended: bool,
     /// Whether a group's missed items include the due ones that were kept only for other groups.
-    /// 0.7.0 leaves them out.
+    /// Commands from before `CountExactly` leave them out.
     #[serde(skip)]
     pub counts_exactly: bool,
     #[serde(skip)]
@@ -234,7 +234,7 @@ impl State {
         if let Some(outcome) = turn.and_then(|turn| self.sessions.recall(&turn)) {
             return outcome;
         }
-        self.is_extended |= !operation.is_released();
+        self.is_extended |= !operation.is_basic();
         self.release();
         let end = self.end.offset;
         let outcome = self
@@ -320,7 +320,7 @@ impl State {
             }
             Operation::Claim(claim, listing) => {
                 self.report_gap(&claim.group)?;
-                // Ignore a listing of 0.6.0 in an extended topic, because it knows neither filters
+                // Ignore a `Listing` in an extended topic, because it knows neither filters
                 // nor delays.
                 if !self.is_extended {
                     self.group(&claim.group)?.extend(listing);

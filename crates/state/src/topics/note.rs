@@ -1,10 +1,9 @@
 //! The note of a record: the origin of a dead letter, followed by an [`Annex`].
 //!
-//! Clients of 0.6.0 decode only an origin, and ignore what follows it. They take a note that starts
-//! with [`NO_ORIGIN`] for an empty one.
+//! A stored note may end after its origin. One that has an annex but no origin starts with [`NO_ORIGIN`].
 
 use {
-    crate::{collections::Raw, compat::NO_ORIGIN},
+    crate::{collections::Raw, stored::NO_ORIGIN},
     serde::{Deserialize, Serialize},
 };
 

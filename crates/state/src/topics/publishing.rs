@@ -120,7 +120,7 @@ impl State {
         // Look up an atomic batch's ids first. The batch itself may evict one, and no space was
         // reserved for that item.
         let known = whole.map(|_| items.iter().map(|item| self.offset_of(item.draft.id)));
-        let mut known = known.map(Vec::from_iter).unwrap_or_default().into_iter();
+        let mut known = known.map_or_default(Vec::from_iter).into_iter();
         for item in &items {
             let known = known.next().flatten();
             let known = known.or_else(|| self.offset_of(item.draft.id));

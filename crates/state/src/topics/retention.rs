@@ -2,7 +2,7 @@
 
 use {
     super::{Refusal, Segment, Settings, State},
-    crate::compat::DELAYED_ITEMS,
+    crate::stored::DELAYED_ITEMS,
 };
 
 impl State {

@@ -6,7 +6,7 @@
 //! such an item gets it at its offset.
 
 use {
-    super::{Consumers, Filter, Listing, MAX_CLAIMED, Place, Refusal, State, key_hash},
+    super::{Consumers, Filter, MAX_CLAIMED, Place, Refusal, State, key_hash},
     mosaik_storage::segments::Record,
     serde::{Deserialize, Serialize},
 };
@@ -56,18 +56,6 @@ impl Scan {
             from,
             to: from,
             items: Vec::new(),
-        }
-    }
-
-    /// Returns the form that servers of 0.6.0 know. Their topics have no filters and no delays.
-    pub fn listing(&self) -> Listing {
-        let items = self.items.iter().filter_map(|item| match item {
-            Listed::Log { at, size, key } => Some((*at, (*size, *key))),
-            Listed::Due { .. } => None,
-        });
-        Listing {
-            at: items.clone().next().map(|item| item.0).unwrap_or_default(),
-            items: items.map(|item| item.1).collect(),
         }
     }
 }
@@ -133,7 +121,7 @@ impl State {
     }
 
     /// Like [`lags`](Self::lags), without the items that have left the line. The outcomes of
-    /// released commands depend on this.
+    /// stored commands depend on this.
     pub fn lag(&self, group: &Consumers) -> u64 {
         let ahead = group.next.offset..self.end.offset;
         (ahead.end - ahead.start).saturating_sub(self.count_apart(ahead))

@@ -1,4 +1,4 @@
-//! The saved form of a topic's state: the fields that 0.6.0 knows, and then, once a later command
+//! The saved form of a topic's state: the basic fields, and then, once a later command
 //! has been applied, the [`Extension`] and the chunks of kept items. An empty chunk stands for
 //! [`State::counts_exactly`], and a second one precedes the ids of leases.
 

@@ -15,7 +15,10 @@ use {
         keepers::{collections::CollectionServer, errands::Errand, topics},
         network::{
             Network,
-            keepers::{Keeper, RoleError},
+            keepers::{
+                Keeper, RoleError,
+                positional::{Received, pack, reply},
+            },
         },
         peer::PeerInfo,
         util::{GroupId, slots::Slots},
@@ -68,7 +71,7 @@ impl Asker {
 }
 
 /// Where the commands of an export go.
-pub(in crate::keepers) struct Outlet(mpsc::Sender<Result<Piece, Error>>);
+pub(in crate::keepers) struct Outlet(mpsc::Sender<Result<Piece, Refusal>>);
 
 impl Outlet {
     pub(super) async fn send_piece(&self, piece: Piece) -> Result<(), Error> {
@@ -116,18 +119,28 @@ pub(in crate::keepers) fn serve(
         .handler()
         .with_function_id(ADMIN)
         .with_max_concurrent(MAX_CALLS);
-    let requests = requests.serve(move |call: Call<Request>, context| {
-        let (admin, asker) = (weak.upgrade(), Asker::new(&call, context.caller_info()));
-        async move { Box::pin(admin.ok_or_else(stopping)?.reply(call, &asker)).await }
+    let requests = requests.serve(move |call: Received<Call<Request>>, context| {
+        let admin = weak.upgrade();
+        reply(async move {
+            let (call, admin) = (call.known()?, admin.ok_or_else(stopping)?);
+            let asker = Asker::new(&call, context.caller_info());
+            Box::pin(admin.reply(call, &asker)).await
+        })
     });
     let errands = network
         .functions()
         .handler()
         .with_function_id(ERRANDS)
         .with_max_concurrent(MAX_CALLS);
-    let errands = errands.serve(move |call: Call<Errand>, context| {
-        let (admin, asker) = (other.upgrade(), Asker::new(&call, context.caller_info()));
-        async move { Box::pin(admin.ok_or_else(stopping)?.run_errand(call, &asker)).await }
+    let errands = errands.serve(move |call: Received<Call<Errand>>, context| {
+        let admin = other.upgrade();
+        reply(async move {
+            let (call, admin) = (call.known()?, admin.ok_or_else(stopping)?);
+            let asker = Asker::new(&call, context.caller_info());
+            Box::pin(admin.run_errand(call, &asker))
+                .await
+                .map_err(Refusal::from)
+        })
     });
     let exports = [(EXPORT, false), (RELAYED_EXPORT, true)].map(|(id, is_relayed)| {
         let (weak, tasks) = (Arc::downgrade(&admin), network.discovery().tasks().clone());
@@ -136,25 +149,28 @@ pub(in crate::keepers) fn serve(
             .handler()
             .with_function_id(id)
             .with_max_concurrent(MAX_CALLS);
-        let served = handler.serve_stream(move |call: Call<ObjectRef>, context| {
-            let (admin, asker) = (weak.upgrade(), Asker::new(&call, context.caller_info()));
+        let served = handler.serve_stream(move |call: Received<Call<ObjectRef>>, context| {
+            let (admin, peer) = (weak.upgrade(), context.caller_info().clone());
             let (sender, mut pieces) = mpsc::channel(1);
             let task = tasks.spawn_owned(async move {
                 let out = Outlet(sender);
                 let done = async {
-                    let admin = admin.ok_or_else(stopping)?;
+                    let (call, admin) = (call.known()?, admin.ok_or_else(stopping)?);
+                    let asker = Asker::new(&call, &peer);
                     if is_relayed {
-                        return Box::pin(admin.export_to_server(&call, &asker, &out)).await;
+                        Box::pin(admin.export_to_server(&call, &asker, &out)).await?;
+                    } else {
+                        admin.export_while_granted(&call, &asker, &out).await?;
                     }
-                    admin.export_while_granted(&call, &asker, &out).await
+                    Ok(Piece::End)
                 }
                 .await;
                 // The client may have gone.
-                let _ = out.0.send(done.map(|()| Piece::End)).await;
+                let _ = out.0.send(done).await;
             });
             futures::stream::poll_fn(move |cx| {
                 let _running = &task;
-                pieces.poll_recv(cx)
+                pieces.poll_recv(cx).map(|piece| piece.map(pack))
             })
         });
         served.ok()
@@ -201,14 +217,6 @@ impl request::Request for Incoming<'_> {
     async fn check_grants(&mut self) -> Result<(), Refusal> {
         let keeper = &self.admin.keeper;
         keeper.refresh().await?;
-        if !keeper.state.borrow().is_upgraded()
-            && !matches!(self.request, Request::Hello | Request::List(..))
-        {
-            return Err(Refusal::rejected(
-                "this needs every server to run mosaik 0.7.0 or later; upgrade or start the others",
-                "",
-            ));
-        }
         Ok(granting::permit(keeper, &self.asker.peer, &self.request).await?)
     }
 
@@ -228,7 +236,7 @@ fn starting() -> Error {
 }
 
 impl Admin {
-    async fn reply(&self, call: Call<Request>, asker: &Asker) -> Result<Reply, Error> {
+    async fn reply(&self, call: Call<Request>, asker: &Asker) -> Result<Reply, Refusal> {
         let mut incoming = Incoming {
             admin: self,
             asker,

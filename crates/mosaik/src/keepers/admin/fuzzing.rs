@@ -6,7 +6,7 @@ use {
         file::{FIRST_LINE, Reader},
         wire::{Call, Piece, Reply, Request},
     },
-    crate::util::GroupId,
+    crate::{network::keepers::positional::Message, util::GroupId},
     mosaik_primitives::Datum,
     mosaik_state::{
         collections::{Cx, List, Notes, snapshot::Content},
@@ -17,8 +17,8 @@ use {
 
 pub(crate) fn wire(bytes: &[u8]) -> bool {
     [
-        Call::<Request>::decode(bytes).is_ok(),
-        Reply::decode(bytes).is_ok(),
+        Message::<Call<Request>>::decode(bytes).is_ok(),
+        Message::<Reply>::decode(bytes).is_ok(),
         Object::described(GroupId::zero(), bytes).is_ok(),
     ]
     .contains(&true)

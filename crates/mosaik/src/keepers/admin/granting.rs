@@ -13,7 +13,6 @@ use {
     core::fmt,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
-        Level,
         grants::{Amount, Change, Kind, Need, Target},
         registry::{Command, TOPIC_PREFIX, name_of},
     },
@@ -201,9 +200,7 @@ fn command_for(keeper: &Keeper, change: Change) -> Option<Command> {
             Some(Command::Grants(change))
         }
         _ if keeper.state.borrow().grants.includes(&change) => None,
-        Change::Grant(_) | Change::Limit(..) if keeper.level() >= Level::SECOND => {
-            Some(Command::AmendGrants(change))
-        }
+        Change::Grant(_) | Change::Limit(..) => Some(Command::AmendGrants(change)),
         _ => Some(Command::Grants(change)),
     }
 }

@@ -7,10 +7,7 @@ use {
     },
     crate::credentials::token::TokenInfo,
     mosaik_primitives::{Digest, text::strip_bom},
-    mosaik_state::cluster::{
-        Level,
-        grants::{self as state, Amount, Change, Grant, MAX_REVOKED, Serial},
-    },
+    mosaik_state::cluster::grants::{self as state, Amount, Change, Grant, MAX_REVOKED, Serial},
     serde::{Deserialize, Serialize},
 };
 
@@ -109,9 +106,7 @@ impl Cluster {
     /// file's other tokens stay valid.
     ///
     /// Takes the token, or its id of 64 hex digits. An id does not tell the expiry, so the cluster
-    /// remembers it forever, and at most 1,024 of them. Fails below [feature
-    /// level](Self::feature_level) 2. Gateways and handlers of mosaik 0.7.0 ignore such a
-    /// revocation.
+    /// remembers it forever, and at most 1,024 of them.  
     #[mosaik_macros::precompiled]
     pub async fn revoke_token(&self, token_or_id: &str) -> Result<(), Error> {
         let serial = if let Some(id) = Digest::from_hex(strip_bom(token_or_id).trim()) {
@@ -132,19 +127,13 @@ impl Cluster {
             let token = token_or_id.parse::<TokenInfo>();
             token.map_err(|why| Error::Invalid(why.to_string()))?.serial
         };
-        // A server of 0.7.0 would store the revocation, but go on accepting the token.
-        if self.feature_level().await?.current < Level::SECOND.number() {
-            return Err(Error::Invalid(
-                "revoking one token needs feature level 2; upgrade every server and run `mosaik cluster upgrade`, or revoke the token's file".to_owned(),
-            ));
-        }
         self.change(Change::RevokeCredentials(serial)).await
     }
 
     /// States that no revocation is missing after a restore or recovery, which clears
     /// [`Grants::may_be_rolled_back`].
     ///
-    /// Revoking something clears it too. At feature level 1, so does a new grant or limit.
+    /// Revoking something clears it too.  
     pub async fn confirm_grants(&self) -> Result<(), Error> {
         self.change(Change::confirmation()).await
     }

@@ -9,8 +9,7 @@ use {
         wire::{Call, ObjectRef, Piece},
     },
     crate::{
-        functions::CallError,
-        keepers::errands::{Errand, Finding, interrupted, unexpected},
+        keepers::errands::{Errand, Finding, unexpected},
         util::GroupId,
     },
     bytes::Bytes,
@@ -183,8 +182,8 @@ impl Admin {
     pub(super) async fn relay_export(&self, target: ObjectRef, out: &Outlet) -> Result<(), Error> {
         let mut pieces = self.topics.errands().export(target).await?;
         loop {
-            let piece = pieces.next().await.unwrap_or(Err(CallError::Unavailable));
-            match piece.map_err(interrupted)? {
+            let cut_off = || Error::Unavailable("its server has ended the export early".to_owned());
+            match pieces.next().await.ok_or_else(cut_off)?? {
                 Piece::End => return Ok(()),
                 piece => out.send_piece(piece).await?,
             }

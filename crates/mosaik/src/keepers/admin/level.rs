@@ -22,4 +22,12 @@ impl Cluster {
     pub async fn upgrade(&self) -> Result<FeatureLevel, Error> {
         Ok(self.order(Order::Raise).await?.level)
     }
+
+    /// Uses the feature of the level that tests pretend with `MOSAIK_PRETEND_LEVEL`. Fails with
+    /// [`Error::Invalid`] until the cluster has that level.
+    #[doc(hidden)]
+    #[mosaik_macros::precompiled]
+    pub async fn pretend(&self) -> Result<(), Error> {
+        self.order(Order::Pretend).await.map(drop)
+    }
 }

@@ -20,19 +20,22 @@ use {
     crate::{
         collections::CollectionConfig,
         discovery::Discovery,
-        functions::{Caller, Functions},
+        functions::Functions,
         groups::{
             naming::{ADMIN, EXPORT},
             secrets::GroupSecret,
         },
         network::{
             Network, Secret,
-            keepers::{ClusterId, Locator},
+            keepers::{
+                ClusterId, Locator,
+                positional::{Body, Caller},
+            },
         },
         util::{PeerId, impl_debug},
     },
     core::time::Duration,
-    mosaik_primitives::{Datum, Digest},
+    mosaik_primitives::Digest,
     mosaik_state::cluster::{MachineDescription, Shard, registry::MAX_GROUPS},
     parking_lot::Mutex,
     std::{
@@ -46,7 +49,6 @@ use {
 pub(super) use {
     answers::{Asker, Outlet, serve},
     object::rule_names,
-    route::failed,
 };
 pub use {
     grants::{Grants, Limit},
@@ -96,7 +98,7 @@ fn unexpected() -> Error {
 impl Cluster {
     /// Refers to the cluster that `network` uses.
     pub fn new(network: &Network) -> Self {
-        fn caller<A: Datum, B: Datum>(network: &Network, function: &str) -> Caller<A, B, Error> {
+        fn caller<A: Body, B: Body>(network: &Network, function: &str) -> Caller<A, B, Error> {
             let caller = network
                 .functions()
                 .caller()

@@ -6,11 +6,10 @@ use {
         wire::{Answer, Request},
     },
     crate::{
-        functions::CallError,
         network::keepers::{
             Located,
             client::{self, Route},
-            refusals,
+            positional,
         },
         util::{Backoff, PeerId},
     },
@@ -49,7 +48,9 @@ impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         let error = match refusal.kind {
             Kind::Unreachable | Kind::Unavailable => Self::Unavailable(refusal.to_string()),
-            Kind::Rejected | Kind::Excluded => Self::Invalid(refusal.to_string()),
+            Kind::Rejected | Kind::Excluded | Kind::Unsupported => {
+                Self::Invalid(refusal.to_string())
+            }
             Kind::Denied | Kind::Untrusted => Self::NotAllowed(refusal.to_string()),
             Kind::Object(error) => error,
         };
@@ -68,19 +69,13 @@ impl From<request::Refusal<NoObject>> for Error {
     }
 }
 
-pub(in crate::keepers) fn failed(error: CallError<Error>) -> Error {
-    refusals::of_call(error, Refusal::from).into()
-}
-
 impl Cluster {
     async fn ask(&self, server: PeerId, request: Request) -> Result<Answer, Refusal> {
         self.locator
             .check(server)
             .await
             .map_err(|why| Refusal::unreachable(why.to_string()))?;
-        self.locator.require(&server, request.feature())?;
-        let reply = self.requests.call_peer(&server, self.call(request)).await;
-        let (stamp, answer) = reply.map_err(|error| refusals::of_call(error, Refusal::from))?;
+        let (stamp, answer) = positional::ask(&self.requests, &server, self.call(request)).await?;
         self.locator
             .accept(Some(stamp))
             .map_err(|why| Refusal::unconfirmed(why.to_string()))?;
@@ -118,9 +113,7 @@ impl Cluster {
             (Some(refusal), _) => refusal.into(),
             (_, Some((server, None))) => return Ok(*self.server.lock().insert(server)),
             (_, Some((_, Some(refusal)))) => Refusal::offline(Error::from(refusal).to_string()),
-            _ if self.locator.sees_servers() => {
-                Refusal::unreachable("the keepers run no server, or one of mosaik 0.6.0")
-            }
+            _ if self.locator.sees_servers() => Refusal::unreachable("the keepers run no server"),
             _ => Refusal::unreachable(
                 "no server was found; start `mosaik server`, or see `mosaik doctor`",
             ),

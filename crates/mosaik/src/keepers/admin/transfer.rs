@@ -17,6 +17,7 @@ use {
         functions::CallError,
         groups::has_history,
         keepers::{collections::Stored, errands::interrupted, topics},
+        network::keepers::positional::Message,
         network::keepers::{refusals, stored_registry},
         topics::state::Import,
         util::blocking,
@@ -123,7 +124,7 @@ impl Cluster {
         );
         let mut pieces = Box::pin(
             self.exports
-                .stream_peer(&server, self.call((object.id, object.generation)))
+                .stream_peer(&server, Message(self.call((object.id, object.generation))))
                 .await
                 .map_err(interrupted)?,
         );
@@ -133,6 +134,7 @@ impl Cluster {
                 .await
                 .unwrap_or(Err(CallError::Unavailable))
                 .map_err(interrupted)?
+                .0
             {
                 Piece::End => return Ok(writer),
                 piece => writer = blocking(move || writer.add(&piece).map(|()| writer)).await?,
@@ -292,7 +294,7 @@ pub fn export_backup(
     let chosen = selection.apply(all.collect::<Result<_, Error>>()?, "the backup")?;
     let chosen = without_machines(chosen, selection)?;
     let (mut writer, mut exported) = (Writer::create(file)?, Vec::new());
-    let mut logs = topics::stored::Logs::default();
+    let mut logs = topics::offline::Logs::default();
     for object in chosen {
         let (id, bytes) = (object.id, &registry.descriptions[&object.id]);
         let group = registry.group_of(&id);

@@ -4,7 +4,6 @@ use {
     super::{Erasure, Grants, Object},
     crate::{
         collections::service::wire::{MAX_BATCH, at_most},
-        compat::{Features, variants::released_variants},
         util::{GroupId, PeerId},
     },
     bytes::Bytes,
@@ -42,7 +41,6 @@ pub(super) struct Head {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub(super) enum Request {
     Hello,
     /// Lists the objects with this name or all, from after this id.
@@ -62,25 +60,8 @@ pub(super) enum Request {
     Grants,
     Change(Change),
 }
-released_variants!(Request, 10);
 
 impl Request {
-    /// Returns the feature without which a server must not get this request.
-    pub(super) const fn feature(&self) -> Features {
-        match self {
-            Self::Hello
-            | Self::List(..)
-            | Self::Drop(_)
-            | Self::Purge
-            | Self::Erased(_)
-            | Self::Check(_)
-            | Self::Begin(_)
-            | Self::Import(..)
-            | Self::Grants
-            | Self::Change(_) => Features::NONE,
-        }
-    }
-
     pub(super) const fn repeat(&self) -> Repeat {
         match self {
             Self::Hello | Self::List(..) | Self::Erased(_) | Self::Check(_) | Self::Grants => {
@@ -93,7 +74,6 @@ impl Request {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub(super) enum Answer {
     Done,
     Objects {
@@ -109,7 +89,6 @@ pub(super) enum Answer {
     Begun(Generation),
     Grants(Grants),
 }
-released_variants!(Answer, 6);
 
 pub(super) type Reply = (Stamp, Answer);
 
@@ -121,4 +100,4 @@ pub(in crate::keepers) enum Piece {
     End,
 }
 
-crate::util::pinned::shapes!("administration and exports": Call<Request>, Reply, super::Error, Piece);
+crate::util::pinned::shapes!("administration and exports": Call<Request>, Reply, super::route::Refusal, Piece);

@@ -113,7 +113,7 @@ impl CollectionServer {
                 revision: before.0,
                 all,
             };
-            match names::follow(&view.all).filter(|_| self.is_upgraded()) {
+            match names::follow(&view.all) {
                 Some(Step::Bind { group, released }) => {
                     self.bind(group, view.revision, released).await?;
                 }
@@ -121,10 +121,6 @@ impl CollectionServer {
             }
         }
         Err(changing())
-    }
-
-    pub(super) fn is_upgraded(&self) -> bool {
-        self.keeper.state.borrow().is_upgraded()
     }
 
     pub(super) fn object(&self, group: &GroupId) -> Option<Object> {
@@ -284,10 +280,7 @@ impl CollectionServer {
         }
         // Evict the refused copy's record, or the servers could never bootstrap a group with its
         // id.
-        if verdict.as_ref().is_err_and(Refusal::is_final)
-            && self.keeper.exists(group)
-            && self.is_upgraded()
-        {
+        if verdict.as_ref().is_err_and(Refusal::is_final) && self.keeper.exists(group) {
             self.keeper.execute(Command::Evict(vec![*group])).await?;
         }
         verdict
@@ -435,9 +428,6 @@ impl CollectionServer {
         match intent {
             Intent::Copy if !object.needs_tombstone => keep(true).await,
             _ if object.standing == Standing::Bound && own.has_content && !is_sealed => Ok(()),
-            // Take the name now, because a replica of 0.6.0 does not come online while it is
-            // sealed.
-            Intent::Copy if is_sealed => self.take(group, &asked, Some(client)).await,
             Intent::Migrate if object.standing == Standing::Unwritten => {
                 for holder in self.view(&group, &asked).await?.holders(group) {
                     self.check_right(&holder.id, None, client).await?;
@@ -445,8 +435,8 @@ impl CollectionServer {
                 keep(false).await
             }
             Intent::Copy | Intent::Migrate => Ok(()),
-            Intent::Write if self.is_upgraded() => self.take(group, &asked, Some(client)).await,
-            Intent::Read | Intent::Write => {
+            Intent::Write => self.take(group, &asked, Some(client)).await,
+            Intent::Read => {
                 self.check_content(&self.view(&group, &asked).await?, &group, &asked, &[])
             }
         }

@@ -13,7 +13,7 @@ use {
             service::{Served, Sink},
             state::{
                 Notes,
-                snapshot::{Command, Content, SUCCESSION_REVISION, encode},
+                snapshot::{Command, Content, encode},
                 succession::{Phase, Transition},
             },
         },
@@ -25,7 +25,7 @@ use {
     bytes::Bytes,
     core::sync::atomic::Ordering,
     futures::future::BoxFuture,
-    mosaik_state::cluster::namesakes::Summary,
+    mosaik_state::cluster::{Level, namesakes::Summary},
     mosaik_storage::DiskStore,
     std::{io, sync::Arc},
 };
@@ -57,6 +57,9 @@ pub(super) trait Replica: Send + Sync {
 
     /// Waits for all acknowledged writes.
     fn refresh(&self) -> Done;
+
+    /// Raises the collection's log to the cluster's `level`, unless it has that level.
+    fn raise_level(&self, level: Level) -> BoxFuture<'_, Result<(), Error<()>>>;
 
     /// Commits commands that are encoded already, and returns whether all had an effect.
     fn execute(&self, commands: Vec<Bytes>) -> Done<bool>;
@@ -146,10 +149,13 @@ impl<S: Served> Replica for Replicated<S> {
         Box::pin(self.gate.barrier())
     }
 
+    fn raise_level(&self, level: Level) -> BoxFuture<'_, Result<(), Error<()>>> {
+        Box::pin(Self::raise_level(self, level))
+    }
+
     fn execute(&self, commands: Vec<Bytes>) -> Done<bool> {
         let this = self.clone();
         Box::pin(async move {
-            this.check_revision(SUCCESSION_REVISION).await?;
             let indices = this
                 .group
                 .execute_many(commands.into_iter().map(Packed).collect::<Vec<_>>())

@@ -191,7 +191,7 @@ impl CollectionServer {
         all: &[Summary],
     ) -> Result<(), Refusal> {
         let (group, succession) = (own.id, &own.succession);
-        let Some(object) = self.object(&group).filter(|_| self.is_upgraded()) else {
+        let Some(object) = self.object(&group) else {
             return Ok(());
         };
         let is_sealed = succession.handover().is_some();
@@ -332,7 +332,9 @@ impl CollectionServer {
             }
         }
         replica.show(problem_kind::SPLIT_NAME, split);
-        Ok(())
+        // While a connected replica lacks the cluster's level, this fails, and the next review tries again.
+        let raised = replica.raise_level(self.keeper.level()).await;
+        raised.map_err(|error| Refusal::temporary(error.to_string()))
     }
 
     /// Returns whether `successor` really descends from `predecessor`. A copy that a client has

@@ -3,15 +3,13 @@
 use {
     super::{TopicServer, creating::Creation, grants, replica::Replica},
     crate::{
-        compat::{envelope::Envelope, topics as released},
         peer::PeerInfo,
         topics::{
             Error,
             state::{Outcome, check_name},
-            wire::{Answer, Call, Refusal, Reply, Request, admit_client},
+            wire::{Answer, Attached, Call, Refusal, Reply, Request, admit_client},
         },
     },
-    bytes::Bytes,
     mosaik_state::{
         cluster::{
             Stamp,
@@ -26,7 +24,6 @@ struct Incoming<'a> {
     host: &'a TopicServer,
     client: &'a PeerInfo,
     topic: String,
-    types: u64,
     /// `None` once the request has been executed.
     request: Option<Request>,
     class: Class,
@@ -94,14 +91,14 @@ impl request::Request for Incoming<'_> {
                 Some(Request::Hello {
                     declared,
                     create: true,
+                    is_worker,
                 }),
             ) => {
                 let creation = Creation {
                     name: topic,
                     declared,
                     client,
-                    is_tentative: released::is_workers_handshake(self.types)
-                        || !host.may_write(topic, client),
+                    is_tentative: *is_worker || !host.may_write(topic, client),
                 };
                 let (replica, is_current) = Box::pin(host.find_or_create(&creation)).await?;
                 self.is_current = is_current;
@@ -147,7 +144,7 @@ impl request::Request for Incoming<'_> {
             return Box::pin(self.host.list(self.client)).await;
         };
         if self.is_done {
-            return Ok(Answer::Done(Outcome::Done, Bytes::new()));
+            return Ok(Answer::Done(Outcome::Done, Attached::Nothing));
         }
         self.host
             .node
@@ -163,25 +160,21 @@ impl TopicServer {
     /// Answers a call. It `is_alone` unless it is part of a bundle.
     pub(super) async fn reply(
         &self,
-        call: Envelope<Call>,
+        call: Call,
         client: &PeerInfo,
         is_alone: bool,
-    ) -> Result<Envelope<Reply>, Refusal> {
-        let is_bare = matches!(call, Envelope::Bare(_));
-        let (
-            expected,
-            Call {
-                topic,
-                types,
-                request,
-            },
-        ) = call.open();
+    ) -> Result<Reply, Refusal> {
+        let Call {
+            topic,
+            stamp: expected,
+            types,
+            request,
+        } = call;
         let (need, target) = grants::need(&topic, &request);
         let mut incoming = Incoming {
             host: self,
             client,
             topic,
-            types,
             class: request.class(),
             request: Some(request),
             need,
@@ -193,6 +186,7 @@ impl TopicServer {
         };
         let (stamp, answer) = admit(&mut incoming, expected).await?;
         let mut reply = Reply {
+            stamp,
             is_preferred: true,
             answer,
             ..Reply::default()
@@ -202,15 +196,9 @@ impl TopicServer {
             reply.is_preferred =
                 replica.log.group.is_leader() && replica.store.files.trouble.lock().is_none();
             reply.version = state.version;
-            reply.types =
-                (types != state.types_version).then(|| (state.types_version, state.types.clone()));
+            reply.types = (types != Some(state.types_version))
+                .then(|| (state.types_version, state.types.clone()));
         }
-        if !is_bare {
-            return Ok(Envelope::Stamped(stamp, reply));
-        }
-        if let Answer::Reports(reports) = &reply.answer {
-            reply.answer = Answer::Topics(released::from_reports(reports));
-        }
-        Ok(Envelope::Bare(reply))
+        Ok(reply)
     }
 }

@@ -6,7 +6,7 @@
 use {
     super::TopicServer,
     crate::{
-        compat::{envelope::Envelope, topics::Fault},
+        network::keepers::positional::{Message, Received},
         peer::PeerInfo,
         topics::{
             Error,
@@ -45,7 +45,7 @@ async fn gather(
     let left_out = || Err(Refusal::unconfirmed("the topic has not answered in time"));
     replies
         .into_iter()
-        .map(|reply| reply.unwrap_or_else(left_out).map_err(Fault::encode))
+        .map(|reply| reply.unwrap_or_else(left_out))
         .collect()
 }
 
@@ -60,12 +60,12 @@ impl TopicServer {
             return Err(malformed());
         }
         let requests = calls.into_iter().map(|call| async move {
-            let call = sharing::from_buffer(&call, || Envelope::<Call>::decode(&call)).ok();
-            let call = call.filter(|envelope| envelope.message().request.fits_a_bundle());
-            let reply = self
-                .reply(call.ok_or_else(malformed)?, client, false)
-                .await?;
-            reply
+            let Ok(call) = sharing::from_buffer(&call, || Received::<Call>::decode(&call));
+            let call = call.known()?;
+            if !call.request.fits_a_bundle() {
+                return Err(malformed());
+            }
+            Message(self.reply(call, client, false).await?)
                 .encode()
                 .map_err(|error| Refusal::unconfirmed(error.to_string()))
         });
@@ -94,7 +94,14 @@ async fn a_reply_waits_for_no_slow_topic_and_has_a_bounded_size() {
         for (reply, is_answered) in replies.iter().zip(answered) {
             assert!(matches!(
                 (reply, is_answered),
-                (Ok(_), true) | (Err(Fault::Unknown(_)), false)
+                (Ok(_), true)
+                    | (
+                        Err(Refusal {
+                            may_have_run: true,
+                            ..
+                        }),
+                        false
+                    )
             ));
         }
     }

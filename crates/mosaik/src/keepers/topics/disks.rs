@@ -6,9 +6,9 @@
 use {
     super::{TopicServer, replica::Replica},
     crate::{
-        compat::{topics::Fault, variants::released_variants},
-        functions::{CallError, Caller, Functions},
+        functions::Functions,
         groups::naming::DISKS,
+        network::keepers::positional::{self, Caller},
         topics::{
             Error,
             state::{Operation, Segment},
@@ -32,17 +32,14 @@ const POLL: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub(super) enum Question {
     /// Waits until the server's trouble differs from this one.
     Trouble(Option<String>),
     /// Verifies these segments of a topic, and lists all that the server lacks.
     Missing(String, Vec<Segment>),
-    /// Makes a closed topic's files durable, and lists the segments that the server may lack. Needs
-    /// the second feature level.
+    /// Makes a closed topic's files durable, and lists the segments that the server may lack.  
     Park(String),
 }
-released_variants!(Question, 2);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Account {
@@ -51,10 +48,10 @@ pub(super) struct Account {
 }
 
 pub(super) struct Disks {
-    calls: Caller<Question, Account, Fault>,
+    calls: Caller<Question, Account, Error>,
     /// Why this server should get no further items, by topic.
     own: watch::Sender<BTreeMap<String, String>>,
-    /// The same for the other keepers. One that runs 0.6.0 is never listed.
+    /// The same for the other keepers.  
     others: Mutex<BTreeMap<PeerId, String>>,
 }
 
@@ -84,12 +81,8 @@ impl Disks {
         self.own.borrow().len()
     }
 
-    pub(super) async fn ask(
-        &self,
-        peer: &PeerId,
-        question: Question,
-    ) -> Result<Account, CallError<Fault>> {
-        Box::pin(self.calls.call_peer(peer, question)).await
+    pub(super) async fn ask(&self, peer: &PeerId, question: Question) -> Result<Account, Refusal> {
+        Box::pin(positional::ask(&self.calls, peer, question)).await
     }
 
     async fn follow(&self, peer: PeerId) {

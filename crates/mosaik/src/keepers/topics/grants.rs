@@ -19,9 +19,9 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
         // Readers may list every group's items, and workers those of their own.
         Request::Pending(group, _) => (Need::Seek, Some(group)),
         Request::Repair(..) => (Need::Manage, None),
-        Request::Claim(_, claim)
-        | Request::Lease(_, claim, _)
-        | Request::LeaseOnce(_, claim, ..) => (Need::Work, Some(&claim.group)),
+        Request::Lease(_, claim, _) | Request::LeaseOnce(_, claim, ..) => {
+            (Need::Work, Some(&claim.group))
+        }
         Request::Execute(_, operation) => match operation {
             Operation::Publish(_)
             | Operation::Append(..)

@@ -257,7 +257,6 @@ impl Replica {
             }
         }
         let (mut drafts, mut moved) = (Vec::new(), Vec::new());
-        let is_extended = self.is_upgraded();
         for Burial {
             grant,
             token,
@@ -279,16 +278,14 @@ impl Replica {
             let id = Some(target.letter_id(id, closed).await?);
             let item = self.granted(&group, &[grant]).await?;
             if let Some(record) = Record::decode(&item) {
-                if is_extended {
-                    note.annex = Annex {
-                        time: Some(record.time),
-                        worker: worker.as_deref(),
-                        ..Note::decode(record.note).annex
-                    };
-                    // Truncate oversized headers, so that one forged item cannot block the rest.
-                    let headers = note.annex.headers.0;
-                    note.annex.headers = Raw(&headers[..headers.len().min(MAX_HEADER_BYTES)]);
-                }
+                note.annex = Annex {
+                    time: Some(record.time),
+                    worker: worker.as_deref(),
+                    ..Note::decode(record.note).annex
+                };
+                // Truncate oversized headers, so that one forged item cannot block the rest.
+                let headers = note.annex.headers.0;
+                note.annex.headers = Raw(&headers[..headers.len().min(MAX_HEADER_BYTES)]);
                 let draft = Draft {
                     id,
                     schema: record.schema,
@@ -296,20 +293,13 @@ impl Replica {
                     note: Raw(&note.encode()),
                     value: Raw(record.value),
                 };
-                if is_extended {
-                    draft.encode_due(None, &mut drafts);
-                } else {
-                    draft.encode(&mut drafts);
-                }
+                draft.encode_due(None, &mut drafts);
             }
             moved.push((grant.at.offset, token));
         }
-        let publish = if is_extended {
-            Operation::Append(drafts.into(), None)
-        } else {
-            Operation::Publish(drafts.into())
-        };
-        target.commit(publish).await?;
+        target
+            .commit(Operation::Append(drafts.into(), None))
+            .await?;
         self.commit(Operation::Buried(group, moved)).await
     }
 }

@@ -2,13 +2,10 @@
 
 use {
     super::{disks::Question, replica::Replica},
-    crate::{
-        functions::CallError,
-        topics::{
-            Error,
-            state::{MAX_BATCH, Outcome, Segment, Turn},
-            wire::Refusal,
-        },
+    crate::topics::{
+        Error,
+        state::{MAX_BATCH, Outcome, Segment, Turn},
+        wire::Refusal,
     },
     std::collections::BTreeMap,
 };
@@ -32,8 +29,7 @@ impl Replica {
             .collect())
     }
 
-    /// Returns the segments that any keeper lacks, each with whether all do. The answers also prove
-    /// that every keeper knows the command, which 0.6.0 would ignore.
+    /// Returns the segments that any keeper lacks, each with whether all do.  
     async fn survey(&self, suspects: Vec<Segment>) -> Result<Vec<(Segment, bool)>, Refusal> {
         let mut lists = vec![self.missing(&suspects).await?];
         let bonds = self.log.group.bonds();
@@ -50,18 +46,17 @@ impl Replica {
                     .disks
                     .ask(peer, question)
                     .await
-                    .map_err(|error| match error {
-                        CallError::Application(fault) => {
-                            Error::from(fault.decode::<Error>()).to_string()
-                        }
-                        error => error.to_string(),
-                    })
+                    .map_err(|refusal| Error::from(refusal.uncertain(false)).to_string())
             } else {
                 Err("it is not connected".to_owned())
             };
-            let account = account.map_err(|why| Error::Invalid(format!(
-                "server {} may have the items, but does not answer ({why}). Start it with mosaik 0.7 or later, \
-                 or use `mosaik keeper replace` if it is gone for good", peer.fmt_short())))?;
+            let account = account.map_err(|why| {
+                Error::Invalid(format!(
+                    "server {} may have the items, but does not answer ({why}). Start it, \
+                 or use `mosaik keeper replace` if it is gone for good",
+                    peer.fmt_short()
+                ))
+            })?;
             lists.push(account.missing);
         }
         let mut counts = BTreeMap::new();

@@ -21,6 +21,7 @@ mod losses;
 mod maintenance;
 mod marks;
 mod moving;
+pub(crate) mod offline;
 mod opening;
 mod pending;
 mod polling;
@@ -35,13 +36,11 @@ mod rules;
 mod scanning;
 mod splitting;
 mod store;
-pub(crate) mod stored;
 mod throttle;
 
 use {
     super::{Server, errands::Errands},
     crate::{
-        compat::{envelope::Envelope, topics::Fault},
         discovery::Discovery,
         functions::Functions,
         groups::{
@@ -51,7 +50,11 @@ use {
         },
         network::{
             Network,
-            keepers::{Keeper, RoleError},
+            keepers::{
+                Keeper, RoleError,
+                positional::{Received, reply},
+                refusals,
+            },
         },
         tickets::{Policy, TicketValidator},
         topics::wire::{self, Call, Calls, Refusal},
@@ -121,7 +124,7 @@ fn topic_names<'a>(
 }
 
 fn stopping() -> Refusal {
-    Refusal::offline("the server is stopping")
+    refusals::stopping().into()
 }
 
 pub(super) fn host(
@@ -193,45 +196,38 @@ pub(super) async fn run(
     let handler =
         handler
             .with_max_concurrent(MAX_CALLS)
-            .serve(move |call: Envelope<Call>, context| {
+            .serve(move |call: Received<Call>, context| {
                 let host = weak.upgrade();
-                async move {
-                    let host = host.ok_or_else(stopping).map_err(Fault::encode)?;
-                    Box::pin(host.reply(call, context.caller_info(), true))
-                        .await
-                        .map_err(Fault::encode)
-                }
+                reply(async move {
+                    let host = host.ok_or_else(stopping)?;
+                    Box::pin(host.reply(call.known()?, context.caller_info(), true)).await
+                })
             });
     let (weak, bundles) = (
         Arc::downgrade(host),
         network.functions().handler().with_function_id(BUNDLES),
     );
-    let bundles = bundles
-        .with_max_concurrent(MAX_BUNDLES)
-        .serve(move |calls, context| {
-            let host = weak.upgrade();
-            async move {
-                let host = host.ok_or_else(stopping).map_err(Fault::encode)?;
-                host.reply_to_all(calls, context.caller_info())
-                    .await
-                    .map_err(Fault::encode)
-            }
-        });
-    let weak = Arc::downgrade(host);
-    let disks =
-        network
-            .functions()
-            .handler()
-            .with_function_id(DISKS)
-            .serve(move |question, context| {
+    let bundles =
+        bundles
+            .with_max_concurrent(MAX_BUNDLES)
+            .serve(move |calls: Received<_>, context| {
                 let host = weak.upgrade();
-                async move {
-                    let host = host.ok_or_else(stopping).map_err(Fault::encode)?;
-                    Box::pin(host.account(question, context.caller().id()))
+                reply(async move {
+                    let host = host.ok_or_else(stopping)?;
+                    host.reply_to_all(calls.known()?, context.caller_info())
                         .await
-                        .map_err(Fault::encode)
-                }
+                })
             });
+    let weak = Arc::downgrade(host);
+    let disks = network.functions().handler().with_function_id(DISKS).serve(
+        move |question: Received<_>, context| {
+            let host = weak.upgrade();
+            reply(async move {
+                let host = host.ok_or_else(stopping)?;
+                Box::pin(host.account(question.known()?, context.caller().id())).await
+            })
+        },
+    );
     let _handlers = handler
         .ok()
         .zip(bundles.ok())

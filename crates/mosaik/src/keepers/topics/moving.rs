@@ -1,4 +1,4 @@
-//! Moves topics from their own groups to the shared log, once the feature level allows (ADR 66).
+//! Moves topics from their own groups to the shared log (ADR 66). Only data of feature level 1 has such topics.
 //!
 //! 1. The own group applies its last command, `Close`.
 //! 2. Its voters *park* it: they sync the files and compact the group.
@@ -28,7 +28,7 @@ use {
     bytes::Bytes,
     core::{convert::Infallible, sync::atomic::Ordering, time::Duration},
     futures::{StreamExt, future::join_all, stream::FuturesUnordered},
-    mosaik_state::cluster::{Level, registry},
+    mosaik_state::cluster::registry,
     tokio::time::{Instant, sleep, timeout, timeout_at},
 };
 
@@ -256,7 +256,7 @@ impl TopicServer {
 
     async fn move_once(&self) -> Result<(), Refusal> {
         let (keeper, names) = (&self.node.keeper, self.own_names());
-        if names.is_empty() || keeper.level() < Level::SECOND {
+        if names.is_empty() {
             return Ok(());
         }
         keeper.serving()?;

@@ -5,9 +5,8 @@ use {
     crate::topics::{
         Error,
         state::{Claim, Filter, Operation, Outcome, Place, Scan, Turn},
-        wire::{Answer, POLL, Refusal},
+        wire::{Answer, Attached, POLL, Refusal},
     },
-    bytes::Bytes,
     tokio::time::{Instant, timeout_at},
 };
 
@@ -128,16 +127,16 @@ impl Replica {
         };
         let operation = if let Some(id) = id {
             Operation::LeaseOnce(id, claim, worker, scan)
-        } else if self.is_upgraded() {
-            Operation::Lease(claim, worker, scan)
         } else {
-            Operation::Claim(claim, scan.listing())
+            Operation::Lease(claim, worker, scan)
         };
         let outcome = self.execute(Some(turn), operation).await?;
         drop(waking);
         let records = match &outcome {
-            Outcome::Claimed { grants, .. } => self.granted(&group, grants).await?,
-            _ => Bytes::new(),
+            Outcome::Claimed { grants, .. } => {
+                Attached::Records(self.granted(&group, grants).await?)
+            }
+            _ => Attached::Nothing,
         };
         Ok(Answer::Done(outcome, records))
     }

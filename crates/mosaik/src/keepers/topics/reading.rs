@@ -4,10 +4,11 @@
 use {
     super::replica::Replica,
     crate::{
+        network::keepers::positional::ask,
         topics::{
             Error,
             state::{Grant, Kept, Place, Segment},
-            wire::{self, Answer, Call, Request, Seek},
+            wire::{Answer, Call, Request, Seek},
         },
         util::PeerId,
     },
@@ -74,15 +75,16 @@ impl Replica {
             .map(|identity| identity.stamp(None));
         let call = Call {
             topic: self.store.name.clone(),
-            types,
+            stamp,
+            types: Some(types),
             request: Request::Fetch {
                 segment,
                 from,
                 len: len as u32,
             },
         };
-        let reply = Box::pin(wire::call(&self.node.calls, &peer, stamp, call));
-        let (_, reply) = timeout(FETCH_TIMEOUT, reply).await.ok()?.ok()?;
+        let reply = Box::pin(ask(&self.node.calls, &peer, call));
+        let reply = timeout(FETCH_TIMEOUT, reply).await.ok()?.ok()?;
         match reply.answer {
             Answer::Part(part) if part.len() == len => Some(part),
             _ => None,

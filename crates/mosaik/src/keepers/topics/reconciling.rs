@@ -219,7 +219,7 @@ impl TopicServer {
             let has_stopped = matches!(timeout(interval, dropped).await, Ok(Err(_)));
             if has_stopped {
                 // The task that opens the topics reports why.
-                return core::future::pending().await;
+                core::future::pending::<()>().await;
             }
         }
     }

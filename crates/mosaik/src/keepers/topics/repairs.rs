@@ -6,7 +6,7 @@ use {
     crate::topics::{
         Error,
         state::{Letter, Operation, Outcome, Resolution, Turn},
-        wire::{Action, Answer, POLL, Refusal, Repair},
+        wire::{Action, Answer, Attached, POLL, Refusal, Repair},
     },
     mosaik_state::work::Stage,
     tokio::time::timeout,
@@ -18,7 +18,7 @@ const MAX_SCANS: usize = 32;
 fn answer(outcome: Outcome, rest: Option<Repair>) -> Answer {
     match outcome {
         Outcome::Count(count) => Answer::Repaired(count, rest),
-        other => Answer::Done(other, bytes::Bytes::new()),
+        other => Answer::Done(other, Attached::Nothing),
     }
 }
 

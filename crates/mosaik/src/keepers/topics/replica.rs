@@ -8,7 +8,6 @@ use {
         store::{PROPOSED_BYTES, Store},
     },
     crate::{
-        compat::topics as released,
         topics::{
             state::{Command, Entry, Operation, Outcome, Turn},
             wire::Refusal,
@@ -18,7 +17,7 @@ use {
             report::{Problem, Subject, TopicReport},
         },
     },
-    mosaik_state::cluster::{Generation, Level},
+    mosaik_state::cluster::Generation,
     std::sync::Arc,
 };
 
@@ -64,12 +63,6 @@ impl Replica {
         report::of_store(&self.store, &voters, node(&group.local_id()))
     }
 
-    /// Returns whether every server can apply the commands that 0.6.0 does not know.
-    pub(super) fn is_upgraded(&self) -> bool {
-        let is_extended = self.store.state.read().is_extended;
-        is_extended || self.node.keeper.state.borrow().is_upgraded()
-    }
-
     /// Waits until the state has every acknowledged command.
     pub(super) async fn refresh(&self) -> Result<(), Refusal> {
         self.log.refresh().await?;
@@ -87,11 +80,6 @@ impl Replica {
         if let Err(refusal) = self.store.state.read().check_proposal(&operation) {
             return Ok(Outcome::Refused(refusal));
         }
-        let operation = if operation.is_released() || self.is_upgraded() {
-            operation
-        } else {
-            released::operation(operation).ok_or_else(released::outdated)?
-        };
         if operation.adds_items()
             && turn.is_none_or(|turn| self.store.state.read().sessions.recall(&turn).is_none())
         {
@@ -112,8 +100,7 @@ impl Replica {
         if operation.adds_items() && self.store.is_open_segment_unverified() {
             self.prepare(Operation::Roll).await?;
         }
-        let may_miscount = self.store.state.read().may_miscount(&operation);
-        if may_miscount && self.node.keeper.level() >= Level::SECOND {
+        if self.store.state.read().may_miscount(&operation) {
             self.prepare(Operation::CountExactly).await?;
         }
         self.submit(Command(turn, operation).into()).await

@@ -3,17 +3,15 @@
 use {
     super::{TopicServer, grants, reading::PAGE_BYTES, replica::Replica, store::wall_clock},
     crate::{
-        compat::topics::encode_end,
         peer::PeerInfo,
         topics::{
             Error, MAX_ITEM_BYTES,
             state::{Claim, MAX_BATCH, Operation, Outcome, Settings, Turn, check_name, root},
-            wire::{Answer, Applicant, Refusal, Request, no_lease_ids},
+            wire::{Answer, Applicant, Attached, Refusal, Request},
         },
         util::progress::worker_label,
     },
-    bytes::Bytes,
-    mosaik_state::cluster::{Level, grants::Need},
+    mosaik_state::cluster::grants::Need,
 };
 
 /// Returns whether a client may send this operation at all. The servers commit the others by
@@ -38,17 +36,6 @@ fn is_well_formed(operation: &Operation) -> bool {
 }
 
 impl TopicServer {
-    async fn check_lease_ids(&self) -> Result<(), Refusal> {
-        let keeper = &self.node.keeper;
-        if keeper.level() < Level::SECOND {
-            Box::pin(keeper.refresh()).await?;
-        }
-        if keeper.level() < Level::SECOND {
-            return Err(no_lease_ids().into());
-        }
-        Ok(())
-    }
-
     async fn lease(
         replica: &Replica,
         (turn, claim, worker, id): (Turn, Claim, Applicant, Option<u128>),
@@ -59,7 +46,7 @@ impl TopicServer {
         if let Some(filter) = &worker.filter
             && let Some(refusal) = Box::pin(replica.check_filter(&claim.group, filter)).await?
         {
-            return Ok(Answer::Done(refusal, Bytes::new()));
+            return Ok(Answer::Done(refusal, Attached::Nothing));
         }
         let label = worker_label(&worker.name, client.id());
         replica.claim(turn, claim, label, id, is_alone).await
@@ -75,9 +62,9 @@ impl TopicServer {
         is_alone: bool,
     ) -> Result<Answer, Refusal> {
         Ok(match request {
-            Request::Hello { declared, create } => {
-                Answer::Settings(Box::pin(self.hello(replica, declared, create, client)).await?)
-            }
+            Request::Hello {
+                declared, create, ..
+            } => Answer::Settings(Box::pin(self.hello(replica, declared, create, client)).await?),
             Request::Status | Request::List => Answer::Reports(vec![
                 Some(replica.report())
                     .filter(|report| report.exists)
@@ -95,15 +82,10 @@ impl TopicServer {
                 filter.check()?;
                 Box::pin(replica.select(at, end, &filter)).await?
             }
-            Request::Claim(turn, claim) => {
-                let request = (turn, claim, Applicant::default(), None);
-                Box::pin(Self::lease(replica, request, client, is_alone)).await?
-            }
             Request::Lease(turn, claim, worker) => {
                 Self::lease(replica, (turn, claim, worker, None), client, is_alone).await?
             }
             Request::LeaseOnce(turn, claim, worker, id) => {
-                self.check_lease_ids().await?;
                 let request = (turn, claim, worker, Some(id));
                 Box::pin(Self::lease(replica, request, client, is_alone)).await?
             }
@@ -167,9 +149,6 @@ impl TopicServer {
         }
         replica.check_session(&turn, client.id())?;
         replica.check_memory(&operation)?;
-        if matches!(operation, Operation::SettleOnce(..)) {
-            self.check_lease_ids().await?;
-        }
         if let Operation::Configure(settings) = &operation {
             self.check_settings(settings)?;
             if settings.rules.is_some() && root(&replica.store.name) != replica.store.name {
@@ -207,7 +186,8 @@ impl TopicServer {
         let end = replica.store.state.read().sessions.end_before(&turn);
         Ok(Answer::Done(
             outcome?,
-            encode_end(end.filter(|_| adds_items)),
+            end.filter(|_| adds_items)
+                .map_or(Attached::Nothing, Attached::End),
         ))
     }
 

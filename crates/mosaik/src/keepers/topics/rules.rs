@@ -153,15 +153,6 @@ impl TopicServer {
     /// Refuses settings that are invalid, or whose rules this server cannot enforce.
     pub(super) fn check_settings(&self, settings: &Settings) -> Result<(), Error> {
         settings.validate()?;
-        let has_workers = settings
-            .rules
-            .as_ref()
-            .is_some_and(|rules| !rules.readers_and_workers().1.is_empty());
-        if has_workers && !self.node.keeper.state.borrow().is_upgraded() {
-            return Err(Error::invalid(
-                "a rule for workers needs every server to run mosaik 0.7.0 or later",
-            ));
-        }
         settings
             .rules
             .iter()

@@ -30,11 +30,11 @@ use {
 };
 
 const FORMAT: u8 = 1;
-/// The same encoding, for a state with holes, which 0.6.0 would misread.
+/// The same encoding, for a state with holes.
 const FORMAT_WITH_HOLES: u8 = 2;
-/// The same encoding, followed by what 0.6.0 does not know.
+/// The same encoding, followed by the extensions.
 const EXTENDED_FORMAT: u8 = 3;
-/// The same encoding, for a state that counts missed items differently from 0.7.0.
+/// The same encoding, for a state that counts missed items exactly.
 const EXACT_FORMAT: u8 = 4;
 /// The amounts of unwritten records at which the server writes without delay, at which applying
 /// waits for the disk, and at which the log stops on this server.

@@ -3,11 +3,9 @@
 use {
     crate::{
         discovery::Discovery,
-        functions::Caller,
         machines::{
             Config, Error, Types,
             member::service::{self, Service},
-            raw::Raw,
             wire::{self, Answer, Call, Refusal, Request, Response},
         },
         network::{
@@ -15,7 +13,7 @@ use {
             keepers::{
                 Located, Locator,
                 client::{self, Route},
-                refusals,
+                positional::{self, Caller},
             },
         },
         tickets::Policy,
@@ -73,7 +71,7 @@ pub(in crate::machines) struct Connection {
     count: Arc<AtomicU32>,
     pub(super) discovery: Discovery,
     locator: Arc<Locator>,
-    caller: Caller<Raw, Raw, ()>,
+    caller: Caller<Call, Response, Error>,
     /// The ticket rule for members.
     members: Policy,
     /// The member that owns this handle, if one does.
@@ -227,9 +225,7 @@ impl Connection {
             own.reply(call, None).await?
         } else {
             self.check(member).await?;
-            let called = self.caller.call_peer(&member, wire::encode(&call)).await;
-            let called = called.map_err(|error| refusals::of_call(error, |()| wire::unexpected()));
-            wire::decode_response(&called?)?
+            positional::ask(&self.caller, &member, call).await?
         };
         self.accept(member, &response, is_handshake)?;
         if !(1..=MAX_SHARDS).contains(&response.shards) {

@@ -123,7 +123,7 @@ impl<M: Machine> Member<M> {
     ///
     /// # Errors
     /// Fails at once with [`Error::VotersLackVersion`] unless every voter is connected and has opened
-    /// the machine, and with [`Error::Invalid`] on servers below feature level 2.
+    /// the machine.
     pub async fn convert(&self) -> Result<(), Error> {
         self.running.convert().await
     }

@@ -11,10 +11,19 @@ use {
         service::Service,
     },
     crate::{
-        functions::Handler,
         groups::{GroupBuilder, Halted},
-        machines::{Config, Error, Stopped, client::Connection, raw::Raw, wire},
-        network::{Network, keepers::Keeper},
+        machines::{
+            Config, Error, Stopped,
+            client::Connection,
+            wire::{self, Call, MAX_CALL_BYTES, Response},
+        },
+        network::{
+            Network,
+            keepers::{
+                Keeper,
+                positional::{self, Received},
+            },
+        },
         tickets::Policy,
         topics::Topic,
         util::PeerId,
@@ -22,7 +31,7 @@ use {
     core::time::Duration,
     futures::future::{join_all, select_all},
     mosaik_machines::{Build, Leader, Shard},
-    mosaik_state::cluster::{Level, MachineDescription, grants::Target},
+    mosaik_state::cluster::{MachineDescription, grants::Target},
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock, Weak},
     tokio::{sync::Notify, time::sleep},
@@ -33,10 +42,12 @@ const MAX_CALLS: usize = 65_536;
 /// How often a starting member looks whether other servers hold a shard, and serve it.
 const DORMANCY_INTERVAL: Duration = Duration::from_millis(100);
 
+type Handler = positional::Handler<Call, Response, Error, MAX_CALL_BYTES>;
+
 pub(super) struct Running {
     pub(super) service: Arc<Service>,
     tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
-    _handler: Handler<Raw, Raw, ()>,
+    _handler: Handler,
 }
 
 impl Running {
@@ -159,7 +170,6 @@ impl Running {
             hosts,
             build,
             discovery,
-            keeper,
             target,
             ..
         } = &*self.service;
@@ -167,14 +177,8 @@ impl Running {
         if host.marker.is_empty() || !host.status.borrow().versions.is_empty() {
             return Ok(());
         }
-        let keeper = keeper.as_ref().and_then(Weak::upgrade);
         if !host.group.shared().leadership.borrow().online {
             return Err(Error::Unavailable("the member has no leader".to_owned()));
-        }
-        if keeper.is_some_and(|keeper| keeper.level() < Level::SECOND) {
-            let why =
-                "a group becomes a machine only at feature level 2; run `mosaik cluster upgrade`";
-            return Err(Error::Invalid(why.to_owned()));
         }
         // Earlier builds cannot answer through the log, so their discovery entries have to tell.
         let (function, bonds) = (wire::function(target.label()), host.group.bonds());
@@ -254,23 +258,20 @@ fn serve(
     network: &Network,
     name: &str,
     service: Arc<OnceLock<Weak<Service>>>,
-) -> Result<Handler<Raw, Raw, ()>, Error> {
+) -> Result<Handler, Error> {
     let handler = network.functions().handler();
     let handler = handler
         .with_function_id(wire::function(name))
         .with_max_concurrent(MAX_CALLS);
-    let served = handler.serve(move |call: Raw, context| {
+    let served = handler.serve(move |call: Received<Call, MAX_CALL_BYTES>, context| {
         let service = service.get().and_then(Weak::upgrade);
-        async move {
-            let response = async {
-                let service = service
-                    .ok_or_else(|| Error::Unavailable("the member is not running".to_owned()))?;
-                let response =
-                    service.reply(wire::decode_call(&call)?, Some(context.caller_info()));
-                Ok::<_, Error>(response.await?)
-            };
-            Ok(wire::encode(&response.await))
-        }
+        positional::reply(async move {
+            let service = service
+                .ok_or_else(|| Error::Unavailable("the member is not running".to_owned()))?;
+            service
+                .reply(call.known()?, Some(context.caller_info()))
+                .await
+        })
     });
     served.map_err(|_| Error::Invalid(format!("this node already has a member of {name:?}")))
 }

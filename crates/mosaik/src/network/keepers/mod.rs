@@ -1,7 +1,8 @@
 //! Plays a node's [`Role`] in all of its groups (ADR 32).
 //!
 //! The `client` finds servers and sends them requests. The `server` replicates the `registry`, and
-//! steers the node's groups by its state. `wire` has the messages between the two, and `copies`
+//! steers the node's groups by its state. `wire` has the messages between the two, and
+//! `positional` encodes those of all servers' protocols. `copies`
 //! records which generation of each object this node stores. The rules are in `mosaik_state`.
 //! Topics, collections and administration are answered in higher layers; see
 //! `docs/internals/servers.md`.
@@ -9,6 +10,7 @@
 pub(crate) mod client;
 mod copies;
 mod operator;
+pub(crate) mod positional;
 pub(crate) mod refusals;
 mod registry;
 mod role;
@@ -17,11 +19,7 @@ mod wire;
 
 use {
     super::inspect::Inspector,
-    crate::{
-        compat::Features,
-        groups::{Groups, Overview, sweep::Scope},
-        peer::Ticket,
-    },
+    crate::groups::{Groups, Overview, sweep::Scope},
     core::time::Duration,
     std::sync::Arc,
 };
@@ -56,16 +54,10 @@ pub(super) fn start(
     let Some(role) = settings.role else {
         return (None, None);
     };
-    for advert in role.adverts() {
-        node.discovery.add_ticket(advert);
-    }
+    node.discovery.add_ticket(role.advert());
     if role == Role::Client {
         return (None, Some(client::start(node, locator, stored)));
     }
-    node.discovery.add_ticket(Ticket::new(
-        Features::CLASS.into(),
-        Features::OWN.encode().to_vec().into(),
-    ));
     (
         Some(Keeper::start(node, role, settings, locator, stored)),
         None,

@@ -61,19 +61,13 @@ pub(super) fn not_admitted<F>(error: &CallError<F>) -> Option<Refusal> {
     })
 }
 
-/// Converts a failed call. `decode` reads the refusal that a server has sent.
-pub(crate) fn of_call<F: core::fmt::Debug, E>(
-    error: CallError<F>,
-    decode: impl FnOnce(F) -> request::Refusal<E>,
-) -> request::Refusal<E> {
-    if let CallError::Application(refusal) = error {
-        return decode(refusal);
-    }
-    let detail = not_admitted(&error).map_or_else(
-        || format!("no server answers ({error})"),
-        |why| format!("no server answers: {why}"),
-    );
-    request::Refusal::unreachable(detail).uncertain(error.has_run() != Some(false))
+pub(crate) fn stopping() -> Refusal {
+    Refusal::offline("the server is stopping")
+}
+
+/// Refuses a question that only the cluster's servers may ask.
+pub(super) fn not_a_server() -> Refusal {
+    Refusal::offline("the caller is not connected as a server of this cluster")
 }
 
 impl<E> From<Refused> for request::Refusal<E> {

@@ -1,11 +1,15 @@
 //! Runs the state of the keepers' registry in a group.
 
 use {
-    crate::groups::{
-        ApplyContext, ConsensusConfig, GroupConfig, LogReplaySync, MergePolicy, StateMachine,
-        replay, sweep::Changes,
+    crate::{
+        groups::{
+            ApplyContext, ConsensusConfig, GroupConfig, Halted, LogReplaySync, MergePolicy,
+            StateMachine, replay, sweep::Changes,
+        },
+        util::level::newest,
     },
     mosaik_primitives::Digest,
+    mosaik_state::collections::LacksLevel,
     mosaik_storage::DiskStore,
     std::{io, sync::Arc},
     tokio::sync::{Notify, watch},
@@ -24,8 +28,16 @@ pub(super) fn consensus() -> ConsensusConfig {
 }
 
 fn decode(snapshot: &[u8]) -> io::Result<State> {
-    State::check_level(snapshot).map_err(io::Error::other)?;
+    State::level_of(snapshot).check(newest())?;
     State::decode(snapshot).map_err(io::Error::other)
+}
+
+/// Fails if the command raises the level above what this process supports.
+fn check(command: &Command) -> Result<(), LacksLevel> {
+    match command {
+        Command::Raise(level) => level.check(newest()),
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn id() -> crate::util::GroupId {
@@ -38,6 +50,7 @@ pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
     let saved = stored.snapshot.map(|snapshot| decode(&snapshot));
     let mut state = saved.transpose()?.unwrap_or_default();
     for (command, cx) in stored.commands {
+        check(&command)?;
         state.apply(command, cx.at);
     }
     Ok(state)
@@ -49,6 +62,8 @@ pub(super) struct Registry {
     pub(super) changes: Changes,
     /// Announces a level that is in the log, but in no snapshot yet.
     pub(super) raised: Arc<Notify>,
+    /// Set once a snapshot has had a later level.
+    pub(super) lacks: Option<LacksLevel>,
 }
 
 /// Applies a command, and notes the groups whose records it may have changed.
@@ -123,6 +138,16 @@ impl StateMachine for Registry {
             .send_modify(|state| apply(state, command, now, &self.changes));
     }
 
+    fn check_command(&self, bytes: &[u8]) -> Result<(), Halted> {
+        // The group reports a command that cannot be decoded.
+        postcard::from_bytes(bytes)
+            .map_or(Ok(()), |command| check(&command).map_err(Halted::lacking))
+    }
+
+    fn review(&mut self) -> Result<(), Halted> {
+        self.lacks.map(Halted::lacking).map_or(Ok(()), Err)
+    }
+
     fn query(&self, (): ()) {}
 
     fn start_over(&mut self) -> bool {
@@ -138,6 +163,7 @@ impl StateMachine for Registry {
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
+        self.lacks = self.lacks.or(State::level_of(&bytes).check(newest()).err());
         self.replace(decode(&bytes)?);
         Ok(true)
     }
@@ -151,7 +177,34 @@ crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_sta
 
 #[cfg(test)]
 mod tests {
-    use {super::*, mosaik_primitives::prng::Prng, mosaik_state::cluster::registry::MAX_NODES};
+    use {
+        super::*,
+        mosaik_primitives::prng::Prng,
+        mosaik_state::cluster::{Level, registry::MAX_NODES},
+    };
+
+    #[test]
+    fn a_later_level_stops_the_registry_in_a_command_and_in_a_snapshot() {
+        for (level, stops) in [(Level::NEWEST, false), (Level::PRETENDED, true)] {
+            let (mut registry, mut state) = (Registry::default(), State::default());
+            let command = postcard::to_stdvec(&Command::Raise(level)).unwrap();
+            state.apply(Command::Raise(level), 1);
+            let restored = registry.restore(&mut &state.encode().unwrap()[..]);
+            assert_eq!(restored.is_err(), stops);
+            for checked in [registry.check_command(&command), registry.review()] {
+                assert_eq!(
+                    matches!(
+                        checked,
+                        Err(Halted::FeatureLevel {
+                            needed: 4,
+                            supported: 3
+                        })
+                    ),
+                    stops
+                );
+            }
+        }
+    }
 
     #[test]
     fn records_never_change_and_survive_snapshots() {

@@ -57,10 +57,6 @@ fn advert_class() -> Digest {
     Digest::hash(b"mosaik.role")
 }
 
-fn server_advert_class() -> Digest {
-    Digest::hash(b"mosaik.role.server")
-}
-
 impl Role {
     /// Returns the N of `server:N`.
     pub(super) const fn copies(self) -> Option<u32> {
@@ -87,24 +83,14 @@ impl Role {
         }
     }
 
-    /// Returns the tickets that show this role to peers, and prove nothing. To 0.7.0, `server:N`
-    /// looks like `keeper:N`.
-    pub(super) fn adverts(self) -> Vec<Ticket> {
-        let advert = |class, role: Self| Ticket::new(class, role.to_string().into());
-        match self.copies() {
-            Some(of) => vec![
-                advert(advert_class(), Self::Keeper { of }),
-                advert(server_advert_class(), self),
-            ],
-            None => vec![advert(advert_class(), self)],
-        }
+    /// Returns the ticket that shows this role to peers, and proves nothing.
+    pub(super) fn advert(self) -> Ticket {
+        Ticket::new(advert_class(), self.to_string().into())
     }
 
     pub(super) fn advertised_by(peer: &PeerEntry) -> Option<Self> {
-        let mut adverts = peer
-            .tickets_of(server_advert_class())
-            .chain(peer.tickets_of(advert_class()));
-        str::from_utf8(adverts.next()?.data()).ok()?.parse().ok()
+        let advert = peer.tickets_of(advert_class()).next()?;
+        str::from_utf8(advert.data()).ok()?.parse().ok()
     }
 }
 

@@ -24,18 +24,13 @@ pub(super) struct Request {
     /// How a server opens that group. Empty for a custom state machine, or if the key is withheld.
     pub(super) description: Vec<u8>,
     /// The client's cluster and epoch, and the generation of the group that it has used.
-    #[serde(default)]
     pub(super) stamp: Option<Stamp>,
     /// Asks for the collections that have this name.
-    #[serde(default)]
     pub(super) lookup: Option<Digest>,
     /// The first lineage of the client's copy of the group.
-    #[serde(default)]
     pub(super) root: Option<Digest>,
     /// Whether the client has a replica of the group.
-    #[serde(default)]
     pub(super) has_replica: bool,
-    #[serde(default)]
     pub(super) order: Option<Order>,
 }
 
@@ -46,31 +41,21 @@ pub(crate) struct Reply {
     pub(crate) keepers: Vec<Digest>,
     /// Whether the group has been founded or adopted.
     pub(crate) exists: bool,
-    #[serde(default, rename = "obstacle", with = "crate::compat::registry")]
     pub(crate) refusal: Option<Refusal>,
     /// Has a generation if the keepers have the group.
-    #[serde(default)]
     pub(crate) stamp: Option<Stamp>,
     /// Whether the generation in the request has been dropped.
-    #[serde(default)]
     pub(crate) is_dropped: bool,
-    #[serde(default)]
     pub(crate) has_tombstone: bool,
     /// Whether another collection has the name, or could take it unnoticed.
-    #[serde(default)]
     pub(crate) lacks_name: bool,
-    #[serde(default)]
     pub(crate) named: Vec<Named>,
     /// Whether the client's copy has a history that the keepers lack.
-    #[serde(default)]
     pub(crate) is_private: bool,
     /// The commands of the client's replica that the servers would discard, with the reasons.
-    #[serde(default)]
     pub(crate) refusals: Vec<(Need, String)>,
     /// How many bytes one write of the client's replica may add, if a prefix limits that.
-    #[serde(default)]
     pub(crate) room: Option<u64>,
-    #[serde(default)]
     pub(super) outcome: Option<Box<Outcome>>,
 }
 
@@ -90,6 +75,8 @@ pub(crate) enum Order {
         objects: String,
         tag: Option<String>,
     },
+    /// The feature of [`Level::PRETENDED`](mosaik_state::cluster::Level::PRETENDED). It changes nothing.
+    Pretend,
 }
 
 /// The cluster after an order.
@@ -111,21 +98,23 @@ pub(crate) struct Named {
     pub(crate) is_closed: bool,
     /// Whether only readers have opened the collection, so that its types must not guide this
     /// client.
-    #[serde(default)]
     pub(crate) is_tentative: bool,
 }
 
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(bytes: &[u8]) -> bool {
-    use {super::registry::State, mosaik_primitives::Datum};
+    use {
+        super::{positional::Message, registry::State},
+        mosaik_primitives::Datum,
+    };
     let (mut state, mut rest) = (State::default(), bytes);
     while let Ok((command, more)) = postcard::take_from_bytes(rest) {
         state.apply(command, 1);
         rest = more;
     }
     [
-        Request::decode(bytes).is_ok(),
-        Reply::decode(bytes).is_ok(),
+        Message::<Request>::decode(bytes).is_ok(),
+        Message::<Reply>::decode(bytes).is_ok(),
         State::decode(bytes).is_ok(),
     ]
     .contains(&true)

@@ -3,7 +3,6 @@
 use {
     super::{multiplexer::Multiplexer, types::Types},
     crate::{
-        compat::{Features, topics::handshake_types},
         discovery::Discovery,
         dynamic::Shape,
         network::{
@@ -200,13 +199,6 @@ impl Connection {
             .check(server)
             .await
             .map_err(|why| Refusal::unreachable(format!("{SILENT}: {}", why.detail)))?;
-        match locator.require(&server, request.feature()) {
-            // Such a server keeps its cluster at level 1, so no other can take the request either.
-            Err(_) if request.feature() == Features::SESSIONS => {
-                return Err(wire::no_lease_ids().into());
-            }
-            required => required?,
-        }
         let is_handshake = request.class() == Class::Handshake;
         let known = *self.history.lock();
         if resets.is_some_and(|resets| resets != known.resets) {
@@ -215,23 +207,20 @@ impl Connection {
         let is_bundled = request.fits_a_bundle() && self.may_bundle.load(Relaxed);
         let call = Call {
             topic: name.clone(),
+            stamp: locator
+                .expectation(&known, is_handshake)
+                .map_err(|why| Refusal::offline(why.to_string()))?,
             // A handshake always asks for the types, because a restored topic may have others under
             // the same version.
-            types: if is_handshake {
-                handshake_types(self.target.is_worker)
-            } else {
-                self.types().version
-            },
+            types: (!is_handshake).then(|| self.types().version),
             request,
         };
-        let expected = locator
-            .expectation(&known, is_handshake)
-            .map_err(|why| Refusal::offline(why.to_string()))?;
-        let (stamp, mut reply) = if is_bundled {
-            multiplexer.send(server, expected, call).await?
+        let mut reply = if is_bundled {
+            multiplexer.send(server, call).await?
         } else {
-            multiplexer.send_alone(server, expected, call).await?
+            multiplexer.send_alone(server, call).await?
         };
+        let stamp = reply.stamp;
         locator
             .accept(stamp)
             .map_err(|why| Refusal::unconfirmed(why.to_string()))?;
@@ -321,6 +310,7 @@ impl Connection {
                 Settings::default()
             },
             create: is_first && self.may_create,
+            is_worker: self.target.is_worker,
         };
         let (server, reply) = self.ask_all(&hello, avoided, limit).await?;
         self.has_connected.store(true, Relaxed);

@@ -28,7 +28,7 @@ pub(super) struct Settling {
     id: Option<u128>,
 }
 
-/// Uses the released operation unless a settlement has an id.
+/// Uses the shorter operation unless a settlement has an id.
 fn operation<'a>(group: &str, batch: impl Iterator<Item = &'a Settling> + Clone) -> Operation {
     let group = group.to_owned();
     if batch.clone().any(|settling| settling.id.is_some()) {
@@ -180,12 +180,6 @@ impl<T> Job<T> {
         self.lease.deliveries
     }
 
-    /// An alias of [`attempt`](Self::attempt).
-    #[doc(hidden)]
-    pub const fn deliveries(&self) -> u32 {
-        self.attempt()
-    }
-
     /// Returns from when the first lease counts, for the tool and the bindings.
     #[doc(hidden)]
     pub const fn leased_at(&self) -> Instant {
@@ -203,12 +197,6 @@ impl<T> Job<T> {
     /// Marks the item as done for this consumer group.
     pub fn done(self) -> impl Future<Output = Result<(), Error>> + Send {
         self.lease.end(Some(Verdict::Ack))
-    }
-
-    /// An alias of [`done`](Self::done).
-    #[doc(hidden)]
-    pub fn ack(self) -> impl Future<Output = Result<(), Error>> + Send {
-        self.done()
     }
 
     /// Has the item delivered again after the worker's backoff. After its last attempt, it becomes
@@ -239,11 +227,5 @@ impl<T> Job<T> {
         self.lease.send(Some(Verdict::Extend {
             lease_ms: millis(self.lease.length),
         }))
-    }
-
-    /// An alias of [`renew`](Self::renew).
-    #[doc(hidden)]
-    pub fn extend(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T> {
-        self.renew()
     }
 }

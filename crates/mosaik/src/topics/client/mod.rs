@@ -24,7 +24,6 @@ use {
         wire::{Answer, Request},
     },
     crate::{
-        compat::topics as released,
         dynamic::{Shape, Value},
         network::Network,
         util::{impl_debug, inspection::report::TopicReport},
@@ -69,7 +68,6 @@ impl<T> Clone for Topic<T> {
 async fn reports(target: &TopicRef, request: Request) -> Result<Vec<TopicReport>, Error> {
     match target.connect(false).request(request).await? {
         Answer::Reports(topics) => Ok(topics),
-        Answer::Topics(topics) => Ok(released::to_reports(&topics)),
         _ => Err(unexpected()),
     }
 }

@@ -6,18 +6,21 @@
 use {
     super::connection::ATTEMPT_TIMEOUT,
     crate::{
-        compat::{envelope::Envelope, topics::Fault},
-        functions::{CallError, Caller},
         groups::naming::BUNDLES,
-        network::{Network, keepers::refusals},
-        topics::wire::{self, Call, Calls, MAX_BUNDLED, Refusal, Replies, Reply},
+        network::{
+            Network,
+            keepers::positional::{Caller, Message, ask},
+        },
+        topics::{
+            Error,
+            wire::{self, Call, Calls, MAX_BUNDLED, Refusal, Replies, Reply},
+        },
         transport::tasks::Tasks,
         util::PeerId,
     },
     bytes::Bytes,
     core::time::Duration,
     mosaik_primitives::Datum,
-    mosaik_state::cluster::Stamp,
     parking_lot::Mutex,
     std::{
         collections::{HashMap, VecDeque},
@@ -32,8 +35,6 @@ use {
 /// How long requests wait for the calls in flight, whose callers are likely to join them.
 const MAX_DELAY: Duration = Duration::from_millis(2);
 const MAX_YIELDS: usize = 8;
-
-pub(super) type Delivered = Result<(Option<Stamp>, Reply), Refusal>;
 
 /// An encoded request, and where its answer goes. `None` tells the sender to make a call of its
 /// own.
@@ -53,7 +54,7 @@ struct Queue {
 
 pub(super) struct Multiplexer {
     pub(super) calls: Calls,
-    bundles: Caller<Vec<Bytes>, Replies, Fault>,
+    bundles: Caller<Vec<Bytes>, Replies, Error>,
     tasks: Tasks,
     queues: Mutex<HashMap<PeerId, Queue>>,
     /// The leader that the latest search has found. Topics that share a log have the same one.
@@ -75,10 +76,6 @@ impl Drop for Flight<'_> {
             queues.remove(&server);
         }
     }
-}
-
-fn refusal(error: CallError<Fault>) -> Refusal {
-    refusals::of_call(error, Fault::decode)
 }
 
 impl Multiplexer {
@@ -109,15 +106,8 @@ impl Multiplexer {
         multiplexer
     }
 
-    pub(super) async fn send_alone(
-        &self,
-        server: PeerId,
-        stamp: Option<Stamp>,
-        call: Call,
-    ) -> Delivered {
-        Box::pin(wire::call(&self.calls, &server, stamp, call))
-            .await
-            .map_err(refusal)
+    pub(super) async fn send_alone(&self, server: PeerId, call: Call) -> Result<Reply, Refusal> {
+        Box::pin(ask(&self.calls, &server, call)).await
     }
 
     /// Sends a request that [fits a bundle](wire::Request::fits_a_bundle), together with any that
@@ -125,27 +115,18 @@ impl Multiplexer {
     pub(super) async fn send(
         self: &Arc<Self>,
         server: PeerId,
-        stamp: Option<Stamp>,
         call: Call,
-    ) -> Delivered {
-        // Servers of 0.6.0 take no bundles.
-        if !self.bundles.candidates().borrow().contains_key(&server) {
-            return self.send_alone(server, stamp, call).await;
-        }
+    ) -> Result<Reply, Refusal> {
         // A claim may wait for items, and must then hold up no other request.
         let may_wait = call.request.waits();
         if !may_wait && let Some(_flight) = self.start_alone(server) {
-            return self.send_alone(server, stamp, call).await;
+            return self.send_alone(server, call).await;
         }
         let malformed = |error: postcard::Error| Refusal::unconfirmed(error.to_string());
-        let request = Envelope::Stamped(stamp, call.clone())
-            .encode()
-            .map_err(malformed)?;
+        let request = Message(call.clone()).encode().map_err(malformed)?;
         match self.enqueue(server, request).await {
-            Ok(Some(reply)) => Ok(Envelope::<Reply>::decode(&reply?)
-                .map_err(malformed)?
-                .open()),
-            Ok(None) => self.send_alone(server, stamp, call).await,
+            Ok(Some(reply)) => Ok(Message::decode(&reply?).map_err(malformed)?.0),
+            Ok(None) => self.send_alone(server, call).await,
             Err(_) => {
                 Err(Refusal::unreachable("no server answers for this request").uncertain(true))
             }
@@ -232,13 +213,10 @@ impl Multiplexer {
     async fn deliver(&self, server: PeerId, bundle: Vec<Queued>) {
         let flight = Flight(self, server, bundle.len());
         let (requests, senders): (Vec<_>, Vec<_>) = bundle.into_iter().unzip();
-        let replies = Box::pin(self.bundles.call_peer(&server, requests)).await;
+        let replies = Box::pin(ask(&self.bundles, &server, requests)).await;
         drop(flight);
-        let replies = match replies.map_err(refusal) {
-            Ok(replies) => replies
-                .into_iter()
-                .map(|reply| Some(reply.map_err(Fault::decode)))
-                .collect(),
+        let replies = match replies {
+            Ok(replies) => replies.into_iter().map(Some).collect(),
             Err(refusal) if !refusal.is_final() && !refusal.may_have_run => {
                 vec![None; senders.len()]
             }

@@ -9,12 +9,11 @@ use {
     },
     crate::{
         collections::state::{Raw, Schema},
-        compat::topics::decode_end,
         dynamic::Value,
         topics::{
             Error,
             state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
-            wire::{Answer, Request},
+            wire::{Answer, Attached, Request},
         },
     },
     bytes::Bytes,
@@ -149,7 +148,7 @@ fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, 
         _ => None,
     };
     let is_plain = |item: &Outgoing| item.headers.is_empty() && item.due.is_none();
-    let is_released = whole.is_none() && items.clone().all(is_plain);
+    let are_plain = whole.is_none() && items.clone().all(is_plain);
     let mut drafts = Vec::with_capacity(items.clone().map(|item| item.size() + 16).sum());
     for item in items {
         let value = nested
@@ -163,7 +162,7 @@ fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, 
             note: Raw(&[]),
             value: Raw(value.as_ref().unwrap_or(&item.value)),
         };
-        if is_released {
+        if are_plain {
             draft.encode(&mut drafts);
             continue;
         }
@@ -182,7 +181,7 @@ fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, 
         }
         .encode_due(item.due, &mut drafts);
     }
-    Ok(if is_released {
+    Ok(if are_plain {
         Operation::Publish(drafts.into())
     } else {
         Operation::Append(drafts.into(), whole)
@@ -245,7 +244,7 @@ async fn send(
         let nested = (form.fingerprint != ours.fingerprint).then_some(form);
         let operation = operation(parcels, nested)?;
         let request = |turn| Request::Execute(turn, operation.clone());
-        let Answer::Done(outcome, end) = session.request(request).await? else {
+        let Answer::Done(outcome, attached) = session.request(request).await? else {
             return Err(unexpected());
         };
         match outcome {
@@ -253,7 +252,10 @@ async fn send(
                 let items = parcels.iter().flat_map(|parcel| parcel.0.items());
                 let runs = runs.into_iter();
                 let offsets = runs.flat_map(|(first, len)| first..first.saturating_add(len.into()));
-                let mut end = decode_end(&end);
+                let mut end = match attached {
+                    Attached::End(end) => Some(end),
+                    Attached::Nothing | Attached::Records(_) => None,
+                };
                 let stored = offsets
                     .zip(items)
                     .map(|(offset, item)| Receipt::new(offset, item.id.is_some(), &mut end));

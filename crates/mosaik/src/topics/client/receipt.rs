@@ -9,7 +9,7 @@ pub struct Receipt {
     /// Whether the topic already had the item's id, and so has stored nothing. The publisher's own
     /// retries do not count.
     ///
-    /// It is `None` if the server cannot tell: it runs mosaik 0.7.0 or earlier, or has loaded a
+    /// It is `None` if the server cannot tell, because it has loaded a
     /// snapshot between two attempts at this request.
     pub is_repeat: Option<bool>,
 }

@@ -90,7 +90,7 @@ async fn repair(
     Ok(total)
 }
 
-/// These methods need servers of 0.7.0. All but `pending` need the right to manage the topic.
+/// All of these methods but `pending` need the right to manage the topic.
 impl<T> Topic<T> {
     /// Lists the items that a consumer group has not finished: first those that have been tried,
     /// then its dead letters, the items that wait for a worker, and the delayed ones.

@@ -15,7 +15,7 @@ use {
         topics::{
             Error, Start,
             state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
-            wire::{Answer, Applicant, Request},
+            wire::{Answer, Applicant, Attached, Request},
         },
         util::{
             Backoff, impl_debug,
@@ -139,22 +139,10 @@ impl<T: Datum> Worker<T> {
         self
     }
 
-    /// An alias of [`with_lease`](Self::with_lease).
-    #[doc(hidden)]
-    pub fn lease(self, lease: Duration) -> Self {
-        self.with_lease(lease)
-    }
-
     /// Sets after how many failed attempts an item becomes a dead letter. Default: 10.
     pub const fn with_max_attempts(mut self, max: u32) -> Self {
         self.claim.max_deliveries = max;
         self
-    }
-
-    /// An alias of [`with_max_attempts`](Self::with_max_attempts).
-    #[doc(hidden)]
-    pub const fn max_deliveries(self, max: u32) -> Self {
-        self.with_max_attempts(max)
     }
 
     /// Sets the delay after an item's first failure, which doubles up to `max`. Default: 1 s and 10
@@ -172,23 +160,11 @@ impl<T: Datum> Worker<T> {
         self
     }
 
-    /// An alias of [`with_prefetch`](Self::with_prefetch).
-    #[doc(hidden)]
-    pub const fn prefetch(self, count: u32) -> Self {
-        self.with_prefetch(count)
-    }
-
     /// Makes `next` return `None` when the group has no unacknowledged item. Items that are not due
     /// yet do not count.
     pub const fn until_empty(mut self) -> Self {
         self.claim.until_drained = true;
         self
-    }
-
-    /// An alias of [`until_empty`](Self::until_empty).
-    #[doc(hidden)]
-    pub const fn until_drained(self) -> Self {
-        self.until_empty()
     }
 
     /// Creates the topic and the group if necessary, and checks the item type. From then on,
@@ -388,7 +364,9 @@ async fn claim<T: Datum>(
         })
         .await?
     {
-        Answer::Done(Outcome::Claimed { token, grants }, records) => (token, grants, records),
+        Answer::Done(Outcome::Claimed { token, grants }, Attached::Records(records)) => {
+            (token, grants, records)
+        }
         Answer::Done(Outcome::Settled(_), _) => return Err(Error::Stale),
         Answer::Nothing => return Ok(Some(VecDeque::new())),
         Answer::Drained => return Ok(None),

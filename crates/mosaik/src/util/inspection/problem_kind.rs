@@ -151,12 +151,6 @@ kinds! {
                 state, so a command between two shards has taken effect on only one side.",
             remedy: "Restore all shards from one backup, or run `mosaik machine accept-loss`.",
         }
-        OUTDATED_MEMBER = "outdated member" {
-            severity: "warning",
-            meaning: "A member runs a [version of mosaik](upgrading.md) that cannot follow the \
-                group, and receives no writes.",
-            remedy: "[Upgrade](production.md#rolling-upgrade) that member.",
-        }
         SETTINGS_MISMATCH = "settings mismatch" {
             severity: "warning",
             meaning: "A peer has a group's key but other settings, so the nodes have opened \
@@ -186,6 +180,13 @@ kinds! {
                 ticket of the kind that it requires. Logs and errors say `NotAllowed`.",
             remedy: "Only [the refusing node](tickets.md#why-a-peer-is-refused) knows why. Run \
                 `mosaik inspect refusals` there.",
+        }
+        OTHER_RELEASE = "other release" {
+            severity: "error or warning",
+            meaning: "A node runs a release of mosaik that cannot work with this one, and is refused. Error: the \
+                refusing node has no other peer, or does not create a group that the refused node may hold.",
+            remedy: "Stop every node of the network, clients and tools included, and [start them all with one \
+                release](upgrading.md).",
         }
         DUPLICATE_IDENTITY = "duplicate identity" {
             severity: "error",

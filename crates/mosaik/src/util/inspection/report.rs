@@ -28,10 +28,11 @@ reports! {
         pub node: Subject,
         /// The node's network.
         pub network: Subject,
-        /// The node's version of mosaik. Empty if that version is too old to be inspected, in which
-        /// case the report has only groups and their problems.
+        /// The node's version of mosaik.
         pub version: String,
-        /// The abbreviated commit from which mosaik was built. Empty if unknown, and before 0.6.0.
+        /// The wire version of that release. Only nodes with equal ones work together. 0 up to mosaik 0.8.0.
+        pub wire_version: u8,
+        /// The abbreviated commit from which mosaik was built. Empty if unknown.
         pub commit: String,
         /// The id of the node's process.
         pub process: u32,
@@ -63,7 +64,7 @@ reports! {
         pub waits: Vec<WaitReport>,
         /// The node's [location](crate::discovery::Location). Empty if it states none.
         pub location: String,
-        /// Up to 64 servers that the node has discovered. Empty in 0.7.0 and earlier.
+        /// Up to 64 servers that the node has discovered.
         pub servers: Vec<Digest>,
         /// What the servers are doing to repair their cluster, if this node has the role `server:N`.
         pub plan: Option<Plan>,

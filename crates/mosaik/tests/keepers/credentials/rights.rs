@@ -221,7 +221,7 @@ impl Table<'_> {
                 }
             };
             rows!(self, "collections/claims/mod", claim().await.map_err(shown)?;
-                WORK => renew(LEASE), done(), release(), retry(), fail(), retry_after(LEASE), reject(), dead_letter();
+                WORK => renew(LEASE), done(), release(), retry(), retry_after(LEASE), reject();
             );
         }
         rows!(self, "collections/client/queue", remote;
@@ -328,12 +328,10 @@ impl Table<'_> {
         let queue = DynamicQueue::open(node, here, &queues, config()).unwrap();
         rows!(self, "collections/dynamic/queue", queue;
             WORK => claim(LEASE, policy);
-            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one);
-            // This takes both `write` and `work`.
-            "manage" => remove_dead_letter(dead);
+            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one), remove_dead_letter(dead);
         );
         rows!(self, "collections/dynamic/queue", some(queue.claim(LEASE, policy).await)?;
-            WORK => renew(LEASE), done(), release(), retry(), fail(), retry_after(LEASE), reject(), dead_letter();
+            WORK => renew(LEASE), done(), release(), retry(), retry_after(LEASE), reject();
         );
     }
 
@@ -419,7 +417,7 @@ impl Table<'_> {
             "admin" => grant(all), revoke(all), limit("*", None, None), revoke_credentials("ffffffffffffffff"),
                 revoke_token(&"f".repeat(64)), confirm_grants();
         );
-        rows!(self, "keepers/admin/level", cluster; "admin" => feature_level(), upgrade(););
+        rows!(self, "keepers/admin/level", cluster; "admin" => feature_level(), upgrade(), pretend(););
         let server = Digest::zero();
         rows!(self, "keepers/admin/servers", cluster;
             "admin" => plan(), add_server(server), retire_server(server), replace_server(server, server), pause_repairs(LEASE),

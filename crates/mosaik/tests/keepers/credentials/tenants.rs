@@ -297,10 +297,10 @@ async fn a_readers_replica_passes_nothing_on() {
         Texts::writer_with_config(&reader, "own", exempt()),
     );
     succeeds("a copy", granted.refreshed()).await;
-    // A node with a mere ticket stands for one of 0.6.0, whose replica would bond with any other.
+    // A node with a mere ticket checks no grants, so its replica would bond with any other.
     let key = SecretKey::generate();
     let ticket = secured.read("reader").ticket(&key.public(), DAY).unwrap();
-    let released = start_node(
+    let ticketed = start_node(
         secured
             .site
             .builder()
@@ -310,11 +310,11 @@ async fn a_readers_replica_passes_nothing_on() {
     )
     .await;
     assert!(
-        succeeds("a read", Texts::client(&released, "payroll").get(&0))
+        succeeds("a read", Texts::client(&ticketed, "payroll").get(&0))
             .await
             .is_some()
     );
-    let refused = Texts::reader(&released, "payroll");
+    let refused = Texts::reader(&ticketed, "payroll");
     assert!(
         within("a refusal", refused.when().not_kept())
             .await

@@ -77,7 +77,7 @@ impl Need {
             return Self::Administer;
         };
         match command {
-            Command::Transition(Transition::Full(_)) => Self::Administer,
+            Command::Transition(Transition::Full(_)) | Command::Raise(_) => Self::Administer,
             Command::Transition(Transition::Copy { .. }) => Self::Fill,
             Command::Transition(
                 Transition::Prepare(_)

@@ -46,7 +46,7 @@ fn spread() -> State {
         },
         1,
     );
-    state.apply(Command::Raise(Level::SECOND), 1);
+    state.apply(Command::Raise(Level::OLDEST), 1);
     for node in (0..6).map(id) {
         state.apply(
             Command::Enrol {

@@ -20,7 +20,7 @@ mod tests;
 mod timers;
 
 use {
-    super::{Level, registry::State, roster::Step},
+    super::{registry::State, roster::Step},
     crate::collections::planted::planted,
     mosaik_primitives::{Digest, ShortFmtExt},
     std::collections::BTreeMap,
@@ -291,11 +291,6 @@ impl View<'_> {
     /// Returns why the planner takes no step, whatever happens to the servers.
     fn suspension(&self) -> Option<Decision> {
         let state = self.state;
-        if state.level < Level::SECOND && !planted("ignores-level") {
-            return Some(Decision::Manual(
-                "the servers repair themselves only after `mosaik cluster upgrade`".to_owned(),
-            ));
-        }
         let manual = state
             .keepers
             .iter()

@@ -6,10 +6,8 @@ use {
     std::collections::BTreeSet,
 };
 
-/// One server's state, for the planner. Other releases decode this by name, so a new field needs a
-/// safe default. The counts leave out the placed groups, which have their own.
+/// One server's state, for the planner. The counts leave out the placed groups, which have their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Report {
     /// The list that all of the server's groups have, and to which the counts refer. Empty until

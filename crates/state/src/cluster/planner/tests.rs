@@ -31,7 +31,7 @@ impl Site {
     fn healthy() -> Self {
         let all = [0, 1, 2, 3, 4].map(id);
         let mut state = State {
-            level: Level::SECOND,
+            level: Level::OLDEST,
             keepers: all[..3].to_vec(),
             nodes: all.map(|server| (server, String::new())).into(),
             ..State::default()
@@ -170,13 +170,9 @@ fn the_most_complete_spare_replaces_a_missing_server_first() {
 }
 
 #[test]
-fn nothing_moves_without_a_leader_or_the_feature_level() {
+fn nothing_moves_without_a_leader() {
     check("plans-without-leader", |site| {
         site.retiring(0).leaderless().step().is_none()
-    });
-    check("ignores-level", |mut site| {
-        site.state.level = Level::FIRST;
-        site.retiring(0).step().is_none()
     });
     check("waits-without-majority", |site| {
         let site = site.without(1).without(2).leaderless();

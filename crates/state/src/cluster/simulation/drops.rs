@@ -16,7 +16,7 @@ struct World {
     registry: State,
     /// The drops in this registry's history.
     dropped: Vec<(Digest, Generation)>,
-    /// The ids that a replica of 0.6.0 has joined.
+    /// The ids that a replica without a role has joined.
     joined: BTreeSet<Digest>,
 }
 

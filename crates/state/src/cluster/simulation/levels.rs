@@ -1,4 +1,4 @@
-//! The commands of the second level keep the limits, and their effects survive snapshots.
+//! The commands for tentative objects keep the limits, and their effects survive snapshots.
 
 use {
     super::{Command, Dice, Prng, State, Verdict, begin, describe, ensure, id, revision, seeds},
@@ -13,7 +13,7 @@ const LIMIT: u32 = 8;
 
 fn history(dice: &mut Dice) -> Verdict {
     let (mut registry, mut topics) = (begin(&State::default(), 1), BTreeSet::new());
-    registry.apply(Command::Raise(Level::SECOND), 1);
+    registry.apply(Command::Raise(Level::OLDEST), 1);
     let (mut restarted, mut published) = (registry.clone(), BTreeSet::new());
     for step in 0..250 {
         let (number, action) = (dice.below(100), dice.below(40));
@@ -76,23 +76,18 @@ fn workers_topics_hold_no_slot_and_are_bounded_but_never_evicted() {
 }
 
 #[test]
-fn a_snapshot_opens_only_at_its_level_or_above() {
+fn a_snapshot_states_its_level_which_never_falls() {
     let mut registry = begin(&State::default(), 1);
-    let first = registry.encode().unwrap();
-    assert_eq!(State::decode(&first).unwrap().level, Level::FIRST);
-    for level in [Level::SECOND, Level::FIRST] {
-        registry.apply(Command::Raise(level), 1);
+    for (raise, expected) in [
+        (Level::FIRST, Level::FIRST),
+        (Level::OLDEST, Level::OLDEST),
+        (Level::FIRST, Level::OLDEST),
+        (Level::PRETENDED, Level::PRETENDED),
+    ] {
+        registry.apply(Command::Raise(raise), 1);
+        let snapshot = registry.encode().unwrap();
+        assert_eq!(State::decode(&snapshot).unwrap().level, expected);
+        let checked = State::level_of(&snapshot).check(Level::NEWEST);
+        assert_eq!(checked.is_err(), expected == Level::PRETENDED);
     }
-    let mut second = registry.encode().unwrap();
-    assert_eq!(State::decode(&second).unwrap().level, Level::SECOND);
-    // 0.7.0 knows its own prefix, and snapshots without one.
-    assert!(first.starts_with(&[0xff; 10]) && second[0] != 0xff);
-    assert!(postcard::from_bytes::<State>(&second).is_err());
-    second[10] = Level::NEWEST.number() as u8 + 1;
-    assert!(State::decode(&second).is_err());
-    assert!(
-        State::check_level(&second)
-            .unwrap_err()
-            .contains("newer mosaik")
-    );
 }

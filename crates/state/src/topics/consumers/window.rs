@@ -45,7 +45,7 @@ pub(super) struct Returned {
     pub(super) handle: u64,
 }
 
-/// What 0.6.0 does not know about an item.
+/// What only an extended state knows about an item.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Details {
     pub(super) returned: Option<Returned>,

@@ -28,7 +28,7 @@ pub(in crate::keepers) struct Label {
 }
 
 /// The first three variants are those of [`Entry`], and are for a topic's own group. The others
-/// need the second feature level.
+/// are for a shared log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::keepers) enum Command {
     Own(Operation),

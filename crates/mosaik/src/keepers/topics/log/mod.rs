@@ -1,7 +1,7 @@
 //! [`Log`]: a server's member of a group that holds topics (ADR 66).
 //!
-//! A shared log holds any number of topics. A topic's own group is a log of one, with the commands
-//! and snapshots of 0.7.0. The `machine` applies each `command` to the log's `table` of topics.
+//! A shared log holds any number of topics. A topic's own group is a log of one, which only
+//! stored data still has. The `machine` applies each `command` to the log's `table` of topics.
 
 mod attachment;
 mod command;
@@ -126,15 +126,13 @@ impl Log {
     }
 
     fn open(local: &Node, key: GroupKey, (name, kind): (&str, &str), table: Arc<Table>) -> Self {
-        let is_upgraded = local.keeper.state.borrow().is_upgraded();
         let group = local
             .groups
             .with_key(key)
             .with_name(name)
             .with_kind(kind, Default::default())
-            // Servers of 0.6.0 find each other's topics only in their discovery entries. A further shared
-            // log is listed there too, because most servers do not have it.
-            .unlisted(is_upgraded && table.number == 0)
+            // Discovery entries list a further shared log, because most servers do not have it.
+            .unlisted(table.number == 0)
             .with_consensus_config(consensus())
             .with_state_machine(Machine::new(Arc::clone(&table)))
             .join_gated(&local.keeper.rules);

@@ -3,13 +3,14 @@
 
 use {
     super::{
-        ClusterId, Named, Refusal, Role, Settings, advertised_by, refusals,
+        ClusterId, Named, Refusal, Role, Settings, advertised_by,
+        positional::{Caller, Message},
+        refusals,
         wire::{Reply, Request, function},
     },
     crate::{
-        compat::Features,
         discovery::Discovery,
-        functions::{CallError, Caller, Functions},
+        functions::{CallError, Functions},
         groups::{GroupConfig, keeping::HostingMode, known_servers},
         network::inspect::Inspector,
         tickets::{Jwt, Policy},
@@ -49,7 +50,7 @@ const GRACE: Duration = Duration::from_secs(4);
 pub(crate) struct Locator {
     discovery: Discovery,
     functions: Functions,
-    caller: OnceLock<Caller<Request, Reply, ()>>,
+    caller: OnceLock<Caller<Request, Reply>>,
     /// The rule for keepers. It is checked here because `require_handler_ticket` would make the
     /// functions' ids depend on it.
     pub(crate) rule: Policy,
@@ -69,7 +70,7 @@ impl_debug! { Locator { .. } }
 pub(crate) struct Located<T> {
     /// The best one first.
     pub(crate) answers: Vec<(PeerId, T)>,
-    /// Why servers were not asked, if all others were silent.
+    /// Why servers were not asked or cannot answer, if all others were silent.
     pub(crate) foreign: Option<Refusal>,
 }
 
@@ -109,7 +110,7 @@ impl Locator {
         }
     }
 
-    pub(super) fn caller(&self) -> &Caller<Request, Reply, ()> {
+    pub(super) fn caller(&self) -> &Caller<Request, Reply> {
         self.caller.get_or_init(|| {
             let caller = self
                 .functions
@@ -123,28 +124,6 @@ impl Locator {
 
     pub(crate) fn advert(&self, peer: &PeerId) -> Option<Identity> {
         advertised_by(&*self.discovery.any_entry(peer)?)
-    }
-
-    pub(crate) fn features(&self, server: &PeerId) -> Features {
-        let stated = || {
-            let entry = self.discovery.any_entry(server)?;
-            Some(Features::decode(
-                entry.tickets_of(Features::CLASS.into()).next()?.data(),
-            ))
-        };
-        stated().unwrap_or_default()
-    }
-
-    /// Fails unless the server has the feature that a request needs. The refusal is not final,
-    /// because during an upgrade another server may have it.
-    pub(crate) fn require(&self, server: &PeerId, feature: Features) -> Result<(), Refusal> {
-        if feature == Features::NONE || self.features(server).has(feature) {
-            return Ok(());
-        }
-        Err(Refusal::unavailable(
-            "the server's release does not know this request",
-            "Upgrade the servers.",
-        ))
     }
 
     pub(crate) fn sees_servers(&self) -> bool {
@@ -368,11 +347,16 @@ impl Locator {
             .map(Refusal::from)
             .or_else(refused)
             .filter(|_| best == Rank::Silent);
+        let foreign = foreign
+            .map(|why| why.final_if(is_final && since.get_or_insert(started).elapsed() >= GRACE));
+        // The servers may be restarting with this release, so that refusal is not final.
+        let other_release = || {
+            let other = (best == Rank::Silent).then(|| self.discovery.other_release())??;
+            Some(Refusal::unreachable(other.to_string()))
+        };
         Located {
             answers,
-            foreign: foreign.map(|why| {
-                why.final_if(is_final && since.get_or_insert(started).elapsed() >= GRACE)
-            }),
+            foreign: foreign.or_else(other_release),
         }
     }
 
@@ -384,8 +368,11 @@ impl Locator {
         if let Err(refusal) = self.check(peer).await {
             return (Rank::Silent, Err(Some(refusal)));
         }
-        let reply = match self.caller().call_peer(&peer, request).await {
-            Ok(reply) => reply,
+        let reply = match self.caller().call_peer(&peer, Message(request)).await {
+            Ok(Message(reply)) => reply,
+            Err(CallError::Application(Message(refusal))) if refusal.is_final() => {
+                return (Rank::Unavailable, Err(Some(refusal)));
+            }
             Err(error) => {
                 tracing::debug!(%error, "a keeper did not answer");
                 // Fetch the server's entry, which lists the revocations. A rejected node no longer

@@ -12,8 +12,8 @@ mod redialing;
 mod registration;
 
 use super::{
-    ClusterId, Copies, INTERVAL, Named, Refusal, Role, Settings, copies, kept, refusals, role,
-    server::advertised_by, wire,
+    ClusterId, Copies, INTERVAL, Named, Refusal, Role, Settings, copies, kept, positional,
+    refusals, role, server::advertised_by, wire,
 };
 pub(super) use registration::start;
 pub(crate) use {

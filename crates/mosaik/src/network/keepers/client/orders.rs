@@ -2,12 +2,13 @@
 
 use {
     super::{
-        Located, Locator, Route, refusals, request,
+        Located, Locator, Route,
+        positional::{Caller, Message},
+        refusals, request,
         wire::{Order, Outcome, Reply, Request, function},
     },
     crate::{
-        compat::Features,
-        functions::{Caller, Functions},
+        functions::{CallError, Functions},
         util::{Backoff, PeerId},
     },
     core::{marker::PhantomData, time::Duration},
@@ -15,7 +16,6 @@ use {
         cluster::{Rank, Timing},
         request::{Kind, NoObject, ObjectError, Refusal, Repeat, Timeouts},
     },
-    tokio::time::Instant,
 };
 
 const TIMING: Timing = Timing {
@@ -24,9 +24,6 @@ const TIMING: Timing = Timing {
 };
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// How long only servers without orders answer before the client concludes that there are no
-/// others.
-const GRACE: Duration = Duration::from_secs(3);
 
 fn silence() -> Refusal<NoObject> {
     Refusal::new(
@@ -37,10 +34,9 @@ fn silence() -> Refusal<NoObject> {
 }
 
 struct OrderRoute<'a, E> {
-    caller: Caller<Request, Reply, ()>,
+    caller: Caller<Request, Reply>,
     locator: &'a Locator,
     order: Order,
-    grace_ends: Instant,
     /// The handshake's answer, which is all that [`Order::Show`] needs.
     shown: Option<Outcome>,
     error: PhantomData<fn() -> E>,
@@ -63,7 +59,6 @@ pub(crate) async fn send_order<E: ObjectError + Send + Sync>(
             .build(),
         locator,
         order,
-        grace_ends: Instant::now() + GRACE.min(timeout / 2),
         shown: None,
         error: PhantomData,
     };
@@ -77,28 +72,22 @@ pub(crate) async fn send_order<E: ObjectError + Send + Sync>(
 }
 
 impl<E> OrderRoute<'_, E> {
-    /// Returns `None` if the server answers, but takes no orders.
-    async fn ask(
-        &self,
-        server: PeerId,
-        order: Order,
-    ) -> Result<Option<Outcome>, Refusal<NoObject>> {
+    async fn ask(&self, server: PeerId, order: Order) -> Result<Outcome, Refusal<NoObject>> {
         self.locator.check(server).await?;
         let request = Request {
-            order: self
-                .locator
-                .features(&server)
-                .has(Features::ORDERS)
-                .then_some(order),
+            order: Some(order),
             stamp: self.locator.handshake_stamp(None),
             ..Request::default()
         };
-        let reply = self.caller.call_peer(&server, request).await;
-        let reply =
-            reply.map_err(|error| refusals::not_admitted(&error).unwrap_or_else(silence))?;
+        let reply = self.caller.call_peer(&server, Message(request)).await;
+        let Message(reply) = reply.map_err(|error| match error {
+            CallError::Application(Message(refusal)) => refusal,
+            error => refusals::not_admitted(&error).unwrap_or_else(silence),
+        })?;
         reply.refusal.map_or(Ok(()), Err)?;
         self.locator.accept(reply.stamp)?;
-        Ok(reply.outcome.map(|outcome| *outcome))
+        let malformed = || Refusal::offline("a server has sent a malformed answer");
+        Ok(*reply.outcome.ok_or_else(malformed)?)
     }
 
     async fn search(&self) -> Result<(PeerId, Outcome), Refusal<NoObject>> {
@@ -108,28 +97,20 @@ impl<E> OrderRoute<'_, E> {
             .find(TIMING, servers, false, |server, _| async move {
                 let answer = self.ask(server, Order::Show).await;
                 let rank = match &answer {
-                    Ok(Some(_)) => Rank::Preferred,
+                    Ok(_) => Rank::Preferred,
                     Err(refusal) if refusal.is_final() => Rank::Refused,
-                    Ok(None) => Rank::Unavailable,
                     Err(_) => Rank::Silent,
                 };
                 (rank, answer)
             });
         let Located { answers, foreign } = located.await;
-        let (server, answer) = answers
-            .into_iter()
-            .next()
-            .ok_or_else(|| foreign.unwrap_or_else(silence))?;
-        let outdated = || {
-            Refusal::unavailable(
-                "only servers of mosaik 0.7.0 or earlier answer, so the cluster has feature level 1",
-                "Upgrade the servers one at a time.",
-            )
-        };
-        Ok((
-            server,
-            answer?.ok_or_else(|| outdated().final_if(Instant::now() >= self.grace_ends))?,
-        ))
+        match (answers.into_iter().next(), foreign) {
+            (Some((_, Err(refusal))), Some(foreign)) if refusal.kind == Kind::Unreachable => {
+                Err(foreign)
+            }
+            (Some((server, answer)), _) => Ok((server, answer?)),
+            (None, foreign) => Err(foreign.unwrap_or_else(silence)),
+        }
     }
 }
 
@@ -144,6 +125,7 @@ impl<E: ObjectError + Send + Sync> Route for OrderRoute<'_, E> {
                 self.shown = Some(shown);
                 Repeat::Freely
             }
+            Order::Pretend => Repeat::Freely,
             Order::Raise => Repeat::Idempotently,
             // A second server would refuse a change that the first has made, or undo a later one.
             Order::Change { .. } | Order::Pause { .. } | Order::RequireTag { .. } => Repeat::Never,
@@ -155,16 +137,12 @@ impl<E: ObjectError + Send + Sync> Route for OrderRoute<'_, E> {
         if let Some(shown) = self.shown.take() {
             return Ok(shown);
         }
-        // Assume that the order may have run unless the refusal is final. The reply has no field
-        // that would tell.
-        let outcome = self
-            .ask(server, self.order.clone())
-            .await
-            .map_err(|refusal| {
-                let may_have_run = !refusal.is_final();
-                refusal.uncertain(may_have_run)
-            })?;
-        outcome.ok_or_else(|| Refusal::offline("the server has gone back to an earlier release"))
+        // The order may have run unless the refusal is final.
+        let outcome = self.ask(server, self.order.clone()).await;
+        Ok(outcome.map_err(|refusal| {
+            let may_have_run = !refusal.is_final();
+            refusal.uncertain(may_have_run)
+        })?)
     }
 
     /// Every attempt searches anew.

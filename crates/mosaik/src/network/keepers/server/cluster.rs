@@ -2,10 +2,7 @@
 
 use {
     super::{Keeper, Refusal, RoleError, registry::Command},
-    crate::{
-        groups::peer_policy::SIDE_REVISION,
-        util::{GroupId, inspection::node},
-    },
+    crate::util::GroupId,
     core::{fmt, str::FromStr, sync::atomic::Ordering},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
@@ -66,7 +63,7 @@ impl Keeper {
         let state = self.state.borrow();
         Some(Identity {
             cluster,
-            founded_at: if state.is_upgraded() {
+            founded_at: if state.has_begun() {
                 state.directory.founded_at
             } else {
                 oldest
@@ -82,20 +79,8 @@ impl Keeper {
         self.confirmed.load(Ordering::Acquire) == identity.epoch.id
     }
 
-    /// Returns whether no keeper can be running 0.6.0.
-    fn are_all_upgraded(&self) -> bool {
-        let revisions = self.registry.bonds().revisions();
-        revisions
-            .values()
-            .all(|revision| *revision >= SIDE_REVISION)
-            && self
-                .registry
-                .status()
-                .voters()
-                .all(|voter| node(&voter.peer) == self.id || revisions.contains_key(&voter.peer))
-    }
-
-    /// Catches up with the registry, and begins the epoch of its lineage.
+    /// Catches up with the registry, begins the epoch of its lineage, and raises a level at which this
+    /// release does not serve. Each step can be repeated, so any server continues after a crash.
     pub(super) async fn confirm(&self) -> Result<(), Refusal> {
         let starting = || Refusal::temporary("the keepers' registry is starting");
         let before = self.identity().ok_or_else(starting)?;
@@ -107,22 +92,15 @@ impl Keeper {
             .identity()
             .filter(|now| now.epoch.id == before.epoch.id)
             .ok_or_else(starting)?;
-        self.start_at_newest_level().await?;
-        let is_upgraded = self.state.borrow().is_upgraded();
-        if now.epoch.time == 0 && (is_upgraded || self.are_all_upgraded()) {
-            let begun = self
-                .execute(Command::Begin {
-                    id: now.epoch.id,
-                    after: 0,
-                    founded_at: now.founded_at,
-                })
-                .await;
-            // Tolerate a stall before the first epoch, so that a newly upgraded server with a full
-            // disk still serves reads.
-            if is_upgraded || self.registry.status().stall.is_none() {
-                begun?;
-            }
+        if now.epoch.time == 0 {
+            self.commit(Command::Begin {
+                id: now.epoch.id,
+                after: 0,
+                founded_at: now.founded_at,
+            })
+            .await?;
         }
+        self.raise_unasked().await?;
         if self.confirmed.swap(now.epoch.id, Ordering::AcqRel) != now.epoch.id {
             self.locator.join(now.stamp(None));
             self.mention_pending_upgrade();

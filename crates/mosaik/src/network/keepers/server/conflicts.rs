@@ -4,7 +4,10 @@
 use {
     super::{ClusterId, INTERVAL, Keeper, Refusal, registry::Command},
     crate::{
-        discovery::PeerEntry, functions::Caller, groups::naming::CLUSTER, tickets::Ticket,
+        discovery::PeerEntry,
+        groups::naming::CLUSTER,
+        network::keepers::positional::{Caller, Received, ask, pack},
+        tickets::Ticket,
         util::PeerId,
     },
     core::time::Duration,
@@ -58,22 +61,23 @@ impl Keeper {
 
     pub(super) async fn watch_conflicts(self: &Arc<Self>) {
         let (weak, functions) = (Arc::downgrade(self), &self.node.functions);
-        let _handler = functions
-            .handler()
-            .with_function_id(CLUSTER)
-            .serve(move |(): (), _| {
-                core::future::ready(
-                    weak.upgrade()
-                        .and_then(|keeper| keeper.identity_with_majority())
-                        .ok_or(()),
-                )
-            });
+        let _handler =
+            functions
+                .handler()
+                .with_function_id(CLUSTER)
+                .serve(move |request: Received<()>, _| {
+                    let identity = weak
+                        .upgrade()
+                        .and_then(|keeper| keeper.identity_with_majority());
+                    let identity =
+                        identity.ok_or_else(|| Refusal::offline("the server has no majority"));
+                    core::future::ready(pack(request.known().and(identity)))
+                });
         let caller = functions
             .caller()
             .with_function_id(CLUSTER)
             .with_call_timeout(TIMEOUT);
-        let caller: Caller<(), Identity, ()> =
-            caller.online_when(|when| when.minimum_of(0)).build();
+        let caller: Caller<(), Identity> = caller.online_when(|when| when.minimum_of(0)).build();
         let mut changed = self.changed.subscribe();
         // A timeout is harmless, because later rounds find the remaining servers.
         let _ = timeout(FIRST_LOOK, self.node.discovery.settled()).await;
@@ -85,7 +89,7 @@ impl Keeper {
         }
     }
 
-    async fn look(&self, own: Identity, caller: &Caller<(), Identity, ()>) {
+    async fn look(&self, own: Identity, caller: &Caller<(), Identity>) {
         let peers: Vec<_> = caller.candidates().borrow().keys().copied().collect();
         let others = peers.into_iter().filter(|peer| {
             self.locator
@@ -94,7 +98,7 @@ impl Keeper {
         });
         let answers = others.take(MAX_ASKED).map(|peer| async move {
             self.locator.check(peer).await.ok()?;
-            let theirs = caller.call_peer(&peer, ()).await.ok()?;
+            let theirs = ask(caller, &peer, ()).await.ok()?;
             Some((self.identity()?.relation(&theirs), peer, theirs))
         });
         let answers = join_all(answers.collect::<Vec<_>>())

@@ -4,7 +4,7 @@ use {
     super::{Keeper, Refusal, refusals, registry::Command},
     crate::{peer::PeerEntry, util::GroupId},
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{Level, grants::Need, registry::Standing},
+    mosaik_state::cluster::{grants::Need, registry::Standing},
 };
 
 impl Keeper {
@@ -18,17 +18,14 @@ impl Keeper {
         self.describe_group(group, description, limit, false).await
     }
 
-    /// Like [`Self::describe`], for a reader's collection. From the second level, the collection
-    /// is tentative.
+    /// Like [`Self::describe`], for a reader's collection. The collection is tentative.
     pub(crate) async fn describe_tentatively(
         &self,
         group: GroupId,
         description: Vec<u8>,
         limit: u32,
     ) -> Result<(), Refusal> {
-        let is_tentative = self.level() >= Level::SECOND;
-        self.describe_group(group, description, limit, is_tentative)
-            .await
+        self.describe_group(group, description, limit, true).await
     }
 
     async fn describe_group(
@@ -61,8 +58,8 @@ impl Keeper {
         self.list(command, &group, &bytes, limit).await
     }
 
-    /// Like [`Self::describe`], for a topic. From the second level, the topic goes into the shared
-    /// `log`, and holds no slot if it `is_tentative`.
+    /// Like [`Self::describe`], for a topic. The topic goes into the shared `log`, and
+    /// holds no slot if it `is_tentative`.
     pub(crate) async fn describe_topic(
         &self,
         (topic, log): (GroupId, GroupId),
@@ -70,9 +67,6 @@ impl Keeper {
         limit: u32,
         is_tentative: bool,
     ) -> Result<(), Refusal> {
-        if self.level() < Level::SECOND {
-            return self.describe(topic, description, limit).await;
-        }
         // No read may have preceded this. The command would fail without naming the cause.
         self.check_registry()?;
         let command = Command::Share {
@@ -144,8 +138,7 @@ impl Keeper {
             && self.allows(peer, Need::Prepare, group)
     }
 
-    /// Replaces a collection's description if that is still `from`. Does nothing at the first
-    /// level.
+    /// Replaces a collection's description if that is still `from`.  
     pub(crate) async fn redescribe(
         &self,
         group: GroupId,
@@ -153,9 +146,6 @@ impl Keeper {
         to: Vec<u8>,
         confirms: bool,
     ) -> Result<(), Refusal> {
-        if self.level() < Level::SECOND {
-            return Ok(());
-        }
         let from = Digest::hash(from);
         self.execute(Command::Redescribe {
             group,

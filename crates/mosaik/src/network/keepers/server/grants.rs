@@ -9,10 +9,7 @@ use {
         util::{GroupId, inspection::node},
     },
     core::fmt,
-    mosaik_state::cluster::{
-        Level,
-        grants::{Kind, Need, Target},
-    },
+    mosaik_state::cluster::grants::{Kind, Need, Target},
     std::sync::Arc,
     tokio::time::{Instant, sleep, timeout},
 };
@@ -149,15 +146,13 @@ impl Keeper {
             self.catch_up().await;
         }
         let asked = Target::described(group, &request.description);
-        let can_name = self.level() >= Level::SECOND;
         let lacks_name = !request.description.is_empty() && asked.is_nameless();
         let target = match self.state.borrow().target(group) {
             None => asked,
             // The collection's first client had only its id. The registry is about to learn the
             // name.
             Some(recorded)
-                if can_name
-                    && recorded.id == asked.id
+                if recorded.id == asked.id
                     && recorded.kind == asked.kind
                     && recorded.is_nameless() =>
             {
@@ -175,8 +170,7 @@ impl Keeper {
             }
             return Err(refusal);
         }
-        // A client of 0.6.0 shows its replica only in its entry.
-        if !request.has_replica && (request.stamp.is_some() || !client.groups().contains(group)) {
+        if !request.has_replica {
             return Ok(Vec::new());
         }
         access.check_replica(client, true)?;

@@ -4,8 +4,11 @@
 use {
     super::{Keeper, Refusal, registry::State, releasing::Releases},
     crate::{
-        functions::Caller,
         groups::{naming::HOLDINGS, sweep::Scope},
+        network::keepers::{
+            positional::{Caller, Received, ask, pack},
+            refusals::not_a_server,
+        },
         util::{GroupId, PeerId, inspection::node},
     },
     core::time::Duration,
@@ -78,7 +81,7 @@ impl Sizes {
 
 #[derive(Default)]
 pub(super) struct Holdings {
-    caller: OnceLock<Caller<Question, Answer, ()>>,
+    caller: OnceLock<Caller<Question, Answer>>,
     pub(super) sizes: Mutex<Sizes>,
     /// The latest known sizes of other servers' objects that a limit covers.
     foreign_sizes: Mutex<BTreeMap<GroupId, u64>>,
@@ -285,7 +288,7 @@ impl Keeper {
         let questions = self.connected().into_iter();
         let questions = questions.filter_map(|peer| Some((peer, question(&node(&peer))?)));
         let answers = questions.map(|(peer, question)| async move {
-            let answer = timeout(TIMEOUT, caller.call_peer(&peer, question)).await;
+            let answer = timeout(TIMEOUT, ask(caller, &peer, question)).await;
             Some((node(&peer), answer.ok()?.ok()?))
         });
         let answers = join_all(answers.collect::<Vec<_>>()).await;
@@ -326,14 +329,13 @@ impl Keeper {
     pub(super) async fn follow_placement(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
         let handler = self.node.functions.handler().with_function_id(HOLDINGS);
-        let _handler = handler.serve(move |question: Question, context| {
+        let _handler = handler.serve(move |question: Received<Question>, context| {
             let keeper = weak.upgrade();
             let keeper = keeper.filter(|keeper| keeper.is_server(context.caller_info()));
-            core::future::ready(
-                keeper
-                    .map(|keeper| keeper.answer_holdings(question, context.caller().id()))
-                    .ok_or(()),
-            )
+            core::future::ready(pack(question.known().and_then(|question| {
+                let keeper = keeper.ok_or_else(not_a_server)?;
+                Ok(keeper.answer_holdings(question, context.caller().id()))
+            })))
         });
         tokio::join!(self.release_copies(), self.follow_usage());
     }

@@ -29,7 +29,7 @@ use {
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Founding,
-    mosaik_state::cluster::{Fate, Generation, registry::Standing},
+    mosaik_state::cluster::{Fate, Generation, Level, registry::Standing},
     parking_lot::Mutex,
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -119,6 +119,7 @@ impl Keeper {
                 state: sender,
                 changes: local.groups.changes().clone(),
                 raised: Arc::clone(&raised),
+                lacks: None,
             })
             .with_consensus_config(consensus)
             .join_gated(rules);
@@ -229,7 +230,17 @@ impl Keeper {
             .map_err(|_| Refusal::temporary("the keepers' registry has no majority"))
     }
 
+    /// Commits a command, once the registry has the level that this release's commands rely on.
     pub(crate) async fn execute(&self, command: Command) -> Result<(), Refusal> {
+        if self.level() < Level::OLDEST {
+            self.check_registry()?;
+            return Err(Refusal::temporary("the keepers' registry is starting"));
+        }
+        self.commit(command).await
+    }
+
+    /// Like [`Self::execute`], at any level.
+    pub(super) async fn commit(&self, command: Command) -> Result<(), Refusal> {
         let done = self.registry.execute(command).await;
         done.map(drop).map_err(|error| {
             Refusal::temporary(format!("a write to the keepers' registry failed: {error}"))
@@ -454,7 +465,7 @@ impl Keeper {
         for (group, genesis) in origins {
             let generation = self.copies.generation(&group);
             match genesis {
-                _ if state.is_upgraded() && generation != Generation::ADOPTED => {
+                _ if generation != Generation::ADOPTED => {
                     if state.fate(&group, generation) != Fate::Dropped {
                         commands.push(Command::Record {
                             group,

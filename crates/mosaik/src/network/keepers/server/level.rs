@@ -2,7 +2,11 @@
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry::Command},
-    crate::{groups::sweep::Scope, peer::PeerInfo, util::inspection::node},
+    crate::{
+        groups::sweep::Scope,
+        peer::PeerInfo,
+        util::{inspection::node, level::newest},
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::Level,
     serde::{Deserialize, Serialize},
@@ -10,20 +14,16 @@ use {
     tokio::{sync::Notify, time::sleep},
 };
 
-/// The revision of the group protocol by which a server shows that it supports each level, in
-/// ascending order.
-const REVISIONS: [(Level, u8); 2] = [(Level::FIRST, 0), (Level::SECOND, 6)];
-
 /// Which formats and commands the servers use, from
 /// [`Cluster::feature_level`](crate::keepers::Cluster::feature_level).
 ///
-/// Level 1 is that of mosaik 0.7.0, and level 2 that of 0.8.0.
+/// This release has level 3. Its servers raise stored data of a lower level by themselves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FeatureLevel {
     /// The cluster's level.
     pub current: u32,
-    /// The highest level that the answering server knows.
+    /// The highest level that a connected server supports.
     pub newest: u32,
     /// The servers, including the spares.
     pub servers: Vec<ServerLevel>,
@@ -56,12 +56,6 @@ impl FeatureLevel {
     }
 }
 
-/// Returns the revision that a server needs at `level`.
-pub(super) fn revision_for(level: Level) -> u8 {
-    let reached = REVISIONS.iter().rfind(|(known, _)| *known <= level);
-    reached.map_or(0, |(_, revision)| *revision)
-}
-
 impl Keeper {
     /// Returns the cluster's feature level. It may be outdated, but is never too high.
     pub(crate) fn level(&self) -> Level {
@@ -71,18 +65,22 @@ impl Keeper {
     /// Returns the level that each server supports. Only a live connection counts, because a
     /// stopped server may return with another release.
     pub(super) fn feature_level(&self) -> FeatureLevel {
-        let (status, revisions) = (self.registry.status(), self.registry.bonds().revisions());
+        let (status, levels) = (self.registry.status(), self.registry.bonds().levels());
         let state = self.state.borrow();
         let members = status.members.iter().map(|member| node(&member.peer));
         let mut servers: BTreeMap<_, _> = members
             .chain(state.keepers.iter().copied())
             .map(|id| (id, None))
             .collect();
-        for (peer, revision) in revisions {
-            let supported = REVISIONS.iter().rfind(|(_, needed)| *needed <= revision);
-            servers.insert(node(&peer), supported.map(|(level, _)| *level));
+        for (peer, level) in levels {
+            servers.insert(node(&peer), Some(level));
         }
-        servers.insert(self.id, Some(Level::NEWEST));
+        servers.insert(self.id, Some(newest()));
+        let highest = servers
+            .values()
+            .flatten()
+            .copied()
+            .fold(state.level, Level::max);
         let servers = servers.into_iter().map(|(id, level)| {
             let enrolled = state.nodes.iter().find(|(known, _)| *known == id);
             ServerLevel {
@@ -93,57 +91,74 @@ impl Keeper {
         });
         FeatureLevel {
             current: state.level.number(),
-            newest: Level::NEWEST.number(),
+            newest: highest.number(),
             servers: servers.collect(),
         }
     }
 
-    /// Raises a new cluster to the newest level. Until its first keepers have all enrolled it has
-    /// never served, and so has no release to go back to.
-    pub(super) async fn start_at_newest_level(&self) -> Result<(), Refusal> {
+    /// Fails unless the cluster has reached `level`. Every feature above [`Level::OLDEST`] must pass
+    /// this gate. Refresh the registry first.
+    pub(super) fn require_level(&self, level: Level) -> Result<(), Refusal> {
+        let current = self.level();
+        if current >= level {
+            return Ok(());
+        }
+        Err(Refusal::unsupported(format!(
+            "this needs feature level {level}, but the cluster has level {current}"
+        )))
+    }
+
+    /// Raises the registry as far as needs no operator: to the lowest level at which this release
+    /// serves, or a new cluster to the newest. Until its first keepers have all enrolled, a cluster has
+    /// never served, and so has no release to go back to. The epoch must have begun.
+    pub(super) async fn raise_unasked(&self) -> Result<(), Refusal> {
         let is_new = self.state.borrow().keepers.is_empty();
-        if is_new
-            && self.level() < Level::NEWEST
+        let level = if is_new
             && self.role.keepers() <= Some(self.running().len() as u32)
             && self.feature_level().holdouts().is_empty()
         {
-            self.execute(Command::Raise(Level::NEWEST)).await?;
+            newest()
+        } else {
+            Level::OLDEST
+        };
+        if self.level() < level {
+            self.commit(Command::Raise(level)).await?;
         }
         Ok(())
     }
 
     pub(super) fn mention_pending_upgrade(&self) {
-        if self.level() < Level::NEWEST {
+        if self.level() < newest() {
             // The tool shows this target by default.
             tracing::info!(
-                target: "mosaik::audit",
-                "the cluster has feature level {}; once all servers are upgraded, finish with `mosaik cluster upgrade`",
-                self.level()
+            target: "mosaik::audit",
+            "the cluster has feature level {}; once all servers are upgraded, finish with `mosaik cluster upgrade`",
+            self.level()
             );
         }
     }
 
     pub(super) async fn raise_level(&self, client: &PeerInfo) -> Result<(), Refusal> {
-        if self.level() < Level::NEWEST {
-            let holdouts = self.feature_level().holdouts();
-            if !holdouts.is_empty() {
-                return Err(Refusal::rejected(
-                    format!(
-                        "the feature level stays at {}, because {}",
-                        self.level(),
-                        holdouts.join(", and ")
-                    ),
-                    "Upgrade and start every server, or retire it with `mosaik keeper retire` and stop it.",
-                ));
-            }
-            // The commands of later levels rely on an epoch.
-            self.confirm().await?;
-            self.execute(Command::Raise(Level::NEWEST)).await?;
-            self.audit(
-                client,
-                format_args!("raised the feature level to {}", Level::NEWEST),
-            );
+        let levels = self.feature_level();
+        if levels.current >= levels.newest {
+            return Ok(());
         }
+        let holdouts = levels.holdouts();
+        if !holdouts.is_empty() {
+            return Err(Refusal::rejected(
+                format!(
+                    "the feature level stays at {}, because {}",
+                    levels.current,
+                    holdouts.join(", and ")
+                ),
+                "Upgrade and start every server, or retire it with `mosaik keeper retire` and stop it.",
+            ));
+        }
+        self.execute(Command::Raise(newest())).await?;
+        self.audit(
+            client,
+            format_args!("raised the feature level to {}", newest()),
+        );
         Ok(())
     }
 

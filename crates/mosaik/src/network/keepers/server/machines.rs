@@ -1,7 +1,7 @@
 //! Lists the machines that a server's program opens in the registry (ADR 64).
 //!
 //! A new machine is listed before it forms, so that its copies have a generation, and one from before
-//! a drop never joins its successor. A machine that predates feature level 2, or was a plain group,
+//! a drop never joins its successor. A machine that was stored at feature level 1, or was a plain group,
 //! is adopted.
 
 use {
@@ -19,7 +19,7 @@ use {
         },
     },
     mosaik_primitives::ShortFmtExt,
-    mosaik_state::cluster::{Level, MachineDescription, Shard, registry::name_of},
+    mosaik_state::cluster::{MachineDescription, Shard, registry::name_of},
 };
 
 /// Returns `None` unless the program has opened the group as a machine.
@@ -54,8 +54,7 @@ impl Keeper {
         }
         let id = group.config.group_id();
         let is_adoptable = self.exists(id) && !self.state.borrow().is_machine(id);
-        self.keepers().is_empty()
-            || self.level() >= Level::SECOND && !is_adoptable && !self.is_listed(id)
+        self.keepers().is_empty() || !is_adoptable && !self.is_listed(id)
     }
 
     /// Fails if `group` would be a second machine with its name, rather than a further shard.
@@ -128,7 +127,7 @@ impl Keeper {
         } else {
             self.is_blank(group) && self.check_machine_name(group).is_ok()
         };
-        if is_due && self.level() >= Level::SECOND && !group.shared.is_dropped() {
+        if is_due && !group.shared.is_dropped() {
             self.describe(id, description.to_vec(), u32::MAX).await?;
         }
         Ok(())

@@ -39,8 +39,8 @@ mod spreading;
 mod survey;
 
 use super::{
-    Copies, INTERVAL, Locator, Named, Refusal, Role, RoleError, Settings, kept, kept_of, refusals,
-    registry, role, wire,
+    Copies, INTERVAL, Locator, Named, Refusal, Role, RoleError, Settings, kept, kept_of,
+    positional, refusals, registry, role, wire,
 };
 pub(super) use conflicts::advertised_by;
 pub use {

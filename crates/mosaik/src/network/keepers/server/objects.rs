@@ -64,7 +64,7 @@ impl Keeper {
         let is_adopted = generation == Generation::ADOPTED;
         PeerPolicy {
             allowed: match object {
-                _ if is_adopted && (object.is_none() || !state.is_upgraded()) => Intent::Write,
+                _ if is_adopted && object.is_none() => Intent::Write,
                 Some(_) if is_serving && directory.is_sole_holder(group) => Intent::Write,
                 Some(object) if is_serving && object.standing > Standing::Unwritten => {
                     Intent::Migrate
@@ -73,9 +73,8 @@ impl Keeper {
             },
             admits_any: object.map_or(is_adopted, |object| object.needs_tombstone)
                 && member.shared.shared_log().is_none(),
-            refuses_merges: is_closed && state.is_upgraded()
-                || directory.tombstones.contains(group),
-            keepers_revision: super::level::revision_for(state.level),
+            refuses_merges: is_closed || directory.tombstones.contains(group),
+            keepers_level: Some(state.level),
             grants,
             is_suspended,
             ..peer_policy
@@ -127,9 +126,6 @@ impl Keeper {
     /// Records which objects are in use, and evicts the unwritten ones that are not.
     pub(super) async fn record_use(&self, evicts: bool) -> Result<(), Refusal> {
         let touched = Vec::from_iter(core::mem::take(&mut *self.touched.lock()));
-        if !self.state.borrow().is_upgraded() {
-            return Ok(());
-        }
         if !touched.is_empty() {
             self.execute(Command::Touch(touched)).await?;
         }

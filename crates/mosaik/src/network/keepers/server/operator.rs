@@ -13,7 +13,7 @@ use {
     },
     core::{fmt, time::Duration},
     mosaik_primitives::{Digest, ShortFmtExt},
-    mosaik_state::cluster::{Level, MachineDescription, roster::Amendment},
+    mosaik_state::cluster::{MachineDescription, roster::Amendment},
     std::collections::BTreeMap,
 };
 
@@ -161,12 +161,6 @@ impl Keeper {
         client: Option<&PeerInfo>,
     ) -> Result<(), Refusal> {
         self.refresh().await.map_err(untried)?;
-        if self.level() < Level::SECOND {
-            return Err(Refusal::rejected(
-                "pausing needs feature level 2",
-                "Run `mosaik cluster upgrade` first.",
-            ));
-        }
         self.execute(Command::Roster(Amendment::Pause(millis(time))))
             .await?;
         match millis(time).div_ceil(1_000) {
@@ -183,10 +177,10 @@ impl Keeper {
         tag: Option<String>,
         client: &PeerInfo,
     ) -> Result<(), Refusal> {
-        if self.level() < Level::SECOND || !self.is_automatic() {
+        if !self.is_automatic() {
             return Err(Refusal::rejected(
-                "only servers with the role server:N, at feature level 2, place objects",
-                "Restart each server with that role, and run `mosaik cluster upgrade`.",
+                "only servers with the role server:N place objects",
+                "Restart each server with that role.",
             ));
         }
         let checked = self.state.borrow().check_tag_rule(&objects, tag.as_deref());

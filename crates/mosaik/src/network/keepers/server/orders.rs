@@ -2,13 +2,16 @@
 
 use {
     super::{
-        Keeper, Refusal,
+        Keeper, Refusal, positional,
         wire::{Order, Outcome},
     },
-    crate::{credentials::Refused, peer::PeerInfo},
+    crate::{credentials::Refused, peer::PeerInfo, util::level::newest},
     core::time::Duration,
     mosaik_primitives::Digest,
-    mosaik_state::cluster::grants::{Need, Target},
+    mosaik_state::cluster::{
+        Level,
+        grants::{Need, Target},
+    },
 };
 
 impl Keeper {
@@ -21,7 +24,7 @@ impl Keeper {
         self.permit(client, Need::Administer, &Target::nameless(&Digest::zero()))
             .await?;
         // Without enforced grants, only the rule for keepers tells an operator from any other node.
-        if !matches!(order, Order::Show | Order::Raise)
+        if !matches!(order, Order::Show | Order::Raise | Order::Pretend)
             && self.is_gated()
             && self.access().is_none_or(|access| !access.enforces())
             && !self.is_keeper(client).await
@@ -34,6 +37,11 @@ impl Keeper {
         }
         match order {
             Order::Show => {}
+            // A release that lacks the level would not be able to decode the order.
+            Order::Pretend if newest() < Level::PRETENDED => {
+                return Err(positional::unknown_request());
+            }
+            Order::Pretend => self.require_level(Level::PRETENDED)?,
             Order::Raise => self.raise_level(client).await?,
             Order::Change { added, retired } => self.change(added, retired, Some(client)).await?,
             Order::RequireTag { objects, tag } => self.require_tag(objects, tag, client).await?,

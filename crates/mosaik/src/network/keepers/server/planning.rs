@@ -11,8 +11,11 @@ use {
         survey::Survey,
     },
     crate::{
-        functions::Caller,
         groups::naming::SURVEY,
+        network::keepers::{
+            positional::{Caller, Received, ask, pack},
+            refusals::not_a_server,
+        },
         util::{
             GroupId,
             inspection::{millis, node, plan::PlanState},
@@ -22,7 +25,7 @@ use {
     futures::future::join_all,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
-        Level, MachineDescription,
+        MachineDescription,
         grants::Target,
         planner::{Decision, Inventory, Placing, REPLACE_AFTER, Report, Timers, View},
         registry::MAX_NODES,
@@ -107,7 +110,7 @@ impl Keeper {
 
     pub(super) async fn declare_role(&self) -> Result<(), Refusal> {
         let recorded = self.state.borrow().roster.copies.get(&self.id).copied();
-        if self.level() < Level::SECOND || recorded == self.role.copies() {
+        if recorded == self.role.copies() {
             return Ok(());
         }
         self.execute(Command::Roster(Amendment::Declare(
@@ -165,11 +168,16 @@ impl Keeper {
         }
         let weak = Arc::downgrade(self);
         let handler = self.node.functions.handler().with_function_id(SURVEY);
-        let _handler = handler.serve(move |(): (), context| {
+        let _handler = handler.serve(move |request: Received<()>, context| {
             let keeper = weak
                 .upgrade()
                 .filter(|keeper| keeper.is_server(context.caller_info()));
-            core::future::ready(keeper.map(|keeper| keeper.own_report()).ok_or(()))
+            let report = || {
+                keeper
+                    .map(|keeper| keeper.own_report())
+                    .ok_or_else(not_a_server)
+            };
+            core::future::ready(pack(request.known().and_then(|()| report())))
         });
         tokio::join!(self.measure_disk(), self.follow_plan());
     }
@@ -205,17 +213,14 @@ impl Keeper {
     }
 
     /// Asks the connected servers. The plan names those that give no answer.
-    async fn gather(&self, caller: &Caller<(), Report, ()>) -> BTreeMap<Digest, Report> {
+    async fn gather(&self, caller: &Caller<(), Report>) -> BTreeMap<Digest, Report> {
         let mut peers = self.connected();
         peers.retain(|peer| {
             caller.candidates().borrow().contains_key(peer)
                 && self.state.borrow().is_enrolled(&node(peer))
         });
         let answers = peers.into_iter().take(MAX_NODES).map(|peer| async move {
-            let mut report = timeout(TIMEOUT, caller.call_peer(&peer, ()))
-                .await
-                .ok()?
-                .ok()?;
+            let mut report = timeout(TIMEOUT, ask(caller, &peer, ())).await.ok()?.ok()?;
             let refusal = self.locator.check(peer).await.err();
             report.objection = report.objection.or(refusal.map(|refusal| refusal.detail));
             Some((node(&peer), report))

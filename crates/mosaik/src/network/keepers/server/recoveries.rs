@@ -69,8 +69,7 @@ impl Keeper {
                     .recoveries
                     .get(&group)
                     .is_some_and(|(keeper, then)| *keeper == self.id && count < *then);
-                let is_news = state.is_upgraded()
-                    && state.origins.contains_key(&group)
+                let is_news = state.origins.contains_key(&group)
                     && state.holders(&group).contains(&self.id)
                     && (count > state.recoveries(&group) || has_merged)
                     // A restored server recovers groups of which it is no holder.

@@ -3,11 +3,12 @@
 use {
     super::{
         Keeper, Named, Refusal, kept_of,
+        positional::{self, Handler, Received},
+        refusals::stopping,
         registry::MAX_GROUPS,
         wire::{MAX_BATCH, Reply, Request, function},
     },
     crate::{
-        functions::Handler,
         groups::{peer_policy::Intent, sweep::Scope},
         peer::PeerInfo,
         util::GroupId,
@@ -50,26 +51,23 @@ pub(crate) trait CollectionHost: Send + Sync {
 }
 
 impl Keeper {
-    pub(super) fn serve(self: &Arc<Self>) -> Handler<Request, Reply, ()> {
+    pub(super) fn serve(self: &Arc<Self>) -> Handler<Request, Reply> {
         // The keeper owns the functions, so a strong reference would form a cycle.
         let weak = Arc::downgrade(self);
         let handler = self.node.functions.handler().with_function_id(function());
-        let served =
-            handler
-                .with_max_concurrent(MAX_CONCURRENT)
-                .serve(move |request: Request, context| {
-                    let keeper = weak.upgrade();
-                    async move {
-                        let keeper = keeper.ok_or(())?;
-                        Ok(keeper
-                            .reply(request, context.caller_info())
-                            .await
-                            .unwrap_or_else(|refusal| Reply {
-                                refusal: Some(refusal),
-                                ..Reply::default()
-                            }))
-                    }
-                });
+        let served = handler.with_max_concurrent(MAX_CONCURRENT).serve(
+            move |request: Received<Request>, context| {
+                let keeper = weak.upgrade();
+                positional::reply(async move {
+                    let (request, keeper) = (request.known()?, keeper.ok_or_else(stopping)?);
+                    let replied = keeper.reply(request, context.caller_info()).await;
+                    Ok(replied.unwrap_or_else(|refusal| Reply {
+                        refusal: Some(refusal),
+                        ..Reply::default()
+                    }))
+                })
+            },
+        );
         served.expect("a node that is starting has no other handlers")
     }
 
@@ -277,7 +275,7 @@ impl Keeper {
 }
 
 impl Reply {
-    /// Leaves the answer to an object's holders. Clients of all releases go on to the next server after a
+    /// Leaves the answer to an object's holders. Clients go on to the next server after a
     /// reply without keepers, and use what it has `named` only if no holder answers.
     fn deferring(self, refusal: Refusal) -> Self {
         Self {

@@ -7,22 +7,23 @@ use {
     super::{Keeper, kept_of},
     crate::{
         discovery::Location,
-        functions::Caller,
         groups::{
             Overview, Role,
             leading::Leading,
             naming::LEADERS,
             sweep::{Scope, Sweep},
         },
+        network::keepers::{
+            Refusal,
+            positional::{Caller, Received, ask, reply},
+            refusals::{not_a_server, stopping},
+        },
         util::{GroupId, PeerId, inspection::node},
     },
     core::time::Duration,
     futures::future::try_join_all,
     mosaik_primitives::{Digest, ShortFmtExt, time},
-    mosaik_state::cluster::{
-        Level,
-        spreading::{Activity, Handover, Report, decide},
-    },
+    mosaik_state::cluster::spreading::{Activity, Handover, Report, decide},
     parking_lot::Mutex,
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -57,7 +58,7 @@ struct Load {
 
 struct Spreader {
     keeper: Arc<Keeper>,
-    caller: Caller<Offer, Report, ()>,
+    caller: Caller<Offer, Report>,
     nearness: u32,
     started: Instant,
     load: Mutex<Load>,
@@ -92,14 +93,12 @@ impl Keeper {
         });
         let weak = Arc::downgrade(&spreader);
         let handler = functions.handler().with_function_id(LEADERS);
-        let _handler = handler.serve(move |offer: Offer, context| {
+        let _handler = handler.serve(move |offer: Received<Offer>, context| {
             let spreader = weak.upgrade();
-            async move {
-                spreader
-                    .ok_or(())?
-                    .answer(&offer, context.caller().id())
-                    .await
-            }
+            reply(async move {
+                let (offer, spreader) = (offer.known()?, spreader.ok_or_else(stopping)?);
+                spreader.answer(&offer, context.caller().id()).await
+            })
         });
         for round in 0..usize::MAX {
             sleep(ROUND).await;
@@ -175,10 +174,7 @@ impl Spreader {
                 && unfit_until < Some(now)
                 && !is_retired
                 && keeper.causes(1).next().is_none(),
-            // Object to handovers below the second level, where an operator could not pause them.
-            objects: keeper.level() < Level::SECOND
-                || keeper.is_paused()
-                || keeper.item_files.try_read().is_err(),
+            objects: keeper.is_paused() || keeper.item_files.try_read().is_err(),
             declined: offer.keys().copied().collect(),
             pinned: BTreeSet::new(),
         };
@@ -195,9 +191,12 @@ impl Spreader {
         report
     }
 
-    async fn answer(&self, offer: &Offer, asker: &PeerId) -> Result<Report, ()> {
-        if offer.len() > MAX_OFFERED || !self.servers().contains(&node(asker)) {
-            return Err(());
+    async fn answer(&self, offer: &Offer, asker: &PeerId) -> Result<Report, Refusal> {
+        if !self.servers().contains(&node(asker)) {
+            return Err(not_a_server());
+        }
+        if offer.len() > MAX_OFFERED {
+            return Err(Refusal::rejected("the offer names too many groups", ""));
         }
         if !offer.is_empty() {
             sleep(MAX_LAG).await;
@@ -205,8 +204,7 @@ impl Spreader {
         Ok(self.report(offer))
     }
 
-    /// Returns `None` unless all other listed servers answer. A silent one may be taking a backup,
-    /// as may one of 0.7.0.
+    /// Returns `None` unless all other listed servers answer. A silent one may be taking a backup.
     async fn ask(&self, offer: &Offer) -> Option<BTreeMap<PeerId, Report>> {
         let (listed, mut peers) = (self.servers(), self.keeper.connected());
         let serving = Arc::clone(&self.caller.candidates().borrow());
@@ -216,7 +214,7 @@ impl Spreader {
         }
         self.failures.lock().retain(|_, at| at.elapsed() < PENALTY);
         let answers = peers.into_iter().map(|peer| async move {
-            let answer = self.caller.call_peer(&peer, offer.clone()).await;
+            let answer = ask(&self.caller, &peer, offer.clone()).await;
             answer.map(|mut report| {
                 report.is_fit &= !self.failures.lock().contains_key(&peer);
                 (peer, report)

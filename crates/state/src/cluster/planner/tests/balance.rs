@@ -3,10 +3,7 @@
 use {
     super::fleet::{Fleet, MIB},
     crate::{
-        cluster::{
-            Level,
-            planner::{Decision, REPLACE_AFTER},
-        },
+        cluster::planner::{Decision, REPLACE_AFTER},
         collections::planted::{PLANTED, seeds},
     },
     mosaik_primitives::prng::Prng,
@@ -79,36 +76,6 @@ fn any_number_of_servers_comes_to_rest_in_balance() {
             fleet.settle();
         }
     }
-}
-
-/// A step is a command that the previous release cannot apply, so it would end the way back.
-#[test]
-fn no_step_is_taken_until_the_operator_finishes_the_upgrade() {
-    let history = |seed| {
-        let mut random = Prng::new(seed);
-        let servers = 4 + random.below(9);
-        let mut fleet = Fleet::of(servers as u8);
-        fleet.state.level = Level::FIRST;
-        for (number, bytes) in sizes(&mut random, 1 + seed % 8).into_iter().enumerate() {
-            fleet.add_collection(&format!("c{number}"), bytes);
-        }
-        (0..4).all(|_| {
-            let server = random.below(servers) as u8;
-            match random.below(3) {
-                0 => fleet.kill(&super::id(server)),
-                1 => fleet.start(server),
-                _ => {}
-            }
-            fleet.wait(random.next() % (2 * REPLACE_AFTER));
-            let decisions = [fleet.plan().decision, fleet.view().decide(&fleet.timers)];
-            !decisions
-                .iter()
-                .any(|step| matches!(step, Decision::Take(..)))
-        })
-    };
-    assert_eq!(seeds().find(|seed| !history(*seed)), None);
-    PLANTED.set("ignores-level");
-    assert!(!(0..100).all(history));
 }
 
 #[test]

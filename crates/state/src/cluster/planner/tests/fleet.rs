@@ -50,7 +50,7 @@ impl Fleet {
             after: 0,
             founded_at: 1,
         });
-        fleet.apply(Command::Raise(Level::SECOND));
+        fleet.apply(Command::Raise(Level::OLDEST));
         (0..servers).for_each(|server| fleet.start(server));
         fleet
     }

@@ -13,8 +13,8 @@ mod writing;
 use {
     super::Keeper,
     crate::{
-        functions::{CallError, Caller},
         groups::{MAX_HOLD, naming::BACKUPS},
+        network::keepers::positional::{Caller, ask},
         util::{PeerId, inspection::node},
     },
     bytes::Bytes,
@@ -79,7 +79,7 @@ impl CutError {
 
 struct Coordinator<'a> {
     keeper: &'a Keeper,
-    caller: &'a Caller<Request, Reply, String>,
+    caller: &'a Caller<Request, Reply>,
     backup: Digest,
     turn: AtomicU64,
     /// The servers that this backup has reserved.
@@ -137,11 +137,10 @@ impl Coordinator<'_> {
             turn: self.turn.fetch_add(1, Ordering::Relaxed),
             step,
         };
-        let call = Box::pin(self.caller.call_peer(&server, request));
+        let call = Box::pin(ask(self.caller, &server, request));
         let why = match timeout(limit, call).await {
             Ok(Ok(reply)) => return Ok(reply),
-            Ok(Err(CallError::Application(why))) => why,
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(refusal)) => refusal.to_string(),
             Err(_) => format!("no answer within {limit:?}"),
         };
         Err(CutError::Source { server, why })

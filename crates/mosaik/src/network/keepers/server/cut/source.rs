@@ -7,6 +7,11 @@ use {
     },
     crate::{
         groups::{Hold, Overview, Term, naming::BACKUPS, records},
+        network::keepers::{
+            Refusal,
+            positional::{self, Received},
+            refusals::stopping,
+        },
         peer::PeerInfo,
         util::{GroupId, PeerId, inspection::node},
     },
@@ -102,13 +107,13 @@ impl Keeper {
         });
         let weak = Arc::downgrade(&source);
         let handler = self.node.functions.handler().with_function_id(BACKUPS);
-        let handler = handler.serve(move |request: Request, context| {
+        let handler = handler.serve(move |request: Received<Request>, context| {
             let source = weak.upgrade();
-            async move {
-                let source = source.ok_or_else(|| "the server is stopping".to_owned())?;
+            positional::reply(async move {
+                let (request, source) = (request.known()?, source.ok_or_else(stopping)?);
                 let reply = source.answer(request, context.caller_info()).await;
-                reply.map_err(|error| error.to_string())
-            }
+                reply.map_err(|error| Refusal::offline(error.to_string()))
+            })
         });
         let _handler = handler.expect("a node that is starting has no other handlers");
         let mut sessions = source.session.subscribe();

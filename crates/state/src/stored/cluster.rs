@@ -5,9 +5,10 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Starts a registry's snapshot that has a `Directory`. It is no valid length, so 0.6.0 refuses such a snapshot.
+/// Starts a registry's snapshot that has a `Directory`, but no level. It is no valid length, unlike the start of
+/// a snapshot that has neither.
 pub(crate) const UPGRADED: &[u8] = &[0xff; 10];
-/// Starts a snapshot above `Level::FIRST`, before the level. It is no valid length either, so 0.7.0 refuses such a snapshot.
+/// Starts a snapshot in the current format, before the level. It is no valid length either.
 pub(crate) const RAISED: &[u8] = &[0xfe; 10];
 
 impl Change {

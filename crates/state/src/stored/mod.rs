@@ -1,6 +1,6 @@
-//! Sentinel values, which carry later features in formats that were released without room for them.
+//! Sentinel values, which carry later features in stored formats that had no room for them.
 //!
-//! They are stored and sent to other releases, so their bytes must not change.
+//! They are in logs, snapshots and ids, so their bytes must not change.
 
 mod cluster;
 mod topics;
