@@ -52,7 +52,7 @@ pub(crate) fn prepare(data_dir: &Path, charter: &Charter) -> Result<PathBuf, Joi
 }
 
 /// Like [`prepare`], but also refuses a change of the commands that only their exact shape shows. Checkpoints have the
-/// released shape, so that 0.7.0 opens them.
+/// released shape, which is part of their stored format.
 pub(crate) fn prepare_for<M: Machine>(
     data_dir: &Path,
     charter: &Charter,

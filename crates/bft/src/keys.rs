@@ -119,6 +119,6 @@ impl fmt::Display for ReceiptKey {
 
 impl fmt::Debug for ReceiptKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "GroupKey({self})")
+        write!(f, "ReceiptKey({self})")
     }
 }

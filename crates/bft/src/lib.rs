@@ -52,8 +52,6 @@ mod verified;
 #[doc = include_str!("../../../docs/byzantine.md")]
 struct Manual;
 
-/// `GroupKey` is the name that 0.6.0 had for [`ReceiptKey`].
-pub use keys::ReceiptKey as GroupKey;
 #[doc(hidden)]
 pub use {ballot_box::request_vote, group::join_corrupt};
 pub use {

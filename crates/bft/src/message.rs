@@ -39,7 +39,7 @@ pub(crate) enum Message {
     Dealing(u64, Bytes, Bytes),
     Acknowledgement(u64, Bytes),
 
-    /// Validators of 0.6.0 do not answer this.
+    /// Answered by `NextEpoch`.
     WantNextEpoch,
     /// The epoch of the elected validators, or else the current one.
     NextEpoch(u64),

@@ -10,7 +10,6 @@ use {
         machine::{Assessment, Proposal},
         market::Asset,
         quota::{self, Quota},
-        upgrade,
     },
     mosaik::UniqueId,
     near_intents_core::{
@@ -31,6 +30,7 @@ const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUIRED_TIMEOUT: Duration = Duration::from_secs(20);
 /// Clients read the salt from the newest block, which becomes final about this much later.
 const FINALITY_DELAY: Duration = Duration::from_millis(2500);
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many of the market's tokens are read to find out whether an account has funds.
 const MAX_LISTED_TOKENS: usize = 32;
 
@@ -54,6 +54,7 @@ pub(crate) fn is_cancellation(message: &Verified) -> bool {
 }
 
 /// Refuses a proposal that must stay out of the log, whatever the auction would say about it.
+/// Upgrades the auction's rules if the proposal is the first to need that.
 pub(crate) async fn screen(
     council: &Council,
     proposal: &Proposal,
@@ -76,16 +77,12 @@ pub(crate) async fn screen(
         let why = format!("it needs about {tgas} Tgas, but a transaction gets at most {max}");
         return Ok(Err(Refusal::Unsupported(why)));
     }
-    // Members of `bc0eff1` could not decode it, and may be in the group until it follows a chain.
-    if let Some(kind) = proposal
-        .messages()
-        .iter()
-        .find_map(Verified::unknown_to_first_release)
-        && council.overview(0).await?.chain.is_none()
-    {
-        return Ok(Err(Refusal::Unsupported(kind.into())));
+    let needs_upgrade = matches!(proposal, Proposal::RoutedQuote(..))
+        || proposal.messages().iter().any(Verified::needs_upgrade);
+    if needs_upgrade && !council.is_upgraded().await? {
+        council.execute(Command::Upgrade, UPGRADE_TIMEOUT).await?;
     }
-    upgrade::prepare(council, proposal).await
+    Ok(Ok(()))
 }
 
 /// Returns whether the auction would accept `proposal`. Fails if that depends on a chain that cannot

@@ -4,15 +4,13 @@
 use {
     crate::{
         Failure,
-        admission::{self, Read},
         council::Council,
         deployment::{self, Served},
-        failures::FailureLog,
         handler::{self, Handlers},
         health,
-        machine::{Announced, Machine, Notice, Proposal, Question, Reply, Seat},
+        machine::{Announced, Machine, Notice, Question, Reply, Seat},
         market,
-        messages::{Ask, Bid, Open, Order, Update},
+        messages::{Ask, Open},
         meter,
         node::Node,
         quota::Streams,
@@ -22,14 +20,10 @@ use {
     },
     mosaik::{
         Group, Network, Weak,
-        futures::StreamExt,
         groups::{Index, QueryResultAt},
         streams::Producer,
     },
-    near_intents_core::{
-        Hash, Refusal, Signed,
-        auction::{Command, Status, Terms},
-    },
+    near_intents_core::{Hash, auction::Command},
     std::{sync::Arc, time::Duration},
     tokio::{
         sync::broadcast::{Receiver, error::RecvError},
@@ -39,13 +33,8 @@ use {
 
 /// How often the leader checks whether a clock tick is due.
 const TICK_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a follower waits before proposing a message itself. Every auctioneer receives every
-/// message, and normally the leader proposes it.
-const FOLLOWER_DELAY: Duration = Duration::from_millis(500);
 /// How long the log must be idle before the state digest is printed.
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
-/// The maximum number of messages processed concurrently. Receiving pauses at this limit.
-const MAX_MESSAGES: usize = 10_000;
 
 /// The options of an auctioneer that is also a relayer, as in a market with a `charter`.
 #[derive(Clone, Debug, clap::Args)]
@@ -86,10 +75,8 @@ impl core::fmt::Display for State {
 struct Auctioneer {
     group: Group<Machine>,
     council: Council,
-    quotas: Arc<Streams>,
     opened: Producer<Open>,
     asks: Producer<Ask>,
-    updates: Producer<Update>,
 }
 
 /// What all auctions on one auctioneer share: the whole market's, or those of its shards.
@@ -123,18 +110,10 @@ impl Services {
         Ok(Auctioneer {
             group: council.raft()?.clone(),
             council: council.clone(),
-            quotas: self.quotas.clone(),
             opened: self.served.opened.clone(),
             asks: self.served.asks.clone(),
-            updates: self.served.updates.clone(),
         })
     }
-}
-
-enum Purpose {
-    Publish(Terms),
-    /// A quote for the intent or request with this hash.
-    Quote(Hash),
 }
 
 /// Serves until the network closes.
@@ -169,40 +148,10 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         .await;
     }
     let (council, notices) = node.council(&network, &market, Seat::Auctioneer).await?;
-    // Callers take an auctioneer that has the streams but not the function for an older version.
-    let _handlers = handler::serve(
-        &network,
-        council.clone(),
-        quotas.clone(),
-        validators.clone(),
-    )?;
-    let mut services = open_streams()?;
-    let node = services.auctioneer(&council)?;
-    let _tasks = node.spawn(&network, notices);
-    let (orders, bids) = (services.served.inbound.as_mut()).expect("the market has no shards");
-    // Spawn a task per message, so that one slow query does not delay the other messages.
-    let mut messages = JoinSet::new();
-    let failures = FailureLog::new("messages");
-    loop {
-        let has_capacity = messages.len() < MAX_MESSAGES;
-        tokio::select! {
-            order = orders.next(), if has_capacity => match order {
-                Some(order) => drop(messages.spawn(node.clone().take_order(order))),
-                None => return Ok(()),
-            },
-            bid = bids.next(), if has_capacity => match bid {
-                Some(bid) => drop(messages.spawn(node.clone().take_bid(bid))),
-                None => return Ok(()),
-            },
-            Some(done) = messages.join_next() => {
-                if let Err(why) = done? {
-                    // Senders retry, but operators may need the cause.
-                    meter::ineffective();
-                    failures.add(&why);
-                }
-            }
-        }
-    }
+    let services = open_streams()?;
+    let _duties = services.start(&network, &council, notices)?;
+    network.closed().await;
+    Ok(())
 }
 
 impl Auctioneer {
@@ -289,7 +238,6 @@ impl Auctioneer {
                         drop(self.asks.try_send(ask));
                     }
                 }
-                Ok(Notice::Update(intent, status)) => self.update(intent, status),
                 Ok(_) => {}
                 Err(RecvError::Lagged(missed)) => eprintln!("lagging: dropped {missed} notices"),
                 Err(RecvError::Closed) => return,
@@ -307,88 +255,12 @@ impl Auctioneer {
         }
     }
 
-    async fn take_order(self, order: Order) -> Result<(), Failure> {
-        let signed = Signed::from_json(&order.signed)?;
-        let hash = signed.hash();
-        // A user resends an order after missing its status, or because solvers missed the intent.
-        // So if the intent is already known, publish its status and announce it again.
-        let (status, intent) = self.council.status(hash).await?;
-        meter::received(status != Status::Unknown);
-        if let Status::Unknown | Status::Refused(_) = status {
-            return self
-                .propose(hash, signed, Purpose::Publish(order.terms))
-                .await;
-        }
-        // Anybody can resend an order, and every solver hears the announcement.
-        if let Some(intent) = intent
-            && self.quotas.strangers.take_messages(1).is_ok()
-        {
-            self.announce(&intent);
-        }
-        self.update(hash, status);
-        Ok(())
-    }
-
-    async fn take_bid(self, bid: Bid) -> Result<(), Failure> {
-        let signed = Signed::from_json(&bid.signed)?;
-        let hash = signed.hash();
-        let is_known = self.council.knows(hash).await?;
-        meter::received(is_known);
-        if is_known {
-            return Ok(());
-        }
-        self.propose(hash, signed, Purpose::Quote(bid.intent)).await
-    }
-
-    /// Verifies a message's signature, so that other members need not, and proposes it to the
-    /// group. A follower first waits `FOLLOWER_DELAY`, and skips the message if another member
-    /// has committed it in the meantime.
-    async fn propose(&self, hash: Hash, signed: Signed, purpose: Purpose) -> Result<(), Failure> {
-        if !self.group.is_leader() {
-            tokio::time::sleep(FOLLOWER_DELAY).await;
-            if self.council.knows(hash).await? {
-                return Ok(());
-            }
-        }
-        let signed = match admission::verify(signed) {
-            Ok(signed) => signed,
-            Err(why) => {
-                self.update(hash, Status::Refused(why));
-                return Ok(());
-            }
-        };
-        let proposal = match purpose {
-            Purpose::Publish(terms) => Proposal::Publish(vec![signed], terms),
-            Purpose::Quote(subject) => Proposal::Quote(subject, signed),
-        };
-        if let Err(why) = admission::screen(&self.council, &proposal).await? {
-            self.update(hash, Status::Refused(why));
-            return Ok(());
-        }
-        let mut assessment = self.council.assess(proposal.clone()).await?;
-        if (assessment.verdict.as_ref()).is_err_and(Refusal::may_be_stale) {
-            let quota = self.quotas.of(&assessment);
-            assessment = admission::check(&self.council, &proposal, Read::IfRefused, quota).await?;
-        }
-        // The sender hears nothing of an exceeded quota: another auctioneer may still accept the message.
-        self.quotas.take(&proposal, &assessment)?;
-        // The message is committed whatever the verdict, so that the group records a refusal.
-        let done = self.group.execute(proposal.into()).await;
-        done.map(drop).map_err(|why| why.to_string().into())
-    }
-
     /// Announces a pending intent to solvers. This is best effort: the intent is announced again
-    /// when its window reopens, or the user resends the order.
+    /// when its window reopens.
     fn announce(&self, intent: &Announced) {
         // Writing the JSON is costly.
         if self.opened.is_online() {
             drop(self.opened.try_send(Open::new(intent)));
         }
-    }
-
-    /// Publishes an intent's status. This is best effort: a user who misses it resends the order.
-    fn update(&self, intent: Hash, status: Status) {
-        let status = status.into();
-        drop(self.updates.try_send(Update { intent, status }));
     }
 }

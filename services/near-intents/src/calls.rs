@@ -25,7 +25,7 @@ pub(crate) fn function(market: &Market) -> UniqueId {
     market.signature().derive("calls")
 }
 
-/// Returns the function that takes several orders, each like a [`Call::Publish`]. Auctioneers of 0.6.0 lack it.
+/// Returns the function that takes several orders, each like a [`Call::Publish`].
 pub(crate) fn batch_function(market: &Market) -> UniqueId {
     market.signature().derive("batched orders")
 }

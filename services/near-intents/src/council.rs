@@ -7,7 +7,6 @@ use {
         Failure,
         machine::{Announced, Assessment, Machine, Overview, Proposal, Question, Reply},
         market::Market,
-        node::FOLLOWS_CHAIN,
         waiters::Waiters,
     },
     mosaik::{
@@ -249,9 +248,7 @@ impl Council {
     pub(crate) fn require_relayer(&self) -> Result<(), Failure> {
         let (catalog, tag) = (self.discovery.catalog(), self.market.tag());
         let mut relayers = catalog.iter().filter(|peer| peer.has_tag("relayer"));
-        if self.is_byzantine()
-            || relayers.any(|peer| peer.has_tag(tag) || !peer.has_tag(FOLLOWS_CHAIN))
-        {
+        if self.is_byzantine() || relayers.any(|peer| peer.has_tag(tag)) {
             return Ok(());
         }
         Err("no relayer is running, so matched intents wait".into())

@@ -1,13 +1,13 @@
 //! The market as a deployment, and the streams that each role opens.
 //!
 //! A configured market derives its ids from its name and rules, so any number of markets and other
-//! services can share a network. The built-in market keeps the fixed ids that older programs use.
+//! services can share a network. The built-in market has fixed ids.
 
 use {
     crate::{
         Error, Failure,
         market::Market,
-        messages::{Ask, Bid, Open, Order, Update},
+        messages::{Ask, Open},
         tickets::Validators,
     },
     mosaik::{
@@ -42,34 +42,33 @@ pub(crate) struct Identity {
     suspension: (u32, u64, u64),
 }
 
+// Nothing opens the streams of `()`. Their names and kinds are part of the id by which stored markets are found.
 mosaik::declare::deployment! {
     pub(crate) Service for Identity, "near-intents", schema: 1;
-    stream from_users orders = Order;
-    stream from_users bids = Bid;
+    stream from_users orders = ();
+    stream from_users bids = ();
     stream to_users opened = Open;
     stream to_users asks = Ask;
-    stream to_users updates = Update;
+    stream to_users updates = ();
 }
 
-/// The streams of [`Service`], in the order of their declaration. Its generated methods cannot
+/// The streams of [`Service`], by their positions in its declaration. Its generated methods cannot
 /// require a ticket that is not part of the deployment's id, so [`Bound`] opens them by position.
 #[derive(Clone, Copy)]
 pub(crate) enum Item {
-    Orders,
-    Bids,
-    Opened,
-    Asks,
-    Updates,
+    Opened = 2,
+    Asks = 3,
 }
 
-/// The id of each [`Item`] in the built-in market.
-const BUILT_IN: [&str; 5] = [
-    "near-intents.orders",
-    "near-intents.bids",
-    "near-intents.open",
-    "near-intents.asks",
-    "near-intents.updates",
-];
+impl Item {
+    /// Returns the stream's id in the built-in market.
+    const fn built_in_id(self) -> &'static str {
+        match self {
+            Self::Opened => "near-intents.open",
+            Self::Asks => "near-intents.asks",
+        }
+    }
+}
 
 impl Identity {
     /// Returns `None` for the built-in market.
@@ -97,11 +96,8 @@ impl Identity {
 
 /// An auctioneer's ends of the streams.
 pub(crate) struct Served {
-    /// The orders and bids of older programs, none of which can join a market with shards.
-    pub(crate) inbound: Option<(Consumer<Order>, Consumer<Bid>)>,
     pub(crate) opened: Producer<Open>,
     pub(crate) asks: Producer<Ask>,
-    pub(crate) updates: Producer<Update>,
     /// Advertises the market until it is dropped.
     _server: Option<ServiceServer>,
 }
@@ -121,17 +117,10 @@ pub(crate) fn serve(
         streams: network.streams().clone(),
         binding: server.as_ref().map(|it| it.0.binding().clone()),
     };
-    let (users, solvers) = (validators.users.as_ref(), validators.solvers.as_ref());
+    let solvers = validators.solvers.as_ref();
     Ok(Served {
-        inbound: (!market.has_shards()).then(|| {
-            (
-                bound.consumer(Item::Orders, users, Criteria::default()),
-                bound.consumer(Item::Bids, solvers, Criteria::default()),
-            )
-        }),
         opened: bound.producer(Item::Opened, solvers),
         asks: bound.producer(Item::Asks, solvers),
-        updates: bound.producer(Item::Updates, users),
         _server: server,
     })
 }
@@ -177,13 +166,10 @@ pub(crate) async fn when_served<T>(
 
 impl Bound {
     /// Opens a stream for the peers that `validator` admits.
-    pub(crate) fn producer<D: Datum>(&self, item: Item, validator: Option<&Jwt>) -> Producer<D> {
+    fn producer<D: Datum>(&self, item: Item, validator: Option<&Jwt>) -> Producer<D> {
         let mut builder = match &self.binding {
             Some(binding) => binding.surface().producer(item as usize),
-            None => self
-                .streams
-                .producer()
-                .with_stream_id(BUILT_IN[item as usize]),
+            None => self.streams.producer().with_stream_id(item.built_in_id()),
         };
         if let Some(validator) = validator {
             builder = builder.require_ticket(validator.clone());
@@ -201,10 +187,7 @@ impl Bound {
     ) -> Consumer<D> {
         let mut builder = match &self.binding {
             Some(binding) => binding.surface().consumer(item as usize),
-            None => self
-                .streams
-                .consumer()
-                .with_stream_id(BUILT_IN[item as usize]),
+            None => self.streams.consumer().with_stream_id(item.built_in_id()),
         };
         if let Some(validator) = validator {
             builder = builder.require_ticket(validator.clone());

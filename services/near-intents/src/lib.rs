@@ -57,14 +57,12 @@ mod meter;
 mod near;
 mod node;
 mod nodes;
-mod outcome;
 mod quota;
 mod relayer;
 mod shards;
 mod simulated;
 mod solver;
 mod tickets;
-mod upgrade;
 mod user;
 mod waiters;
 

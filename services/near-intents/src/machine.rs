@@ -54,7 +54,6 @@ pub(crate) enum Notice {
     Matched,
     Wanted(Hash, Arc<Needs>),
     Answered(Hash),
-    Update(Hash, Status),
     Settled {
         intent: Hash,
         quote: Hash,
@@ -178,7 +177,6 @@ impl From<Proposal> for Command {
                 signed,
                 others,
             },
-            // Members of `bc0eff1` understand only the command for a single message.
             Proposal::Publish(messages, terms) => match <[Verified; 1]>::try_from(messages) {
                 Ok([signed]) => Self::Publish { signed, terms },
                 Err(messages) => Self::PublishBatch { messages, terms },
@@ -208,8 +206,7 @@ pub(crate) enum Reply {
     Hashes(Vec<Hash>),
 }
 
-/// The capacity of the notice channel. A lagging receiver misses the oldest notices, and users
-/// recover by resending their orders.
+/// The capacity of the notice channel. A lagging receiver misses the oldest notices.
 const NOTICE_CAPACITY: usize = 10_000;
 
 pub(crate) struct Machine {
@@ -297,24 +294,22 @@ impl Machine {
     fn notify(&self, event: Event) {
         // Ignore send errors, which only mean that no task is listening.
         let notify = |notice| drop(self.notices.send(notice));
-        let update = |hash: Hash| {
-            self.waiters.wake(&hash);
-            notify(Notice::Update(hash, self.auction.status(&hash)));
-        };
         match event {
             Event::Published(hash) | Event::Reopened(hash) => {
                 // Announce the intent only if it is still pending; it may have matched immediately.
                 if let Some(intent) = self.announced(&hash) {
                     notify(Notice::Open(intent));
                 }
-                update(hash);
+                self.waiters.wake(&hash);
             }
             Event::Asked(id) if self.announces_requests => {
                 if let Some((request, true)) = self.auction.request(&id) {
                     notify(Notice::Asked(request.clone(), self.auction.ledger().fee()));
                 }
             }
-            Event::Quoted { subject: id, .. } | Event::Closed(id) => self.waiters.wake(&id),
+            Event::Quoted { subject: id, .. }
+            | Event::Refused { subject: id, .. }
+            | Event::Closed(id) => self.waiters.wake(&id),
             Event::Matched(index) | Event::Progressed(index) => {
                 for settlement in self.auction.settlements(index, 1) {
                     match (&settlement.progress, &settlement.members[..]) {
@@ -330,15 +325,10 @@ impl Machine {
                         }
                         _ => {}
                     }
-                    settlement
-                        .members
-                        .iter()
-                        .for_each(|member| update(member.hash()));
+                    for member in &settlement.members {
+                        self.waiters.wake(&member.hash());
+                    }
                 }
-            }
-            Event::Refused { subject, why } => {
-                self.waiters.wake(&subject);
-                notify(Notice::Update(subject, Status::Refused(why)));
             }
             Event::Wanted { id, needs } => notify(Notice::Wanted(id, Arc::new(needs))),
             Event::Answered(id) => {

@@ -212,7 +212,7 @@ impl Market {
         }
     }
 
-    /// Returns the discovery tag of the market's nodes. Nodes of `bc0eff1` lack it.
+    /// Returns the discovery tag of the market's nodes.
     pub(crate) fn tag(&self) -> Tag {
         self.whole_signature().derive("tag")
     }

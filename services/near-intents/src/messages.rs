@@ -1,7 +1,7 @@
-//! The streams between users, solvers and auctioneers, and their message types.
+//! The messages between users, solvers and auctioneers.
 
 use {
-    crate::{machine::Announced, outcome::Outcome},
+    crate::machine::Announced,
     near_intents_core::{
         Amount, Deltas, Fee, Hash,
         auction::{Exact, Request, Terms},
@@ -29,14 +29,11 @@ pub(crate) struct Open {
     pub(crate) intent: Hash,
     /// The signed intent as JSON. Solvers must verify it before bidding.
     pub(crate) signed: String,
-    /// The contract's fee in millionths, unless the auctioneer is too old to say.
-    #[serde(default)]
-    pub(crate) fee_pips: Option<u32>,
+    /// The contract's fee in millionths.
+    pub(crate) fee_pips: u32,
     /// What a counterparty must offset, including the other messages of the intent's batch.
-    #[serde(default)]
-    pub(crate) imbalance: Option<Deltas>,
+    pub(crate) imbalance: Deltas,
     /// The amount of `give` that a solver receives, for filters.
-    #[serde(default)]
     pub(crate) size: f64,
 }
 
@@ -57,7 +54,6 @@ pub(crate) struct Ask {
     /// The request's id, which a [`Bid`] refers to.
     pub(crate) request: Hash,
     /// `amount` as a number, for filters.
-    #[serde(default)]
     pub(crate) size: f64,
 }
 
@@ -68,13 +64,6 @@ pub(crate) struct Bid {
     pub(crate) intent: Hash,
     /// The solver's signed half of the trade as JSON, not yet verified.
     pub(crate) signed: String,
-}
-
-/// Reports the status of an intent to users.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Update {
-    pub(crate) intent: Hash,
-    pub(crate) status: Outcome,
 }
 
 impl Ask {
@@ -115,39 +104,9 @@ impl Open {
             get: name(first(1)),
             intent: intent.hash(),
             signed: intent.signed().to_json(),
-            fee_pips: Some(fee.pips()),
-            imbalance: Some(imbalance.clone()),
+            fee_pips: fee.pips(),
+            imbalance: imbalance.clone(),
             size: first(-1).map_or(0.0, |(token, _)| imbalance.get(token).unsigned_abs() as f64),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use {super::*, data_encoding::BASE64, mosaik::primitives::shape::Shape, std::sync::Arc};
-
-    /// Each type's name, and its `Shape::to_wire` at commit `bc0eff1` in base64.
-    const RELEASED: &str = include_str!("../tests/fixtures/shapes-bc0eff1.txt");
-
-    #[test]
-    fn released_programs_and_this_one_subscribe_to_each_other() {
-        for (name, shape) in [
-            ("Order", Shape::of::<Order>()),
-            ("Open", Shape::of::<Open>()),
-            ("Ask", Shape::of::<Ask>()),
-            ("Bid", Shape::of::<Bid>()),
-            ("Update", Shape::of::<Update>()),
-        ] {
-            let mut lines = RELEASED.lines().filter_map(|line| line.split_once(' '));
-            let (_, text) = lines.find(|(stored, _)| *stored == name).unwrap();
-            let released = Shape::from_wire(&BASE64.decode(text.as_bytes()).unwrap());
-            let (released, current) = (Arc::new(released.unwrap()), shape.unwrap());
-            if let Err(why) = released.reads(&current) {
-                panic!("a released program cannot read `{name}`: {why}");
-            }
-            if let Err(why) = current.reads(&released) {
-                panic!("a released program's `{name}` cannot be read: {why}");
-            }
         }
     }
 }

@@ -9,7 +9,6 @@ use {
         deployment, file,
         machine::{Machine, Notice, Seat},
         market::{self, Market},
-        upgrade,
         waiters::Waiters,
     },
     clap::error::ErrorKind,
@@ -67,8 +66,6 @@ pub(crate) struct Node {
     metrics: Option<SocketAddr>,
 }
 
-/// The tag of nodes that can apply commands about the chain, unlike `bc0eff1`.
-pub(crate) const FOLLOWS_CHAIN: &str = "near-intents.chain";
 /// How long a node waits for its group before it says what may be wrong.
 const WAITING_HINT_DELAY: Duration = Duration::from_secs(6);
 /// The minimum length of the group secret, to prevent guessing.
@@ -142,9 +139,7 @@ impl Node {
                 eprintln!("join with --peer {}@{address}", network.local().id());
             }
         }
-        network
-            .discovery()
-            .add_tags([role, FOLLOWS_CHAIN, upgrade::TAG]);
+        network.discovery().add_tags([role]);
         network.discovery().add_tags(market.tag());
         Ok(network)
     }

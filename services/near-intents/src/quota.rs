@@ -38,7 +38,7 @@ const READING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The messages and view calls per second, and the readings at once, of each class of [`Streams`].
 const STREAM_RATE: u32 = 100;
 const STREAM_READINGS: usize = 8;
-/// The valid messages per second that an account with funds may stream.
+/// The valid messages per second that an account with funds may send.
 const ACCOUNT_RATE: f64 = 1000.0;
 const MAX_ACCOUNTS: usize = 10_000;
 
@@ -144,7 +144,7 @@ impl Quota {
     }
 }
 
-/// The quotas of the users and solvers that call or stream to an auctioneer.
+/// The quotas of the users and solvers that call an auctioneer.
 ///
 /// Node ids and empty accounts cost nothing, so all senders without funds count as one client. Each
 /// account with funds is a client, and together they get the gas of two.

@@ -164,7 +164,7 @@ pub(crate) struct Settings {
     client_issuers: Cow<'static, [PublicKey]>,
     #[content(9)]
     reader_issuers: Cow<'static, [PublicKey]>,
-    /// A successor record has this after the rest, where earlier versions ignore it.
+    /// A successor record has this after the rest, because stored records may end before it.
     #[flatten(10)]
     #[serde(skip)]
     pub(crate) safe_resends: SafeResends,

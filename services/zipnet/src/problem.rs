@@ -44,8 +44,6 @@ impl Kind {
         "missed rounds",
         "If rounds are not paused, check this client's link, or raise `round_deadline_ms` in a successor.",
     );
-    pub(crate) const OUTDATED_CLIENTS: Self =
-        Self::warning("outdated clients", "Upgrade the clients.");
     pub(crate) const FUTURE_ROUND: Self =
         Self::warning("future round", "Wait, or start at an earlier round.");
 

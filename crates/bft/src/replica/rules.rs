@@ -5,7 +5,7 @@
 //! when every validator has made it since the last checkpoint. At a checkpoint n − f suffice, if
 //! the others have proposed nothing. The count starts anew there, so it need not be saved.
 //!
-//! An offer is a block's first envelope, addressed to no group. Validators of 0.6.0 skip it.
+//! An offer is a block's first envelope, addressed to no group. It is never executed.
 
 use {
     super::{types::Types, variants::Variants},

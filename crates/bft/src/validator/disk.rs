@@ -3,7 +3,7 @@
 use {
     crate::{directory, message},
     bytes::Bytes,
-    redb::{Database, ReadableDatabase, TableDefinition},
+    redb::{Database, ReadableDatabase, ReadableTable, TableDefinition},
     std::{
         collections::BTreeMap,
         fs, io,
@@ -53,17 +53,16 @@ impl File {
 impl Disk for File {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, String> {
         self.with(|database| {
-            let value = database.begin_read()?.open_table(TABLE)?.get(key)?;
+            let table = database.begin_read()?.open_table(TABLE)?;
+            let value = table.get(key)?;
             Ok(value.map(|value| Bytes::copy_from_slice(value.value())))
         })
     }
 
     fn keys(&self, start: &[u8], end: &[u8]) -> Result<Vec<Vec<u8>>, String> {
         self.with(|database| {
-            let entries = database
-                .begin_read()?
-                .open_table(TABLE)?
-                .range(start..end)?;
+            let table = database.begin_read()?.open_table(TABLE)?;
+            let entries = table.range(start..end)?;
             entries.map(|entry| Ok(entry?.0.value().to_vec())).collect()
         })
     }

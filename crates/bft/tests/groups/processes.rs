@@ -93,7 +93,7 @@ async fn killing_all_validators_loses_no_command_and_repeats_none() {
 fn the_commands_create_run_and_change_a_group() {
     let tool = Tool::new();
     let (run, ids) = (|line: &str| tool.run(line), tool.found(5));
-    let mut nodes = [0, 1, 2, 3, 4].map(|at| tool.validator(PROGRAM, at));
+    let mut nodes = [0, 1, 2, 3, 4].map(|at| tool.validator(at));
     let first = run("submit NET charter hello --receipt r").unwrap();
     assert!(
         first.starts_with("entry 1,") && first.contains("throwaway key"),

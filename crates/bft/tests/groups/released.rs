@@ -1,17 +1,16 @@
-//! Folders, receipts and validators of released versions.
+//! Folders and receipts of released versions.
 //!
-//! 0.6.0 wrote `fixtures/group-95a27974.tgz` with `fixtures/write-group.sh`, and 0.7.0 wrote
-//! `fixtures/group-a4585e67.tgz` with `fixtures/write-upgraded-group.sh`. Their keys are only for tests.
+//! 0.6.0 wrote `fixtures/group-95a27974.tgz` with `fixtures/write-group.sh`. 0.7.0 wrote `fixtures/group-a4585e67.tgz`,
+//! and 0.8.0 `fixtures/group-10f796e5.tgz`, with `fixtures/write-upgraded-group.sh`. Their keys are only for tests.
 
 use {
-    crate::tool::{PROGRAM, Tool},
+    crate::tool::Tool,
     mosaik::{
         Digest,
         inspect::{Problem, problem_kind},
     },
     mosaik_bft::{Charter, Receipt},
     std::{fs, process::Command},
-    testkit::Process,
 };
 
 fn unpack(archive: &str, network: &str) -> Tool {
@@ -43,7 +42,7 @@ fn released_folders_continue_and_released_receipts_verify() {
     }
     // The second start replays the block at which the new rules began.
     for entry in ["entry 3,", "entry 4,"] {
-        let _validators = [0, 1, 2, 3].map(|at| tool.validator(PROGRAM, at));
+        let _validators = [0, 1, 2, 3].map(|at| tool.validator(at));
         let submitted = tool.run("submit NET charter more --sealed").unwrap();
         assert!(submitted.starts_with(entry), "{submitted}");
         tool.wait_for_upgrade();
@@ -51,8 +50,16 @@ fn released_folders_continue_and_released_receipts_verify() {
 }
 
 #[test]
-fn a_released_group_keeps_its_adopted_rules_and_its_ledger() {
-    let tool = unpack("group-a4585e67.tgz", "bft-upgraded");
+fn a_group_of_0_7_keeps_its_adopted_rules_and_its_ledger() {
+    assert_rules_and_ledger_are_kept(&unpack("group-a4585e67.tgz", "bft-upgraded"));
+}
+
+#[test]
+fn a_group_of_0_8_keeps_its_adopted_rules_and_its_ledger() {
+    assert_rules_and_ledger_are_kept(&unpack("group-10f796e5.tgz", "bft-10f796e5"));
+}
+
+fn assert_rules_and_ledger_are_kept(tool: &Tool) {
     // The second entry is sealed, and opens with the key beside its receipt.
     for (entry, text) in (1..).zip(["one", "two", "three"]) {
         let verified = tool.run(&format!("verify charter {text}")).unwrap();
@@ -69,7 +76,7 @@ fn a_released_group_keeps_its_adopted_rules_and_its_ledger() {
     };
     // Each of three validators is needed for a quorum. They could adopt no rules before the next checkpoint.
     for (folders, previous, text) in [([0, 1, 2], "three", "four"), ([1, 2, 3], "four", "five")] {
-        let validators = folders.map(|at| tool.validator(PROGRAM, at));
+        let validators = folders.map(|at| tool.validator(at));
         tool.run(&format!(
             "submit NET charter {text} --sealed --receipt {text}"
         ))
@@ -84,36 +91,4 @@ fn a_released_group_keeps_its_adopted_rules_and_its_ledger() {
             report.groups[0].applied >= added.height()
         });
     }
-}
-
-#[test]
-fn validators_are_upgraded_one_at_a_time() {
-    let (tool, released) = (Tool::new(), testkit::released(PROGRAM));
-    tool.found(4);
-    let mut validators = [0, 1, 2, 3].map(|at| tool.validator(&released, at));
-    let mut entries = 1..;
-    let mut submit = || {
-        for program in [&released, PROGRAM] {
-            let mut client =
-                Process::start(&mut tool.command(program, "submit NET charter text --sealed"));
-            client.succeed(testkit::seconds(120));
-            let expected = format!("entry {},", entries.next().unwrap());
-            assert!(
-                client.lines()[0].starts_with(&expected),
-                "{:?}",
-                client.lines()
-            );
-        }
-    };
-    submit();
-    for (at, validator) in validators.iter_mut().enumerate() {
-        validator.kill();
-        *validator = tool.validator(PROGRAM, at);
-        submit();
-    }
-    tool.wait_for_upgrade();
-    // The first validator has stored blocks under both sets of rules, and is needed for a quorum.
-    validators[..2].iter_mut().for_each(Process::kill);
-    validators[0] = tool.validator(PROGRAM, 0);
-    submit();
 }

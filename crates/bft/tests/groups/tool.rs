@@ -27,8 +27,8 @@ impl Tool {
     }
 
     /// `NET` in the line stands for the network's name.
-    pub(crate) fn command(&self, program: &str, line: &str) -> Command {
-        let mut command = Command::new(program);
+    pub(crate) fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(PROGRAM);
         testkit::piped(&mut command)
             .stdin(Stdio::piped())
             .env("MOSAIK_PRESET", "local");
@@ -40,7 +40,7 @@ impl Tool {
 
     /// Returns the standard output, followed by the standard error.
     pub(crate) fn run(&self, line: &str) -> Result<String, String> {
-        let output = self.command(PROGRAM, line).output().unwrap();
+        let output = self.command(line).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() {
             Ok(text)
@@ -60,8 +60,8 @@ impl Tool {
         ids
     }
 
-    pub(crate) fn validator(&self, program: &str, at: usize) -> Process {
-        Process::start(&mut self.command(program, &format!("run NET charter --data-dir {at}")))
+    pub(crate) fn validator(&self, at: usize) -> Process {
+        Process::start(&mut self.command(&format!("run NET charter --data-dir {at}")))
     }
 
     /// Waits until four validators report no problem, and so no pending upgrade.

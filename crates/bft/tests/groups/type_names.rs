@@ -12,8 +12,3 @@ fn pin<T>(released: &str) {
 fn serializable_types_keep_their_names() {
     pin::<mosaik_bft::Reports>("mosaik_bft::reports::Reports");
 }
-
-#[test]
-fn the_receipt_key_keeps_its_released_alias() {
-    pin::<mosaik_bft::GroupKey>(std::any::type_name::<mosaik_bft::ReceiptKey>());
-}

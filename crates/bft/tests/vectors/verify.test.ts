@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { blake3 } from "@noble/hashes/blake3.js";
 import { bytesToHex, hexToBytes } from "@noble/hashes/utils.js";
-import { isSignedByGroup, type Outcome, verifyEnvelope, verifyReceipt } from "./verify.js";
+import { isSignedByGroup, type Outcome, verifyEnvelope, verifyReceipt } from "./verify.ts";
 
 interface Entry {
   envelope: string;

@@ -27,7 +27,11 @@ export interface Receipt {
 }
 
 class Reader {
-  constructor(public rest: Uint8Array) {}
+  rest: Uint8Array;
+
+  constructor(rest: Uint8Array) {
+    this.rest = rest;
+  }
 
   take(length: number): Uint8Array {
     check(length <= this.rest.length, "truncated");

@@ -9,20 +9,6 @@
 //!
 //! The crate uses no sockets, clocks or randomness. Time is passed as an argument, so group members
 //! that apply the same commands reach byte-identical states.
-//!
-//! The feature `chain` adds the signing standards `webauthn` and `ton_connect` to [`Signed`], and
-//! the commands for batches and for following a chain to [`auction::Command`]. It also makes both
-//! enums non-exhaustive. Without it they have the variants of the first release, so that programs
-//! with exhaustive matches keep compiling.
-
-#![cfg_attr(
-    not(feature = "chain"),
-    allow(
-        dead_code,
-        unused_imports,
-        reason = "only the feature's variants reach that code"
-    )
-)]
 
 pub mod auction;
 mod fee;
@@ -54,20 +40,3 @@ pub use {
     wallet::Wallet,
     webauthn::WebAuthn,
 };
-
-/// Fails to compile if one of these enums gains a variant outside the feature `chain`.
-#[cfg(not(feature = "chain"))]
-const fn released_variants(signed: &Signed, command: &auction::Command) {
-    use {
-        Signed::{Erc191, Nep413, RawEd25519, Sep53, Tip191},
-        auction::Command::{Ask, Lease, Observe, Publish, Quote, Report, Tick},
-    };
-    let (Nep413 { .. } | Erc191 { .. } | Tip191 { .. } | RawEd25519 { .. } | Sep53 { .. }) = signed;
-    let (Tick
-    | Ask(_)
-    | Quote { .. }
-    | Publish { .. }
-    | Observe { .. }
-    | Report { .. }
-    | Lease { .. }) = command;
-}

@@ -15,7 +15,7 @@ use {
 /// The signature has not been verified; see [`Verified`](crate::Verified).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "standard", rename_all = "snake_case")]
-#[cfg_attr(feature = "chain", non_exhaustive)]
+#[non_exhaustive]
 pub enum Signed {
     /// NEAR wallets, [NEP-413](https://github.com/near/NEPs/blob/master/neps/nep-0413.md).
     Nep413 {
@@ -60,11 +60,9 @@ pub enum Signed {
         signature: Signature,
     },
     /// Passkeys.
-    #[cfg(feature = "chain")]
     #[serde(rename = "webauthn")]
     WebAuthn(WebAuthn),
     /// TON wallets.
-    #[cfg(feature = "chain")]
     TonConnect(TonConnect),
 }
 
@@ -132,7 +130,6 @@ impl Signed {
             | Self::Tip191 { payload, .. }
             | Self::RawEd25519 { payload, .. }
             | Self::Sep53 { payload, .. } => payload,
-            #[cfg(feature = "chain")]
             Self::WebAuthn(WebAuthn { payload, .. })
             | Self::TonConnect(TonConnect { payload, .. }) => payload,
         }
@@ -155,9 +152,7 @@ impl Signed {
                 .finalize()
                 .into(),
             Self::RawEd25519 { payload, .. } => Sha256::digest(payload).into(),
-            #[cfg(feature = "chain")]
             Self::WebAuthn(assertion) => Sha256::digest(&assertion.payload).into(),
-            #[cfg(feature = "chain")]
             Self::TonConnect(message) => message.hash().0,
             Self::Sep53 { payload, .. } => {
                 let hash = Sha256::new().chain_update("Stellar Signed Message:\n");
@@ -182,9 +177,7 @@ impl Signed {
                 signature,
                 ..
             } => ed25519(public_key, signature, &hash.0),
-            #[cfg(feature = "chain")]
             Self::TonConnect(message) => ed25519(&message.public_key, &message.signature, &hash.0),
-            #[cfg(feature = "chain")]
             Self::WebAuthn(assertion) => assertion.signer(hash),
             Self::RawEd25519 {
                 payload,

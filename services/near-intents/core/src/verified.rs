@@ -67,7 +67,6 @@ impl Verified {
     pub fn check_format(&self) -> Result<(), Refusal> {
         format::check(self.0.signed.text())?;
         match &self.0.signed {
-            #[cfg(feature = "chain")]
             Signed::TonConnect(message)
                 if message.timestamp > self.0.payload.deadline.to_millis() / 1000 =>
             {
@@ -154,7 +153,6 @@ impl Verified {
     ///
     /// A log written by that release replays to the same state only if such messages stay refused.
     pub fn unknown_to_first_release(&self) -> Option<&'static str> {
-        #[cfg(feature = "chain")]
         match self.0.signed {
             Signed::WebAuthn(_) => return Some("webauthn"),
             Signed::TonConnect(_) => return Some("ton_connect"),
@@ -165,7 +163,7 @@ impl Verified {
     }
 
     /// Returns whether the message may be proposed only to an [upgraded](crate::Auction::is_upgraded)
-    /// auction, because members up to `e3556a92` would refuse it or fail to decode it.
+    /// auction, because the rules before the upgrade do not cover its form.
     pub fn needs_upgrade(&self) -> bool {
         self.0.payload.nonce.contents().is_err() || format::has_newer_spelling(self.0.signed.text())
     }
@@ -225,9 +223,7 @@ enum Stored<'s> {
     Tip191(Cow<'s, str>, PublicKey, Signature),
     RawEd25519(Cow<'s, str>, PublicKey, Signature),
     Sep53(Cow<'s, str>, PublicKey, Signature),
-    #[cfg(feature = "chain")]
     WebAuthn(Cow<'s, WebAuthn>),
-    #[cfg(feature = "chain")]
     TonConnect {
         address: TonAddress,
         domain: Cow<'s, str>,
@@ -264,9 +260,7 @@ impl Serialize for Verified {
             Signed::Sep53 {
                 payload, signature, ..
             } => Stored::Sep53(payload.into(), key, *signature),
-            #[cfg(feature = "chain")]
             Signed::WebAuthn(assertion) => Stored::WebAuthn(Cow::Borrowed(assertion)),
-            #[cfg(feature = "chain")]
             Signed::TonConnect(message) => Stored::TonConnect {
                 address: message.address,
                 domain: (&message.domain).into(),
@@ -342,12 +336,10 @@ impl<'de> Deserialize<'de> for Verified {
                     public_key,
                 )
             }
-            #[cfg(feature = "chain")]
             Stored::WebAuthn(assertion) => {
                 let key = assertion.public_key;
                 (Signed::WebAuthn(assertion.into_owned()), key)
             }
-            #[cfg(feature = "chain")]
             Stored::TonConnect {
                 address,
                 domain,

@@ -146,7 +146,7 @@ impl Quotas {
 /// Decides which requests without a ticket this node's solvers hear of.
 ///
 /// A request costs its sender little, but each solver answers with a sealed quote, at the expense of its
-/// own ticket. This is not part of the group's state, so it protects a node as soon as that is upgraded.
+/// own ticket. This is not part of the group's state.
 #[derive(Debug, Default)]
 pub(super) struct Announcements {
     quotes: Meter,

@@ -45,7 +45,7 @@ impl Batches {
     }
 
     /// Publishes an order that has [begun](Self::begin). Returns `None` if it needs a call of its own: because no other is
-    /// under way, the auctioneers take no batches, or the batch has failed.
+    /// under way, no auctioneer is known to take batches, or the batch has failed.
     pub(super) async fn publish(
         &self,
         order: &Order,

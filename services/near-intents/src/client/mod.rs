@@ -4,7 +4,6 @@ mod batches;
 mod connection;
 mod connections;
 mod error;
-mod fallback;
 mod filter;
 #[cfg(feature = "byzantine")]
 mod observer;

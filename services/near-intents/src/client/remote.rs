@@ -1,7 +1,7 @@
 //! [`Remote`]: calls a market's auctioneers, and fails over between them.
 
 use {
-    super::{Error, batches::Batches, fallback::Fallback},
+    super::{Error, batches::Batches},
     crate::{
         auctioneer_key::AuctioneerKey,
         calls::{self, Answer, Call, Fault},
@@ -40,8 +40,6 @@ pub(super) struct Remote {
     cancels: Option<Caller<Call, Answer, Fault>>,
     /// Chooses the auctioneer.
     route: Mutex<UniqueId>,
-    /// No older auctioneer can hold a shard.
-    fallback: Option<Fallback>,
     discovery: Discovery,
 }
 
@@ -86,7 +84,6 @@ impl Remote {
         let function = calls::function(market);
         let caller = caller_of(network, function, validator.clone());
         Self {
-            fallback: (market.shard.is_none()).then(|| Fallback::new(&bound, validator.as_ref())),
             cancels: (market.shard)
                 .map(|_| caller_of(network, calls::cancel_function(market), validator.clone())),
             bound,
@@ -126,7 +123,7 @@ impl Remote {
             _ => &self.caller,
         };
         if !caller.when().is_online() {
-            return self.without_handler(call).await;
+            return Err(self.why_no_handler());
         }
         let route = *self.route.lock();
         let batched = match &call {
@@ -147,23 +144,17 @@ impl Remote {
         })
     }
 
-    async fn without_handler(&self, call: Call) -> Result<Answer, Error> {
+    fn why_no_handler(&self) -> Error {
         let (catalog, id) = (self.discovery.catalog(), self.function);
         let handlers = || catalog.iter().filter(|peer| peer.functions().contains(&id));
-        if handlers().next().is_none() {
-            // Auctioneers without the function cannot prove a key either.
-            if let (None, Some(fallback)) = (&self.validator, &self.fallback)
-                && fallback.is_online()
-            {
-                return fallback.answer(&self.bound, call).await;
-            }
-        } else if let Some(validator) = &self.validator
+        if let Some(validator) = &self.validator
+            && handlers().next().is_some()
             && handlers().all(|peer| peer.validate_ticket(validator).is_err())
         {
-            return Err(Error::config(
+            return Error::config(
                 "no auctioneer holds the file's `auctioneer_key`; is this the file of another market?",
-            ));
+            );
         }
-        Err(Error::Unavailable("no auctioneer was found".into()))
+        Error::Unavailable("no auctioneer was found".into())
     }
 }

@@ -78,11 +78,10 @@ impl Request {
     }
 
     /// Returns `None` unless the intent is signed, and swaps one token for another.
-    fn opened(open: Open, default_fee: Fee) -> Option<Self> {
+    fn opened(open: &Open) -> Option<Self> {
         let intent = Verified::from_json(&open.signed).ok()?;
-        let fee = open.fee_pips.map_or(Ok(default_fee), Fee::from_pips).ok()?;
-        let imbalance = open.imbalance.or_else(|| fee.imbalance(intent.payload()))?;
-        let mut sides: Vec<_> = imbalance.iter().collect();
+        let fee = Fee::from_pips(open.fee_pips).ok()?;
+        let mut sides: Vec<_> = open.imbalance.iter().collect();
         sides.sort_by_key(|(_, delta)| *delta);
         let [(token_in, offered @ ..0), (token_out, wanted @ 1..)] = sides[..] else {
             return None;
@@ -210,7 +209,7 @@ impl Requests {
             by_age: VecDeque::new(),
         };
         let ((sender, arrived), mut tasks) = (broadcast::channel(MAX_WAITING), JoinSet::new());
-        tasks.spawn(listener.run(filter, rules.fee, sender));
+        tasks.spawn(listener.run(filter, sender));
         Ok(Self {
             connections,
             arrived,
@@ -251,16 +250,11 @@ impl Requests {
 }
 
 impl Listener {
-    async fn run(
-        mut self,
-        filter: Filter,
-        fee: Fee,
-        sender: broadcast::Sender<(Instant, Request)>,
-    ) {
+    async fn run(mut self, filter: Filter, sender: broadcast::Sender<(Instant, Request)>) {
         while let Some(announcement) = self.announced.next().await {
             let request = match announcement {
                 Announcement::Open(open) => {
-                    self.is_new(open.intent).then(|| Request::opened(open, fee))
+                    self.is_new(open.intent).then(|| Request::opened(&open))
                 }
                 Announcement::Ask(ask) => self.is_new(ask.request).then(|| Request::asked(&ask)),
             };

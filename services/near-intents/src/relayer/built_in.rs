@@ -11,24 +11,16 @@ use {
         credentials::Credentials,
         market::{ASSETS, Asset},
         near::{Contract, Endpoints, Rpc},
-        node::FOLLOWS_CHAIN,
         simulated::{Chain, Conditions, Genesis},
     },
-    mosaik::{Network, Tag, UniqueId, groups::Standing},
+    mosaik::UniqueId,
     near_intents_core::{AccountId, Hash, Wallet},
-    std::{
-        net::Ipv4Addr,
-        sync::Arc,
-        time::{Duration, Instant},
-    },
+    std::{net::Ipv4Addr, sync::Arc},
 };
 
 /// Each funded account's initial balance of each token, in whole tokens.
 const DEPOSIT: u128 = 1_000_000;
 const BLOCK_MS: u64 = 20;
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A voter that stays unknown for this long is taken to be down, and does not delay the upgrade.
-const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct BuiltIn {
     funded: Vec<AccountId>,
@@ -99,28 +91,4 @@ pub(super) async fn is_funded(council: &Council, accounts: &[AccountId]) -> Resu
     }
     let ledger = council.settled_ledger().await?;
     Ok(accounts.iter().all(|one| !ledger.balances(one).is_empty()))
-}
-
-/// Waits until no member of the group is too old to apply a reading of the chain.
-pub(super) async fn wait_for_upgrades(council: &Council, network: &Network) -> Result<(), Failure> {
-    let (begun, mut logged) = (Instant::now(), 0);
-    while council.overview(0).await?.chain.is_none() {
-        let (status, catalog) = (council.raft()?.status(), network.discovery().catalog());
-        let may_be_old = status.members.iter().filter(|member| {
-            match catalog.iter().find(|peer| *peer.id() == member.peer) {
-                Some(peer) => !peer.tags().contains(&Tag::from(FOLLOWS_CHAIN)),
-                None => member.standing == Standing::Voter && begun.elapsed() < DISCOVERY_TIMEOUT,
-            }
-        });
-        let old = may_be_old.count();
-        if old == 0 {
-            break;
-        }
-        if old != logged && begun.elapsed() > DISCOVERY_TIMEOUT / 5 {
-            eprintln!("waiting for {old} older members of the group to be upgraded or stopped");
-            logged = old;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
 }

@@ -167,7 +167,6 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         println!("relays as {account}");
         relayer.link = Some(link);
     } else {
-        built_in::wait_for_upgrades(&council, &network).await?;
         relayer.built_in = Some(BuiltIn::new(accounts.clone()));
         let mut hint_at = Some(Instant::now() + FUNDING_HINT_DELAY);
         while !built_in::is_funded(&council, &accounts).await? {

@@ -1,4 +1,4 @@
-//! Tests what strangers, greedy clients and older members can and cannot do to a market.
+//! Tests what strangers and greedy clients can and cannot do to a market.
 
 use {
     crate::{
@@ -6,27 +6,20 @@ use {
         chain::{Chain, SALT, sign},
         client::{self, Client, KEYS, Status},
         http,
-        market::{AUCTIONEERS, Market, SECRET},
+        market::{AUCTIONEERS, Market},
         nodes::until,
     },
     mosaik::{
-        GroupKey, Network, UniqueId, deployments,
-        futures::{SinkExt, StreamExt},
-        groups::{
-            ApplyContext, ConsensusConfig, LeadershipPreference, LogReplaySync, StateMachine,
-        },
+        Network, UniqueId, deployments,
+        futures::{SinkExt, StreamExt, future::join_all},
         network::Preset,
     },
-    near_intents_core::{
-        Hash, Nep413, Nonce,
-        auction::{Command, Terms},
-    },
-    serde::{Deserialize, Serialize},
+    near_intents::{Error, Order, User},
+    near_intents_core::{Nep413, Nonce, Wallet},
     serde_json::{Value, json},
     std::{
         io::{BufRead, BufReader, Write},
         net::TcpStream,
-        num::NonZero,
     },
     testkit::seconds,
     tokio::time::timeout,
@@ -36,20 +29,6 @@ use {
 // The ids that commit `e3556a92` gives to the market of these tests.
 const DEPLOYMENT: &str = "870db4e1a6e4e50c22c96255385231f1d2363cfb6d57438800a1915ea97bbbd8";
 const GROUP: &str = "00f3c14ee1fcf525d4b46bb78243d9d6c211f34ea3594d1624effbb4ce8d6c57";
-const ORDERS: &str = "1d3aaf930028c366fa2b4c09ced731b55b9cf93b322b0a28152c4511029961f1";
-const BIDS: &str = "86decc8d484771c9f962cf7503ceef628530f52eddc1cac80a838d8c97a101c6";
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Order {
-    signed: String,
-    terms: Terms,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Bid {
-    intent: Hash,
-    signed: String,
-}
 
 async fn join(market: &Market) -> Network {
     let builder = Network::builder(market.network.as_str()).with_preset(Preset::Local);
@@ -57,7 +36,7 @@ async fn join(market: &Market) -> Network {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_auctioneer_key_keeps_strangers_from_orders_and_bids_and_changes_no_id() {
+async fn the_auctioneer_key_changes_no_id_and_a_wrong_or_missing_one_is_named() {
     for has_key in [false, true] {
         let mut market = Market::configured(&format!("key-{has_key}"), "main", "simulated");
         market.protect();
@@ -77,17 +56,6 @@ async fn the_auctioneer_key_keeps_strangers_from_orders_and_bids_and_changes_no_
             assert_eq!(*group, UniqueId::from(GROUP));
             Some(())
         });
-        let streams = stranger.streams();
-        let orders = streams.consumer::<Order>().with_stream_id(ORDERS).build();
-        let bids = streams.consumer::<Bid>().with_stream_id(BIDS).build();
-        for when in [orders.when(), bids.when()] {
-            if has_key {
-                // A consumer is offline only while all producers refuse it.
-                timeout(seconds(60), when.offline()).await.unwrap();
-            } else {
-                timeout(seconds(60), when.subscribed()).await.unwrap();
-            }
-        }
         if has_key {
             std::fs::write(
                 market.directory.file("secret"),
@@ -126,21 +94,24 @@ async fn the_auctioneer_key_hides_open_quotes_on_the_status_page() {
     assert_eq!(open["quotes"], json!([]));
 }
 
+/// Returns a node of its own, and a user that calls the auctioneers from there.
+async fn user(market: &Market) -> (Network, User<Wallet>) {
+    let node = join(market).await;
+    let file = near_intents::Market::read(market.directory.file("0.toml")).unwrap();
+    let user = User::bind(&node, &file, Account::named("alice").wallet).await;
+    (node, user.unwrap())
+}
+
 /// Publishes an intent that is never matched. Returns the node that sent it, and its hash.
 async fn publish_waiting(market: &Market, client: &Client, signed: &Value) -> (Network, Value) {
-    let user = join(market).await;
-    let orders = user.streams().producer().with_stream_id(ORDERS);
-    let mut orders = orders.build().unwrap();
-    let terms = Terms {
-        not_before_ms: u64::MAX,
-        ..Terms::default()
-    };
-    let (hash, signed) = (account::parse(signed).hash(), signed.to_string());
-    orders.send(Order { signed, terms }).await.unwrap();
+    let (node, user) = user(market).await;
+    let mut order = Order::from(account::parse(signed));
+    order.terms.not_before_ms = u64::MAX;
+    let hash = user.publish(&order).await.unwrap().hash();
     until("the waiting intent", || {
         (client.status(hash) == Status::Pending).then_some(())
     });
-    (user, json!(hash))
+    (node, json!(hash))
 }
 
 /// Publishes a message as the second client, and returns the response.
@@ -194,34 +165,21 @@ async fn a_client_uses_up_only_its_own_quotas() {
     assert!(cancel(pending));
     client.assert_settles(&sign(alice, transfer(bob, USDC, 1)));
 
-    let stranger = join(&market).await;
-    let mut orders = stranger
-        .streams()
-        .producer()
-        .with_stream_id(ORDERS)
-        .build()
-        .unwrap();
-    timeout(seconds(60), orders.when().subscribed().minimum_of(3))
-        .await
-        .unwrap();
-    let mut hashes = Vec::new();
-    for signed in (100..200)
-        .map(free)
-        .chain([sign(alice, transfer(bob, USDC, 1))])
-    {
-        hashes.push(account::parse(&signed).hash());
-        let (signed, terms) = (signed.to_string(), Terms::default());
-        orders.send(Order { signed, terms }).await.unwrap();
+    let (_node, stranger) = user(&market).await;
+    let publish = async |signed| {
+        stranger
+            .publish(&Order::from(account::parse(&signed)))
+            .await
+    };
+    let outcomes = join_all((100..200).map(free).map(publish)).await;
+    let refusals: Vec<_> = outcomes.into_iter().filter_map(Result::err).collect();
+    assert!(100 - refusals.len() <= 20 * AUCTIONEERS.len());
+    for why in refusals {
+        let is_quota = matches!(&why, Error::Quota(why) if why.contains("accounts without funds"));
+        assert!(is_quota, "{why}");
     }
-    client.settled(hashes.pop().unwrap());
-    for name in AUCTIONEERS {
-        market.nodes.wait_for_line(name, "accounts without funds");
-    }
-    let accepted = client
-        .statuses(&hashes)
-        .into_iter()
-        .filter(|it| *it != Status::Unknown);
-    assert!(accepted.count() <= 20 * AUCTIONEERS.len());
+    let funded = publish(sign(alice, transfer(bob, USDC, 1))).await;
+    client.settled(funded.unwrap().hash());
 
     let options = ["--listen=127.0.0.1:0", "--allow-host=relay.example"].map(String::from);
     market.start("open", "gateway", &chain.address, &options);
@@ -238,53 +196,13 @@ async fn a_client_uses_up_only_its_own_quotas() {
     }
 }
 
-/// A member that does not advertise the upgrade, like a gateway of commit `e3556a92`.
-struct Older(UniqueId);
-
-impl StateMachine for Older {
-    type Command = Command;
-    type Query = ();
-    type QueryResult = ();
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        self.0
-    }
-
-    fn apply(&mut self, _: Command, _: &dyn ApplyContext) {}
-
-    fn query(&self, (): ()) {}
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-
-    fn leadership_preference(&self) -> LeadershipPreference {
-        LeadershipPreference::Observer
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn newer_forms_and_routed_quotes_settle_once_no_older_member_is_left() {
+async fn newer_forms_and_routed_quotes_settle() {
     let accounts = ["alice", "maker"].map(Account::named);
     let ([alice, maker], chain) = (&accounts, Chain::start(&accounts));
     let mut market = Market::configured("upgrade", "main", "simulated");
     market.protect();
     let client = market.open(&chain, &chain.address, 0);
-    let older = join(&market).await;
-    let served = until("the market", || {
-        deployments::advertised(&older.discovery().catalog()).pop()
-    });
-    let signature = UniqueId::from("near-intents.auction.1").derive(served.id.to_string());
-    let config = ConsensusConfig::builder()
-        .with_min_voters(3)
-        .with_digest_interval(NonZero::new(10_000));
-    let group = older
-        .groups()
-        .with_key(GroupKey::from_secret(SECRET))
-        .with_consensus_config(config.build().unwrap());
-    let group = group.with_state_machine(Older(signature)).join();
-    timeout(seconds(60), group.when().online()).await.unwrap();
     client.assert_settles(&sign(alice, transfer(maker, USDC, 1)));
 
     let Nonce(mut nonce) = account::nonce(SALT);
@@ -296,10 +214,7 @@ async fn newer_forms_and_routed_quotes_settle_once_no_older_member_is_left() {
         recipient: "intents.near".into(),
         callback_url: None,
     }));
-    client.assert_refused(&newer, "until all auctioneers, gateways and relayers");
-    group.leave().await;
-    older.close().await;
-    client.settled(until("the upgrade", || client.publish(&newer).ok()));
+    client.assert_settles(&newer);
 
     // The router has no funds. It gets a quote for another intent, which never takes it.
     let router = Account::implicit(9);

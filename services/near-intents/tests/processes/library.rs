@@ -5,7 +5,6 @@ use {
         account::{Account, FUNDS, NEAR, USDC},
         chain::Chain,
         market::{AUCTIONEERS, Market},
-        nodes::PROGRAM,
     },
     mosaik::{
         Network, SecretKey,
@@ -48,9 +47,8 @@ impl World {
         Self::of(chain, market)
     }
 
-    /// Starts a Byzantine market, whose auctioneers run `program` until they are restarted.
     #[cfg(feature = "byzantine")]
-    fn start_byzantine(test: &str, program: String) -> Self {
+    fn start_byzantine(test: &str) -> Self {
         let chain = Chain::start(&["alice", "bob"].map(Account::named));
         let mut market = Market::configured(test, "main", "simulated");
         let window_ms = testkit::seconds(4).as_millis().next_multiple_of(100);
@@ -58,7 +56,6 @@ impl World {
             "window_ms = 300",
             &format!("charter = 'charter'\nwindow_ms = {window_ms}"),
         );
-        market.nodes.first_program = program;
         market.write_charter(VALIDATORS, &chain.address);
         for (number, name) in VALIDATORS.into_iter().enumerate() {
             let data = format!("--data-dir={}", market.directory.file(name).display());
@@ -149,15 +146,15 @@ async fn a_user_and_a_solver_quote_trade_and_cancel() {
 #[cfg(feature = "byzantine")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_and_a_solver_do_the_same_in_a_byzantine_market() {
-    let world = World::start_byzantine("sealed", PROGRAM.to_owned());
+    let world = World::start_byzantine("sealed");
     world.market.wait_for_chain().await;
     quote_trade_and_cancel(&world).await;
 }
 
 #[cfg(feature = "byzantine")]
 #[tokio::test(flavor = "multi_thread")]
-async fn byzantine_auctioneers_are_upgraded_one_at_a_time_and_then_refuse_close_deadlines() {
-    let mut world = World::start_byzantine("margin", testkit::released(PROGRAM));
+async fn byzantine_auctioneers_restart_one_at_a_time_and_refuse_close_deadlines() {
+    let mut world = World::start_byzantine("margin");
     world.market.wait_for_chain().await;
     // A user and a solver on one node share its replica, which is in its data directory.
     let node = Network::builder(world.market.network.as_str()).with_preset(Preset::Local);
@@ -504,37 +501,4 @@ async fn tickets_admit_one_role_until_they_are_revoked() {
     })
     .await;
     assert_fails(user.publish(&order).await, "revoked");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn auctioneers_are_upgraded_under_users_of_the_library() {
-    let mut world = World::start("library-upgrade", |market| {
-        market.nodes.first_program = testkit::released(PROGRAM);
-    });
-    let node = world.node().await;
-    let (alice, bob) = (
-        world.user(&node, "alice").await.unwrap(),
-        world.user(&node, "bob").await.unwrap(),
-    );
-    for name in [None].into_iter().chain(AUCTIONEERS.map(Some)) {
-        let pending = alice
-            .publish(&world.order(&alice, 1000).await)
-            .await
-            .unwrap();
-        if let Some(name) = name {
-            world.market.nodes.kill(name);
-            world.market.nodes.restart(name);
-        }
-        let mirror = bob
-            .sign_swap(
-                (&world.near, 1000),
-                (&world.usdc, 999),
-                Duration::from_hours(1),
-            )
-            .await;
-        world
-            .assert_settles(bob.publish(&mirror.unwrap()).await.unwrap())
-            .await;
-        world.assert_settles(pending).await;
-    }
 }

@@ -171,7 +171,7 @@ impl Market {
 #[cfg(feature = "byzantine")]
 impl Market {
     fn output(&self, arguments: &[&str]) -> String {
-        let output = std::process::Command::new(&self.nodes.first_program)
+        let output = std::process::Command::new(crate::nodes::PROGRAM)
             .args(arguments)
             .output()
             .unwrap();

@@ -24,8 +24,6 @@ struct Node {
 pub(crate) struct Nodes {
     by_name: BTreeMap<String, Node>,
     begun: Instant,
-    /// The program that a node runs until it is restarted.
-    pub(crate) first_program: String,
 }
 
 impl Nodes {
@@ -33,18 +31,12 @@ impl Nodes {
         Self {
             by_name: BTreeMap::new(),
             begun: Instant::now(),
-            first_program: PROGRAM.to_owned(),
         }
     }
 
     pub(crate) fn start(&mut self, name: &str, arguments: &[impl ToString]) {
         let arguments: Vec<_> = arguments.iter().map(ToString::to_string).collect();
-        let is_first = !self.by_name.contains_key(name);
-        let mut command = Command::new(if is_first {
-            &self.first_program
-        } else {
-            PROGRAM
-        });
+        let mut command = Command::new(PROGRAM);
         piped(without_proxies(&mut command)).stdin(Stdio::piped());
         let mut child = ChildGuard::spawn(command.arg("--attended").args(&arguments));
         let lines = Arc::<Mutex<Vec<_>>>::default();

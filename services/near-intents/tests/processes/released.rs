@@ -5,17 +5,19 @@
 //! `fixtures/market-e3556a92.txz` holds the data directories that commit `e3556a92` wrote for a market
 //! on the simulated chain. Its log has a batch, trades with a user and with a solver, a cancelled
 //! intent, 22 cancellations without funds, and refusals for a balance and for a nonce's version.
+//!
+//! `fixtures/shards-10f796e5.txz` was written by 0.8.0, with `fixtures/write-shards.py`.
 
 use {
     crate::{
         account::{self, Account, FUNDS, NEAR, USDC, diff, transfer},
         chain::{Chain, sign},
-        client::Client,
-        market::Market,
-        nodes::{PROGRAM, until},
+        client::{Client, Status},
+        market::{AUCTIONEERS, Market},
+        nodes::until,
     },
     near_intents_core::{
-        Auction, Fee, Salt,
+        Auction, Fee, Hash, Salt,
         auction::{Command, Config},
     },
     serde_json::Value,
@@ -95,6 +97,61 @@ fn a_pending_intent_of_a_released_version_can_be_matched() {
     client.settled(account::parse(&expected["pending"]).hash());
 }
 
+#[test]
+fn a_released_market_with_shards_keeps_its_state_and_trades_across_a_restart() {
+    let mut market = Market::configured("released", "main", "simulated");
+    market.network = "released-shards".into();
+    let shards = "shards = [['USDC', 'NEAR'], ['USDC', 'wETH']]\nwindow_ms";
+    market.replace_in_config("window_ms", shards);
+    let archive = Path::new(ARCHIVE).with_file_name("shards-10f796e5.txz");
+    unpack_from(&archive, market.directory.path(), &[]);
+    let expected = fs::read(market.directory.file("expected.json")).unwrap();
+    let expected: Value = serde_json::from_slice(&expected).unwrap();
+    let hash = |text: &Value| text.as_str().unwrap().parse::<Hash>().unwrap();
+    let accounts @ [alice, bob] = &[1, 2].map(Account::implicit);
+    let chain = Chain::start(accounts);
+    market.protect();
+    market.start_auctioneers(&chain.address);
+    for state in expected["states"].as_array().unwrap() {
+        for name in AUCTIONEERS {
+            market.nodes.wait_for_line(name, state.as_str().unwrap());
+        }
+    }
+    let client = market.start_gateway(&chain.address, 100_000);
+    let pending = hash(&expected["pending"]);
+    assert_eq!(client.status(pending), Status::Pending);
+    // The pending intent's shard has moved its clock on, and forgotten its old trades.
+    let settled = expected["settled"].as_object().unwrap();
+    let is_settled = |(intent, transaction): &(&String, &Value)| {
+        client.status(intent.parse().unwrap()) == Status::Settled(hash(transaction))
+    };
+    assert!(settled.iter().filter(is_settled).count() >= 8);
+
+    market.start(
+        "relayer",
+        "relayer",
+        &chain.address,
+        &[chain.credentials(0)],
+    );
+    let half = |who, gives, gets| sign(who, diff([(gives, -1000), (gets, 999)]));
+    let others = [(NEAR, ETHER), (USDC, ETHER)];
+    let mut intents = vec![pending];
+    intents.extend(others.map(|(one, other)| client.publish(&half(alice, one, other)).unwrap()));
+    client.assert_settles(&half(bob, NEAR, USDC));
+    for name in AUCTIONEERS {
+        market.nodes.kill(name);
+    }
+    for name in AUCTIONEERS {
+        market.nodes.restart(name);
+    }
+    for (one, other) in others {
+        client.assert_settles(&half(bob, other, one));
+    }
+    for intent in intents {
+        assert_eq!(client.settled(intent), chain.executed()[&intent]);
+    }
+}
+
 fn assert_trading_continues(market: &mut Market, client: &Client, expected: &Value) {
     let accounts = [1, 2, 3, 4].map(Account::implicit);
     market.start_own_chain("relayer", &accounts);
@@ -150,51 +207,5 @@ fn released_commands_lead_to_the_released_snapshot() {
         let mut saved = Vec::new();
         auction.save(&mut saved).unwrap();
         assert!(saved == snapshot, "{auction:?}");
-    }
-}
-
-#[test]
-fn all_roles_are_upgraded_with_intents_pending_and_in_flight() {
-    let accounts @ [alice, bob] = &["alice", "bob"].map(Account::named);
-    let chain = Chain::start(accounts);
-    let mut market = Market::configured("upgrade", "main", "simulated");
-    market.nodes.first_program = testkit::released(PROGRAM);
-    let mut client = market.open(&chain, &chain.address, 0);
-    for name in ["0", "gateway", "1", "relayer", "2"] {
-        let [first, second] = account::halves(1000);
-        let before = [first, transfer(bob, USDC, 1)].map(|it| client.publish(&sign(alice, it)));
-        market.nodes.kill(name);
-        market.nodes.restart(name);
-        client.address = market.nodes.address("gateway");
-        client.assert_settles(&sign(bob, second));
-        for intent in before.map(Result::unwrap) {
-            assert_eq!(client.settled(intent), chain.executed()[&intent]);
-        }
-    }
-    assert_eq!(chain.balances(alice), [FUNDS[0] - 5005, FUNDS[1] + 4995]);
-    market.nodes.kill("relayer");
-    market.wait_for_agreement();
-}
-
-#[test]
-fn auctioneers_are_upgraded_before_or_after_users_and_solvers() {
-    let old = &*testkit::released(PROGRAM);
-    for (test, servers, clients) in [("before", PROGRAM, old), ("after", old, PROGRAM)] {
-        let mut market = Market::configured(test, "main", "simulated");
-        market.replace_in_config("window_ms = 300", "window_ms = 1000");
-        let chain = Chain::start(&["user", "north"].map(|name| {
-            let secret = mosaik::UniqueId::from(market.network.as_str()).derive(name);
-            let wallet = near_intents_core::Wallet::from_secret(secret.as_bytes());
-            Account {
-                id: wallet.account().clone(),
-                wallet,
-            }
-        }));
-        market.nodes.first_program = servers.into();
-        market.open(&chain, &chain.address, 0);
-        market.nodes.first_program = clients.into();
-        market.start("solver", "solver", &chain.address, &["north".into()]);
-        market.start("user", "user", &chain.address, &[]);
-        market.nodes.wait_for_line("user", "settled after");
     }
 }

@@ -1,6 +1,7 @@
 // Drives the service with NEAR's unmodified SDK, and checks the results on the simulated chain.
 //
-// The tests run concurrently, each with its own accounts and tokens.
+// The tests run concurrently, each with its own accounts and tokens. They are compiled to CommonJS,
+// because Node.js cannot resolve the imports of the SDK's ES modules.
 
 import "./guard.js";
 

@@ -6,7 +6,6 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { WebSocket } from "ws";
 import { type Client, swap } from "./client.js";
 import { eventually } from "./wait.js";
 
@@ -50,7 +49,7 @@ export class Solver {
   async connect(): Promise<void> {
     await this.readBalances();
     this.#socket = new WebSocket(`${this.client.service.gateway.replace("http:", "ws:")}/ws`);
-    this.#socket.on("message", (text) => this.#receive(`${text}`));
+    this.#socket.addEventListener("message", ({ data }) => this.#receive(data));
     await once(this.#socket, "open");
     this.#send("quote", "subscribe", "quote", { tokens_in: [this.buys], tokens_out: [this.sells] });
     this.#send("quote_status", "subscribe", "quote_status");
@@ -58,7 +57,7 @@ export class Solver {
   }
 
   close(): void {
-    this.#socket?.terminate();
+    this.#socket?.close();
   }
 
   /** Derives the nonce from the current balances. */

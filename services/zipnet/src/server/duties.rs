@@ -27,7 +27,6 @@ struct Reported {
     outage: Problem,
     pause: Problem,
     fork: Problem,
-    old_clients: Problem,
     next_garbled_warning: Option<Instant>,
 }
 
@@ -39,22 +38,11 @@ impl Reported {
             outage: board.problem(Kind::NO_COMMITTEE),
             pause: board.problem(Kind::PAUSED_ROUNDS),
             fork: board.problem(Kind::FORKED_HISTORY),
-            old_clients: board.problem(Kind::OUTDATED_CLIENTS),
             next_garbled_warning: None,
         }
     }
 
-    /// Nodes state no version, but the records show those that follow the earlier, weaker rules.
-    fn check_rules(&mut self, params: &Params, body: &RecordBody) {
-        // Collisions alone almost never halve the schedule.
-        if 2 * body.schedule.len() < body.participants as usize {
-            self.old_clients.note(
-                "most clients reserve no slot, so they run an earlier zipnet; upgrade them, \
-                 because they are not anonymous and do not hide the others",
-            );
-        } else {
-            self.old_clients.clear();
-        }
+    fn warn_of_jamming(&mut self, params: &Params, body: &RecordBody) {
         let now = Instant::now();
         if body.garbled == params.max_participants
             && self.next_garbled_warning.is_none_or(|at| now >= at)
@@ -62,8 +50,7 @@ impl Reported {
             self.next_garbled_warning = Some(now + WARNING_INTERVAL);
             tracing::warn!(
                 round = body.round,
-                "all slots are garbled: somebody jams them, or another server runs an earlier \
-                 zipnet, which does not protect senders and must be upgraded"
+                "all slots are garbled: somebody jams them"
             );
         }
     }
@@ -209,7 +196,7 @@ impl Shared {
         let counted = reported.round.replace(head).unwrap_or(head);
         let records = committee.records().iter().rev().map(|record| &record.body);
         for body in records.take_while(|body| body.round > counted) {
-            reported.check_rules(committee.params(), body);
+            reported.warn_of_jamming(committee.params(), body);
             for (name, count) in [
                 ("zipnet.records", 1),
                 ("zipnet.messages", body.messages.len() as u64),

@@ -44,10 +44,10 @@ fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
         "server --key server-3.key",
         "aggregator --key aggregator.key",
     ];
-    let mut roles = commands.map(|command| tool.start_released(command));
+    let mut roles = commands.map(|command| tool.start(command));
     let start_client = || Client(tool.start("submit"), Vec::new());
-    let mut clients = [(); 4].map(|()| Client(tool.start_released("submit"), Vec::new()));
-    let reader = tool.start_released("read --from 0");
+    let mut clients = [(); 4].map(|()| start_client());
+    let reader = tool.start("read --from 0");
     let (mut sent, mut acknowledged) = (0, Vec::new());
 
     // Each server, so also the leader; the only aggregator; a client; and all of them at once. The

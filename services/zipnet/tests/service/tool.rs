@@ -56,10 +56,6 @@ impl Tool {
         self.spawn(Command::new(PROGRAM), arguments)
     }
 
-    pub(crate) fn start_released(&self, arguments: &str) -> Process {
-        self.spawn(Command::new(testkit::released(PROGRAM)), arguments)
-    }
-
     pub(crate) fn start_in(&self, machine: &Namespace, arguments: &str) -> Process {
         let mut command = machine.enter();
         command.arg(PROGRAM);

@@ -15,7 +15,7 @@ use {
 
 /// An input to the auction. Every command is safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "chain", non_exhaustive)]
+#[non_exhaustive]
 pub enum Command {
     /// Only advances the clock; see [`Auction::next_tick_ms`](super::Auction::next_tick_ms).
     Tick,
@@ -57,7 +57,6 @@ pub enum Command {
         relayer: Hash,
     },
     /// Submits messages that execute in this order, all or none.
-    #[cfg(feature = "chain")]
     PublishBatch {
         /// The messages. They may have different signers.
         messages: Vec<Verified>,
@@ -65,14 +64,11 @@ pub enum Command {
         terms: Terms,
     },
     /// Reads from the chain, or tracks a settlement on it.
-    #[cfg(feature = "chain")]
     Chain(ChainCommand),
     /// Switches an auction that follows the chain to the newer rules; see
     /// [`Auction::is_upgraded`](super::Auction::is_upgraded).
-    #[cfg(feature = "chain")]
     Upgrade,
     /// Offers a trade that executes only together with other quotes. Refused before the upgrade.
-    #[cfg(feature = "chain")]
     RoutedQuote {
         /// The request's id or the intent's hash.
         subject: Hash,

@@ -123,26 +123,22 @@ impl Auction {
             Command::Tick => {}
             Command::Ask(request) => self.ask(request),
             Command::Quote { subject, signed } => self.quote(subject, signed, &[]),
-            #[cfg(feature = "chain")]
             Command::RoutedQuote {
                 subject,
                 signed,
                 others,
             } => self.quote(subject, signed, &others),
-            #[cfg(feature = "chain")]
             Command::Upgrade => {
                 if self.state.chain.is_some() {
                     self.state.routes.get_or_insert_default();
                 }
             }
             Command::Publish { signed, terms } => self.publish(vec![signed], terms),
-            #[cfg(feature = "chain")]
             Command::PublishBatch { messages, terms } => self.publish(messages, terms),
             Command::Observe { .. } | Command::Report { .. } if self.state.chain.is_some() => {
                 let why = Refusal::Unsupported("reports without a block height".into());
                 self.refuse(Hash::default(), why);
             }
-            #[cfg(feature = "chain")]
             Command::Chain(command) => self.apply_chain(command),
             Command::Observe { position, news } => self.observe(position, news),
             Command::Report {
@@ -227,7 +223,7 @@ impl Auction {
     /// Runs messages against the ledger without changing it. Returns their imbalance.
     fn simulate(&self, messages: &[Verified]) -> Result<Deltas, Refusal> {
         self.check_locks(messages)?;
-        // Stored logs must replay as they did, and members up to `e3556a92` may still be in the group.
+        // Stored logs must replay as they did.
         let (ledger, is_old) = (&self.state.ledger, self.state.chain.is_none());
         let rules = match (is_old, self.is_upgraded()) {
             (true, _) => Rules::FirstRelease,

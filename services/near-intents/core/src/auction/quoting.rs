@@ -121,7 +121,7 @@ impl Auction {
         if !valid {
             return Err(Refusal::InvalidIntent);
         }
-        // Members of `bc0eff1` cannot decode such tokens, and may be in a group that follows no chain.
+        // Stored logs must replay as they did.
         if self.state.chain.is_none() && (request.asset_in.is_imt() || request.asset_out.is_imt()) {
             return Err(Refusal::Unsupported("imt".into()));
         }
