@@ -118,7 +118,6 @@ def test_a_worker_that_holds_the_gil_for_30_s_keeps_its_claims(world: World) -> 
     worker = world.script(HOLDER.format("assert ctypes.PyDLL(None).sleep(30) == 0"))
     assert worker.line() == "holding"
     assert list(topic.worker("g", until_empty=True)) == []
-    assert list(topic.worker("g", until_drained=True)) == []
     assert worker.finish() == ["True"] * 3
     assert queue.size() == 0
 

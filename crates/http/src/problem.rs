@@ -218,9 +218,7 @@ impl From<CallError<Value>> for Problem {
         let kind = match &error {
             CallError::Application(_) => Kind::Function,
             _ if error.is_type_mismatch() => {
-                return Kind::Misfit.because(
-                    "the handler cannot read the request, or runs mosaik 0.6.0, which takes no calls through gateways",
-                );
+                return Kind::Misfit.because("the handler cannot read the request");
             }
             CallError::Rejected(close) => match Rejection::of(&close.reason) {
                 Rejection::NotAllowed => {

@@ -195,12 +195,12 @@ pub(crate) const IDEMPOTENCY_KEY: Param = header(
 const WRITE_ID: Param = header(
     IDEMPOTENCY_KEY.name,
     IDEMPOTENCY_KEY.form,
-    "Makes the write safe to repeat. Needs feature level 2.",
+    "Makes the write safe to repeat.",
 );
 const CLAIM_ID: Param = header(
     IDEMPOTENCY_KEY.name,
     IDEMPOTENCY_KEY.form,
-    "Makes a repeat return the same lease. Use a new key for each claim. Needs feature level 2.",
+    "Makes a repeat return the same lease. Use a new key for each claim.",
 );
 pub(crate) const TRACEPARENT: Param = header(
     "traceparent",

@@ -358,7 +358,7 @@ impl Topic {
             .read("a server", async move { json(&topic.status().await?) }))
     }
 
-    /// Returns how many items the limits remove, or `None` if the servers are too old to tell.
+    /// Returns how many items the limits remove.
     fn configure(
         &self,
         settings: Settings,
@@ -377,11 +377,7 @@ impl Topic {
                 // A mistyped name must not look like a topic that would lose nothing.
                 topic.status().await?;
             }
-            let removed = match topic.would_remove(&config).await {
-                // If the settings are at fault, `configure` says so too.
-                Err(topics::Error::Invalid(_)) if !dry_run => None,
-                removed => Some(removed?),
-            };
+            let removed = topic.would_remove(&config).await?;
             if !dry_run {
                 topic.configure(config).await?;
             }

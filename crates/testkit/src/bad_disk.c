@@ -1,6 +1,8 @@
-// Preloaded into a process, makes its syncs hang, take long or fail. See bad_disk.rs.
+// Preloaded into a process, makes its syncs hang, take long, fail or kill it. See bad_disk.rs.
 #define _GNU_SOURCE
 #include <errno.h>
+#include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +19,12 @@ static int has(const char *fault, int file) {
 }
 
 static int badly(long call, int file) {
+    static atomic_int count;
+    const char *fatal = getenv("BAD_DISK_FATAL_SYNC");
+    if (fatal && ++count == atoi(fatal)) {
+        fputs("killed at the fatal sync\n", stderr);
+        raise(SIGKILL);
+    }
     while (has("Hung", file)) usleep(20000);
     if (has("Slow", file)) sleep(3);
     if (has("Failing", file)) {

@@ -1,7 +1,7 @@
-//! [`BadDisk`]: makes the syncs of a real process hang, take long or fail, without privileges.
+//! [`BadDisk`]: makes the syncs of a real process hang, take long, fail or kill it, without privileges.
 
 use {
-    crate::TempDir,
+    crate::{Process, TempDir},
     std::{fs, os::unix::fs::symlink, process::Command},
 };
 
@@ -41,6 +41,19 @@ impl BadDisk {
         command
             .env("LD_PRELOAD", self.0.file("disk.so"))
             .env("BAD_DISK", self.0.path())
+    }
+
+    /// Makes `command` kill itself when it begins the sync with this number, counted from 1.
+    pub fn kill_at_sync(&self, command: &mut Command, number: usize) {
+        self.under(command)
+            .env("BAD_DISK_FATAL_SYNC", number.to_string());
+    }
+
+    /// Returns whether `process` has reached the sync of [`kill_at_sync`](Self::kill_at_sync).
+    pub fn has_killed(process: &Process) -> bool {
+        let said = process.said();
+        said.iter()
+            .any(|line| line.ends_with("killed at the fatal sync"))
     }
 
     /// Starts a fault for the files whose path contains `part`.

@@ -17,7 +17,7 @@ const PACKAGES: [(&str, &str); 15] = [
     ("mount", "mount"),
     ("nft", "nftables"),
     ("nginx", "nginx-light"),
-    ("node", "nodejs"),
+    ("node", "nodejs from conda-forge"),
     ("script", "bsdutils"),
     ("tmux", "tmux"),
     ("unshare", "util-linux"),

@@ -23,7 +23,7 @@ from ._waiting import IS_ASYNC, handler_loop, run
 
 
 def _erasure(text: str) -> dict[str, list[str]]:
-    # Programs for 0.7.0 may compare the whole result, and their servers make no backups.
+    # Only servers with a backup location add "backups".
     return {key: places for key, places in json.loads(text).items() if places or key != "backups"}
 
 

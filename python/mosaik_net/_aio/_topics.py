@@ -180,7 +180,6 @@ class Topic(Generic[T]):
         backoff: tuple[float, float] = (1, 600),
         prefetch: int = 1,
         until_empty: bool = False,
-        until_drained: bool = False,
         key: str | bytes | None = None,
         key_prefix: str | bytes | None = None,
     ) -> "TopicWorker[T]":
@@ -191,8 +190,6 @@ class Topic(Generic[T]):
         keeps that filter. The other settings are those of `Queue.worker`.
         """
         at_least(1, prefetch=prefetch)
-        # `until_drained` is an alias that released programs use.
-        until_empty = until_empty or until_drained
         claims, keys = terms(lease, backoff, max_attempts), _filter(key, key_prefix)
         return TopicWorker(
             self._handle.worker(named(group), start, claims, prefetch, until_empty, keys),
@@ -249,11 +246,11 @@ class Topic(Generic[T]):
         require_worker_ticket: Rules = (),
         without_tickets: bool = False,
         dry_run: bool = False,
-    ) -> int | None:
+    ) -> int:
         """Changes the given settings, and returns how many items the limits remove.
 
         A `max_age` of `math.inf` is no limit. Rules replace all earlier ones. With `dry_run`,
-        nothing changes, and the topic must exist. The result is `None` only from servers of 0.6.0.
+        nothing changes, and the topic must exist.
         """
         settings = topic_settings(
             "",

@@ -13,8 +13,9 @@ use {
 };
 
 pub(crate) const HELP: &str = "\
-Upgraded servers keep the formats of the previous release, and each can go back to that release,
-until `mosaik cluster upgrade` raises the feature level. A new cluster starts at the newest level.";
+After a rolling upgrade, each server can go back to the previous release, until
+`mosaik cluster upgrade` raises the feature level. A new cluster starts at the newest level, and
+the servers raise a level below 3 by themselves.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
@@ -32,6 +33,12 @@ pub(crate) enum ClusterCommand {
         /// Do not ask for confirmation on a terminal.
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        client: Client,
+    },
+    /// Use the feature of the level that tests pretend.
+    #[command(hide = true)]
+    Pretend {
         #[command(flatten)]
         client: Client,
     },
@@ -62,6 +69,11 @@ pub(crate) async fn run(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Upgrade { yes, client } => {
             client
                 .run(async |cluster| upgrade(&cluster, yes).await)
+                .await
+        }
+        ClusterCommand::Pretend { client } => {
+            client
+                .run(async |cluster| cluster.pretend().await.map_err(failure))
                 .await
         }
         ClusterCommand::Place {

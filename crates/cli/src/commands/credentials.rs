@@ -3,7 +3,6 @@
 use {
     super::objects::Client,
     crate::{
-        admission::parse_peer,
         args::parse_time,
         failure::Failure,
         files::{create_secret_file, in_file, read},
@@ -14,7 +13,7 @@ use {
     clap::{ArgGroup, Args, Subcommand, ValueHint},
     core::{str::FromStr, time::Duration},
     mosaik::{
-        Digest, PeerId,
+        Digest,
         credentials::{Credentials, Error, Holder, Root},
         gateway::TokenInfo,
         keepers,
@@ -86,18 +85,6 @@ pub(crate) enum CredentialsCommand {
         #[arg(value_hint = ValueHint::FilePath)]
         file: PathBuf,
         /// The token's lifetime, which ends with the file's at the latest.
-        #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_time)]
-        expires_in: Duration,
-    },
-    /// Print a ticket with a file's rights, for a node of mosaik 0.6.0.
-    Ticket {
-        /// The service's credentials.
-        #[arg(value_hint = ValueHint::FilePath)]
-        file: PathBuf,
-        /// The node's id, as `mosaik id` prints it.
-        #[arg(long, value_name = "ID", value_parser = parse_peer)]
-        peer: PeerId,
-        /// The ticket's lifetime, which ends with the file's at the latest.
         #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_time)]
         expires_in: Duration,
     },
@@ -235,7 +222,7 @@ fn rotate(path: &Path, is_finish: bool) -> Result<(), Failure> {
     );
     say!(
         "warning: bearer tokens and tickets from files older than this rotation end when nodes get files from after --finish. \
-         Replace them first, with `mosaik credentials token` or `ticket` and a new file"
+         Replace them first, with `mosaik credentials token` and a new file"
     );
     Ok(())
 }
@@ -311,27 +298,5 @@ pub(crate) async fn run(command: CredentialsCommand) -> Result<(), Failure> {
         CredentialsCommand::Revoke { revoked, client } => revoke(&revoked, &client).await,
         CredentialsCommand::Rotate { root, finish } => rotate(&root.path, finish),
         CredentialsCommand::Token { file, expires_in } => token(&file, expires_in),
-        CredentialsCommand::Ticket {
-            file,
-            peer,
-            expires_in,
-        } => {
-            let credentials = parsed::<Credentials>(&file)?;
-            let ticket = credentials
-                .ticket(&peer, expires_in)
-                .map_err(|why| in_file(&file, why))?;
-            say!(
-                "the ticket expires at {}, or when the credentials {} are revoked or their root is rotated",
-                expiry(&credentials)
-                    .min(Utc::now() + expires_in)
-                    .trunc_subsecs(0),
-                credentials.id()
-            );
-            Ok(writeln!(
-                io::stdout(),
-                "{}",
-                String::from_utf8_lossy(ticket.data())
-            )?)
-        }
     }
 }

@@ -295,7 +295,6 @@ pub(super) fn groups(pairs: &[Pair<'_>], roster: &Roster) -> Vec<Group> {
             }
         }));
         members.sort_by_cached_key(|it| (it.standing != "voter", natural(&it.node)));
-        // A node of `bc0eff1` reports neither the content nor the kind.
         let views = parts.iter().map(|part| part.now[0]);
         let content = views
             .filter(|it| it.queue.is_some() || it.locks.is_some())

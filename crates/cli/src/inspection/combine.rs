@@ -27,7 +27,6 @@ const STILL_RUNNING: &str =
 
 /// What the watcher knows about a node.
 pub(super) struct Seen<'w> {
-    /// Empty for a node of `bc0eff1`.
     pub(super) short_id: String,
     pub(super) local: Option<&'w LocalNode>,
     pub(super) state: NodeState,
@@ -58,11 +57,7 @@ impl Seen<'_> {
 
     /// Identifies the node, by its short id if that is known.
     pub(super) fn key(&self) -> String {
-        match (self.latest, self.local) {
-            _ if !self.short_id.is_empty() => self.short_id.clone(),
-            (Some(report), _) => short(&report.node.id),
-            (None, local) => format!("process {}", local.map_or(0, LocalNode::process)),
-        }
+        self.short_id.clone()
     }
 }
 

@@ -112,7 +112,7 @@ pub(crate) enum NodeState {
     Dead,
     /// The node has shut down. It is listed while other nodes mention it.
     Stopped,
-    /// Only its peers report this node, because it is remote or runs `bc0eff1` or earlier.
+    /// Only its peers report this node, because it is remote or another user's.
     Uninspected,
 }
 

@@ -153,7 +153,7 @@ impl Roster {
             let (state, note) = if is_missing {
                 (NodeState::Silent, "a group has lost contact with it")
             } else {
-                let why = "it runs elsewhere, as another user, or an earlier version";
+                let why = "it runs elsewhere, or as another user";
                 (NodeState::Uninspected, why)
             };
             let unknown = Node {
@@ -175,10 +175,6 @@ impl Roster {
         let name = name.or(seen.local.map(LocalNode::short_name));
         let name = name.filter(|name| !name.trim().is_empty());
         let report = seen.latest.filter(|_| seen.state == NodeState::Up);
-        let is_earlier = report.is_some_and(|report| report.version.is_empty());
-        let earlier =
-            is_earlier.then(|| "an earlier version, which reports only groups".to_owned());
-        let current = report.filter(|_| !is_earlier);
         let all = |texts: fn(&Report) -> &Vec<String>| {
             let texts = report.into_iter().flat_map(texts);
             texts.map(|text| clean_name(text)).collect()
@@ -194,22 +190,18 @@ impl Roster {
                 .map(|it| self.subject(&it.network))
                 .unwrap_or_default(),
             state: seen.state,
-            note: seen
-                .note
-                .as_ref()
-                .map(|note| clean(note, MAX_TEXT_CHARS))
-                .or(earlier),
+            note: seen.note.as_ref().map(|note| clean(note, MAX_TEXT_CHARS)),
             silence: seen.silence,
             is_local: seen.local.is_some(),
             process: seen
                 .local
                 .map(LocalNode::process)
                 .or(report.map(|it| it.process)),
-            version: current.map(|report| clean_name(&report.version)),
-            commit: current
+            version: report.map(|report| clean_name(&report.version)),
+            commit: report
                 .map(|report| clean_name(&report.commit))
                 .filter(|commit| !commit.is_empty()),
-            uptime_s: current.map(|report| report.uptime_ms / 1_000),
+            uptime_s: report.map(|report| report.uptime_ms / 1_000),
             location: report
                 .map(|it| clean_name(&it.location))
                 .filter(|it| !it.is_empty()),

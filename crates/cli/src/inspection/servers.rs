@@ -24,7 +24,6 @@ pub(super) fn uninspected(seen: &[Seen<'_>], own: Option<&Report>) -> Vec<Proble
         }
     }
     for report in &reports {
-        // Unlike `servers`, the registry's group is also in the reports of earlier versions.
         if report
             .groups
             .iter()

@@ -5,6 +5,7 @@
 use {
     crate::{
         map::{Shell, says, stop},
+        released::{reserve, unpack},
         servers::{server, wait_kept},
         tool::Place,
     },
@@ -12,6 +13,7 @@ use {
     testkit::{Process, seconds, until},
 };
 
+const ARCHIVE: &str = "server-95a27974";
 /// A command for each kind of data in the fixture, and the end of its output.
 const KINDS: [(&str, &str); 6] = [
     ("map get * prices tea", "1"),
@@ -40,13 +42,6 @@ pub(crate) fn sh(shell: &Shell, script: &str) {
         )
         .status();
     assert!(status.unwrap().success(), "{script}");
-}
-
-fn released() -> Shell {
-    let shell = Shell(Place::new());
-
-    sh(&shell, r#"tar xzf "$FIXTURES/server-95a27974.tgz""#);
-    shell
 }
 
 fn serve(shell: &Shell, directory: &str) -> Process {
@@ -81,7 +76,7 @@ fn warns(shell: &Shell, line: &str) -> bool {
 // Guarantees: G6
 #[test]
 fn any_damage_fails_backup_verify_and_restore_alike() {
-    let shell = released();
+    let shell = unpack(ARCHIVE);
     sh(&shell, "cp -a backup bad");
     let files = segments(&shell, "bad");
     let (first, second) = (files[0].display(), files[1].display());
@@ -106,11 +101,10 @@ fn any_damage_fails_backup_verify_and_restore_alike() {
     }
 }
 
-/// One test runs all servers of the fixture, because nodes with one identity would meet.
 // Guarantees: G6, L4
 #[test]
 fn a_released_server_and_its_backups_are_whole_or_can_be_salvaged() {
-    let shell = released();
+    let (_reserved, shell) = (reserve(ARCHIVE), unpack(ARCHIVE));
     assert!(!warns(&shell, "group verify backup") && !warns(&shell, "group backup data stopped"));
     assert!(!warns(&shell, "group restore backup restored"));
     for directory in ["data", "restored"] {

@@ -33,6 +33,7 @@ mod proxy;
 mod queue;
 #[cfg(feature = "relay")]
 mod relay;
+mod released;
 mod repairs;
 mod secrets;
 mod servers;

@@ -7,8 +7,8 @@ use {
         tool::Place,
     },
     serde_json::Value,
-    std::{process::Command, thread},
-    testkit::{Process, seconds, until},
+    std::thread,
+    testkit::{seconds, until},
 };
 
 pub(crate) fn objects(shell: &Shell, line: &str) -> Vec<Value> {
@@ -174,54 +174,4 @@ fn scripts_use_headers_filters_and_batches() {
         ["the limits would remove 102 items"]
     );
     says(&shell.feed(removes, "", 0), "have removed 102 items");
-}
-
-/// `cargo xtask release mixed` runs this with the tool of the last release.
-#[test]
-fn released_clients_read_every_record_and_run_no_item_early() {
-    let shell = Shell(Place::new());
-    let _server = server(&shell, "a", 1);
-    let old = |line: &str| {
-        let tool = shell.command(line);
-        let mut command = Command::new(testkit::released(tool.get_program().to_str().unwrap()));
-        command
-            .args(tool.get_args())
-            .env("MOSAIK_RUNTIME_DIR", shell.0.file("run"));
-        Process::start(testkit::piped(&mut command))
-    };
-    let output = |line: &str| {
-        let mut tool = old(line);
-        tool.succeed(seconds(60));
-        tool.lines()
-    };
-    shell.output("topic work -n shop t --group g --key a --until-empty -- true");
-    shell.output("topic pub -n shop t --key a --after 1h 0");
-    shell.output("topic pub -n shop t --key b 1");
-    shell.output("topic pub -n shop t --key a --atomic -H trace=x 2");
-    shell.output("topic work -n shop t --group g --until-empty --max-attempts 1 -- false");
-    shell.output("topic retry -n shop t --group g --all");
-    assert_eq!(output("topic pub -n shop t --key b 3"), ["3"]);
-    assert_eq!(
-        output("topic sub -n shop t --until-end"),
-        ["0", "1", "2", "3"]
-    );
-    assert!(
-        output("topic sub -n shop t.dead --until-end --details")
-            .concat()
-            .contains(r#""group":"g""#)
-    );
-    assert_eq!(output("topic list -n shop --json").len(), 2);
-    shell.output("topic pub -n shop t --key a --after 1s 4");
-    let worker = old("topic work -n shop t --group g -- sh -c | echo $(cat)");
-    assert_eq!(worker.wait_lines(2), ["2", "4"]);
-    stop(worker);
-
-    // An error's text must not shut such clients out of a queue, of which they may hold a replica.
-    shell.output("queue push -n shop --role client q --key k 5");
-    shell.output("queue work -n shop q --until-empty --max-attempts 1 -- false");
-    output("queue retry -n shop q k");
-    assert_eq!(
-        output("queue work -n shop q --until-empty -- sh -c | echo $(cat)"),
-        ["5"]
-    );
 }

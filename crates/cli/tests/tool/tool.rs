@@ -59,13 +59,6 @@ impl Place {
     }
 }
 
-/// Returns whether `program` is the tool of this version.
-pub(crate) fn has_version(program: &str, version: &str) -> bool {
-    let mut tool = Process::start(piped(Command::new(program).arg("--version")));
-    tool.succeed(seconds(60));
-    tool.lines()[0].split(' ').nth(1) == Some(version)
-}
-
 /// Starts `tool` through a `launcher` such as `env`, which takes a command as its last arguments.
 pub(crate) fn launch(launcher: &mut Command, tool: &Command) -> Process {
     Process::start(imitate(launcher.arg(tool.get_program()), tool))

@@ -75,7 +75,7 @@ fn scripts_publish_work_and_manage() {
     );
     assert_eq!(read("t --from 1h --count 1 --where .>7"), ["8"]);
 
-    let work = "topic work -n shop t --group g --from 3 --until-empty --max-deliveries 2 --backoff 10ms --at-once 2 -- sh -c | \
+    let work = "topic work -n shop t --group g --from 3 --until-empty --max-attempts 2 --backoff 10ms --at-once 2 -- sh -c | \
                 read n; echo $MOSAIK_JOB_OFFSET $MOSAIK_JOB_KEY $MOSAIK_JOB_ATTEMPT; [ $n = 8 ]";
     assert_eq!(shell.output(work), ["3 k 1", "3 k 2", "4 k 1"]);
     let letter: Value =

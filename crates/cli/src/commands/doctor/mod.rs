@@ -454,6 +454,7 @@ fn advice(obstacle: &Obstacle) -> &'static str {
             "Check that the peer is running. If a firewall blocks UDP, both nodes need a relay"
         }
         Obstacle::OtherNetwork => "Use exactly the same network name on both nodes",
+        Obstacle::OtherRelease => "Stop all nodes, and start them with one release of mosaik",
         Obstacle::TicketRefusedHere(_) => "Give the peer a ticket that this network accepts",
         Obstacle::TicketRefusedThere => {
             "The peer requires a valid ticket (--ticket); its log gives the reason for the refusal"

@@ -336,9 +336,6 @@ fn member_text(member: &MemberOverview, group: &GroupOverview) -> String {
     if group.leader == Some(member.node) {
         text.push_str("  leader");
     }
-    if group.outdated.contains(&member.node) {
-        text.push_str("  receives no writes until it is upgraded");
-    }
     if member.is_lost {
         text.push_str("  came back as a new member");
     } else if let Some(silent) = member.silent_ms {
@@ -388,7 +385,6 @@ fn as_json(node: &NodeOverview) -> Value {
             "log_entries": group.log_entries,
             "snapshot": group.snapshot,
             "members": group.members.iter().map(member).collect::<Vec<_>>(),
-            "outdated": ids(&group.outdated),
             "halted": group.halted,
             "problems": group.problems.iter().map(problem).collect::<Vec<_>>(),
             "failed_writes": group.failed_writes,

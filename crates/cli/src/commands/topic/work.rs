@@ -49,7 +49,7 @@ pub(crate) struct WorkArgs {
     #[arg(long, visible_alias = "concurrency", value_name = "JOBS", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     at_once: u16,
     /// Make an item a dead letter when it has failed this often.
-    #[arg(long, alias = "max-deliveries", value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: u32,
     /// The delay after an item's first failure. It doubles with each further one, up to 10 minutes.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_time)]

@@ -8,7 +8,7 @@
 //! - **H4** A stalled group reports the stall and suggests a command that recovers it.
 //!
 //! [`cases`] are fixed situations, [`history`] generates random ones for the [`oracle`], and
-//! [`released`] covers upgrades. All of them mostly wait for default timeouts, so each test runs
+//! [`restarts`] replaces running voters. All of them mostly wait for default timeouts, so each test runs
 //! many at once through the [`runner`].
 
 mod cases;
@@ -17,8 +17,7 @@ mod history;
 mod oracle;
 mod plan;
 mod program;
-mod released;
-mod released_objects;
+mod restarts;
 mod runner;
 mod servers;
 mod topics;

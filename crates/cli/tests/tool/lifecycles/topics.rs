@@ -148,7 +148,7 @@ fn history(world: &World, seed: u64) {
         let mut command = tool(
             world,
             "work",
-            &format!("--group g --lease 8s --at-once 2 --max-deliveries 99 {options} -- sh -c"),
+            &format!("--group g --lease 8s --at-once 2 --max-attempts 99 {options} -- sh -c"),
         );
         world.spawn(
             "worker".to_owned(),

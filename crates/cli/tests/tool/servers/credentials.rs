@@ -3,13 +3,12 @@
 use {
     crate::{
         map::{Shell, says},
-        tool::{Place, has_version, open},
+        tool::{Place, open},
     },
-    std::{fs, process::Command, thread},
+    std::{fs, thread},
     testkit::{Process, seconds},
 };
 
-const TOOL: &str = env!("CARGO_BIN_EXE_mosaik");
 pub(super) const ADMIN: &str = "-n shop --credentials admin";
 pub(super) const SERVICES: [&str; 5] = ["nothing", "read", "write", "work", "manage"];
 pub(super) const READ: &str = "read write manage";
@@ -76,21 +75,7 @@ const ROWS: [(&str, &str, &str); 48] = [
 /// server that has its member, so `http/machines.rs` has those rows.
 const OTHERS: &str = "demo, pub, sub, call, serve, inspect, top, dashboard, peers, deployments, doctor, dht, beacon, relay, server, gateway, keeper, group, \
     attest, backup, zone, id, ticket, completions, map keep, map leave, queue keep, queue leave, credentials init, credentials issue, \
-    credentials inspect, credentials rotate, credentials ticket, credentials token, grants, topic list, machine";
-
-/// The commands that need a replica, which a node without the file does not get.
-const REPLICATING: [&str; 10] = [
-    "map delete",
-    "queue delete",
-    "map watch",
-    "queue ls",
-    "queue stats",
-    "queue dead",
-    "queue retry",
-    "queue take",
-    "queue work",
-    "lock",
-];
+    credentials inspect, credentials rotate, credentials token, grants, topic list, machine";
 
 pub(super) fn save(shell: &Shell, file: &str, line: &str) {
     fs::write(shell.0.file(file), shell.output(line).join("\n")).unwrap();
@@ -129,77 +114,20 @@ fn commands(shell: &Shell, parent: &str) -> Vec<String> {
         .collect()
 }
 
-/// How a client proves which service it is.
-#[derive(Clone, Copy, PartialEq)]
-enum Proof {
-    File,
-    /// For 0.6.0, which cannot read the file. Only that version's commands run.
-    Ticket,
-}
-
-/// Returns the rows that end wrongly when `program` runs them for this service.
-fn run_rows(shell: &Shell, service: &str, program: &str, proof: Proof) -> Vec<String> {
-    let has_ticket = proof == Proof::Ticket;
-    let mut options = format!("--credentials {service}");
-    if has_ticket {
-        let id = shell
-            .output(&format!("id --create --identity-file {service}.id"))
-            .concat();
-        save(
-            shell,
-            &format!("{service}.jwt"),
-            &format!("credentials ticket {service} --peer {id}"),
-        );
-        options = format!("--role client --identity-file {service}.id --ticket {service}.jwt");
-    }
+/// Returns the rows that end wrongly for this service.
+fn run_rows(shell: &Shell, service: &str) -> Vec<String> {
     let start = |command: &str, arguments: &str| {
-        let tool = shell.command(
-            format!(
-                "{command} -n shop {options} {}",
-                arguments.replace('@', service)
-            )
-            .trim(),
-        );
-        let mut line = Command::new(program);
-        line.args(tool.get_args())
-            .current_dir(shell.0.file(""))
-            .env("MOSAIK_RUNTIME_DIR", shell.0.file("run"));
-        Process::start(testkit::piped(&mut line).stdin(open(&shell.0.file("entries"))))
+        let arguments = arguments.replace('@', service);
+        let line = format!("{command} -n shop --credentials {service} {arguments}");
+        let entries = open(&shell.0.file("entries"));
+        Process::start(shell.command(line.trim()).stdin(entries))
     };
     let mut listing = start("topic list", "--json");
     listing.succeed(seconds(60));
     assert_eq!(listing.lines().len(), usize::from(ANY.contains(service)));
-    let is_new = |command: &str| {
-        !["map", "queue", "lock", "topic"]
-            .iter()
-            .any(|it| command.starts_with(it))
-            || [
-                "break",
-                "migrate",
-                "loss",
-                "pending",
-                "discard",
-                "cancel",
-                "skip",
-                "topic retry",
-            ]
-            .iter()
-            .any(|it| command.ends_with(it))
-    };
-    let lacks = |command: &str| {
-        program != TOOL && (command == "lock break" || command.starts_with("cluster"))
-    };
     let mut wrong = Vec::new();
-    for (command, arguments, rights) in ROWS
-        .into_iter()
-        .filter(|row| !lacks(row.0))
-        .filter(|row| !has_ticket || !is_new(row.0))
-    {
-        let lacks_replica = has_ticket && REPLICATING.contains(&command);
-        let (mut tool, is_allowed) = (
-            start(command, arguments),
-            rights.contains(service) && !lacks_replica,
-        );
+    for (command, arguments, rights) in ROWS {
+        let (mut tool, is_allowed) = (start(command, arguments), rights.contains(service));
         if is_allowed && command == "map watch" {
             tool.wait_lines(1);
             continue;
@@ -209,7 +137,7 @@ fn run_rows(shell: &Shell, service: &str, program: &str, proof: Proof) -> Vec<St
             "is no admin"
         } else {
             "`mosaik grant "
-        }) || lacks_replica && said.contains("gets no replica");
+        });
         if has_run != is_allowed || !has_run && !is_explained {
             wrong.push(format!("{service}: {command}: {has_run}: {said}"));
         }
@@ -217,16 +145,9 @@ fn run_rows(shell: &Shell, service: &str, program: &str, proof: Proof) -> Vec<St
     wrong
 }
 
-fn run_table(shell: &Shell, program: &str, proof: Proof) {
+fn run_table(shell: &Shell) {
     fs::write(shell.0.file("entries"), "c\t3\n").unwrap();
-    // The table with files already has every right for today's tool. These two services show that
-    // a ticket gets each command refused, and allowed.
-    let services: &[_] = if program == TOOL && proof == Proof::Ticket {
-        &["nothing", "manage"]
-    } else {
-        &SERVICES
-    };
-    for &service in services {
+    for service in SERVICES {
         save(
             shell,
             service,
@@ -237,7 +158,7 @@ fn run_table(shell: &Shell, program: &str, proof: Proof) {
         } else {
             "--@ @/*"
         };
-        let common = [
+        let lines = [
             &*format!("grant % @ {grant}"),
             "map set % @/m a 1",
             "topic pub % @/t item",
@@ -245,34 +166,26 @@ fn run_table(shell: &Shell, program: &str, proof: Proof) {
             "queue work % @/q --until-empty --max-attempts 1 -- false",
             "queue push % @/q one two",
             "topic reset % @/t --group @ --to first",
-        ];
-        // The rows that 0.6.0 lacks need these.
-        let later = [
             "topic pub % @/t --id-field . --after 1h later",
             "topic reset % @/t --group h --to first",
             "queue push % @/q-delayed --key dead job",
             "queue work % @/q-delayed --until-empty --max-attempts 1 -- false",
             "queue push % @/q-delayed --key later --after 1h job",
         ];
-        for line in common
-            .iter()
-            .chain(later.iter().filter(|_| proof == Proof::File))
-        {
+        for line in lines {
             shell
                 .start(&line.replace('%', ADMIN).replace('@', service))
                 .wait(seconds(60));
         }
-        if proof == Proof::File {
-            super::surroundings::hold(shell, &format!("{ADMIN} {service}/held"))
-                .0
-                .kill();
-        }
+        super::surroundings::hold(shell, &format!("{ADMIN} {service}/held"))
+            .0
+            .kill();
     }
     shell.output(&format!("export {ADMIN} all.export"));
     let wrong = thread::scope(|scope| {
-        let threads: Vec<_> = services
+        let threads: Vec<_> = SERVICES
             .iter()
-            .map(|service| scope.spawn(move || run_rows(shell, service, program, proof)))
+            .map(|service| scope.spawn(move || run_rows(shell, service)))
             .collect();
         let rows = threads
             .into_iter()
@@ -295,7 +208,7 @@ fn every_command_takes_its_right_and_changes_are_logged() {
             "`{command}` has no row"
         );
     }
-    run_table(&shell, TOOL, Proof::File);
+    run_table(&shell);
     assert!(says(&server, "granted work --work 'work/*'").contains("admin \"ada\""));
     for deed in [
         "configured [max_age_ms",
@@ -306,20 +219,6 @@ fn every_command_takes_its_right_and_changes_are_logged() {
         assert!(says(&server, deed).contains("service \"manage\""));
     }
     assert_eq!(shell.output("grants -n shop --credentials work").len(), 2);
-}
-
-// Guarantees: R5
-#[test]
-fn released_clients_with_a_ticket_have_their_services_rights_but_no_replica() {
-    let old = testkit::released(TOOL);
-    let (shell, server) = secured();
-    run_table(&shell, &old, Proof::Ticket);
-    drop(server);
-    // With the file, releases after 0.6.0 get replicas too. The test above checks that for today's tool.
-    if old != TOOL && !has_version(&old, "0.6.0") {
-        let (shell, _server) = secured();
-        run_table(&shell, &old, Proof::File);
-    }
 }
 
 #[test]

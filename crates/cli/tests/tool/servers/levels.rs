@@ -1,20 +1,24 @@
-//! The feature level of new clusters, and of one that 0.7.0 has founded.
+//! The feature level: of new clusters, of one that 0.7.0 has founded, and of a rolling upgrade.
 
 use {
-    super::{CLIENT, churn::wait_ready, program, server, succeeds, wait_kept},
+    super::{CLIENT, churn::wait_ready, program, server, server_command, succeeds, wait_kept},
     crate::{
-        backups::sh,
-        map::{Shell, says},
-        tool::{Place, with_program},
+        map::{Shell, says, stop},
+        released::unpack,
+        tool::Place,
     },
-    mosaik::collections::Map,
+    mosaik::{
+        Network,
+        collections::{self, Map},
+        topics::{Start, Topic},
+    },
     serde::{Deserialize, Serialize},
-    std::process::Stdio,
+    std::{process::Stdio, time::Duration},
     testkit::{Process, seconds, until},
-    tokio::runtime::Runtime,
+    tokio::{runtime::Runtime, sync::watch},
 };
 
-const TOOL: &str = env!("CARGO_BIN_EXE_mosaik");
+const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// The keys of `fixtures/write-keys.rs`.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -32,109 +36,160 @@ fn a_new_cluster_starts_at_the_newest_level() {
     let shell = Shell(Place::new());
     let servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
     wait_kept(&shell, &servers, 1);
-    assert_eq!(level(&shell), "feature level 2 of 2");
-    shell.fails("cluster upgrade -n shop", 0, "already has feature level 2");
+    assert_eq!(level(&shell), "feature level 3 of 3");
+    shell.fails("cluster upgrade -n shop", 0, "already has feature level 3");
 }
 
-// Guarantees: R6
 #[test]
-fn only_the_operator_raises_the_level_after_which_servers_keep_corrected_keys() {
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
-    sh(&shell, r#"tar xzf "$FIXTURES/keys-a4585e67.tgz""#);
-    let keeper = shell.start("server -n shop --data-dir a --node-name a");
-    says(&keeper, "the server is ready");
-    says(&keeper, "finish with `mosaik cluster upgrade`");
-    let open_in_program = || {
-        let node = program(&runtime, &keeper);
-        let stored = succeeds(&runtime, async {
-            Map::<Location, i64>::client(&node, "stock")
-                .get(&Location::Floor { number: -1 })
-                .await
-        });
-        assert_eq!(stored, Some(-1));
-        runtime.block_on(node.close());
+fn a_released_cluster_raises_its_level_and_keeps_corrected_keys() {
+    let (shell, runtime) = (unpack("keys-a4585e67"), Runtime::new().unwrap());
+    let start = || {
+        let keeper = shell.start("server -n shop --data-dir a");
+        says(&keeper, "the server is ready");
+        assert_eq!(level(&shell), "feature level 3 of 3");
+        keeper
     };
+    let keeper = start();
+    shell.fails("cluster upgrade -n shop", 0, "already has feature level 3");
+    let node = program(&runtime, &keeper);
+    let stored = succeeds(&runtime, async {
+        Map::<Location, i64>::client(&node, "stock")
+            .get(&Location::Floor { number: -1 })
+            .await
+    });
+    assert_eq!(stored, Some(-1));
+    runtime.block_on(node.close());
     let first_floor = || {
         shell.output(&format!(
             r#"map get {CLIENT} stock {{"Floor":{{"number":1}}}}"#
         ))
     };
-    open_in_program();
     assert_eq!(first_floor(), ["1"]);
-    shell.fails(
-        &format!(r#"map rm {CLIENT} stock {{"Floor":{{"number":1}}}} --id a"#),
-        1,
-        "needs servers at feature level 2",
-    );
 
-    let mut others = ["b", "c"].map(|name| server(&shell, name, 3));
-    for (name, spare) in ["b", "c"].iter().zip(&others) {
-        says(spare, "not one of the");
-        shell.output(&format!("keeper add {name}"));
-    }
-    wait_kept(&shell, &others, 2);
-    // This server could return with an older release.
-    others[1].kill();
-    until("the server is missed", || {
-        shell
-            .output("cluster status -n shop")
-            .concat()
-            .contains("is not connected")
-    });
-    shell.fails("cluster upgrade -n shop", 1, "is not connected");
-    assert_eq!(level(&shell), "feature level 1 of 2");
-    others[1] = server(&shell, "c", 3);
-    until("the level is raised", || {
-        shell
-            .start("cluster upgrade -n shop")
-            .wait(seconds(60))
-            .success()
-    });
-
-    open_in_program();
     // Only the registry outlasts this.
-    drop((keeper, others));
-    let _servers = ["b", "c"].map(|name| server(&shell, name, 3));
-    assert_eq!(level(&shell), "feature level 2 of 2");
+    drop(keeper);
+    let _keeper = start();
     assert_eq!(first_floor(), ["1"]);
 }
 
+/// Writes each number to a map and a topic, and reports the next one, until `written` is closed.
+async fn write_numbers(node: Network, written: watch::Sender<u64>) -> (Network, u64) {
+    let map = Map::<u64, u64>::client(&node, "numbers");
+    let topic = Topic::<u64>::new(&node, "log").with_timeout(seconds(60));
+    let (publisher, mut number) = (topic.publisher(), 0);
+    while written.send(number).is_ok() {
+        // Only a write that was in flight when its server stopped may fail.
+        while let Err(error) = map.insert(number, number).await {
+            assert!(matches!(error, collections::Error::Unknown(_)), "{error}");
+        }
+        assert_eq!(publisher.publish(number).send().await.unwrap(), number);
+        number += 1;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    (node, number)
+}
+
+// Guarantees: R6, L1
 #[test]
-fn keepers_are_upgraded_to_servers_that_repair_themselves_beside_released_clients() {
-    let (shell, old) = (Shell(Place::new()), testkit::released(TOOL));
-    let start_old =
-        |line: &str| Process::start(with_program(&old, &shell.command(line)).stdin(Stdio::piped()));
-    let run_old = |line: &str| {
-        let mut tool = start_old(line);
-        tool.succeed(seconds(60));
-        tool.lines()
+fn the_next_level_rolls_out_and_back_under_load_until_it_is_raised() {
+    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let _entered = runtime.enter();
+    let start = |name: &str, level: &str| {
+        Process::start(server_command(&shell, name, 3).env("MOSAIK_PRETEND_LEVEL", level))
     };
-    let line = |name: &str, role: &str| {
-        format!("server -n shop --data-dir {name} --health 127.0.0.1:0 --role {role}")
-    };
-    let start_new = |name: &str| shell.start(&line(name, "server:3 --replace-after 2s"));
-    let mut servers = ["a", "b", "c"].map(|name| start_old(&line(name, "keeper:3")));
+    let mut servers = NAMES.map(|name| start(name, "3"));
     servers.iter().for_each(wait_ready);
-    run_old(&format!("map set {CLIENT} prices tea 1"));
-    run_old(&format!("topic pub {CLIENT} log first"));
-    let mut publisher = start_old(&format!("topic pub {CLIENT} log"));
-    let reader = start_old(&format!("topic sub {CLIENT} log"));
-    let mut items = vec!["first"];
+    let (sender, mut written) = watch::channel(0);
+    let load = runtime.spawn(write_numbers(program(&runtime, &servers[0]), sender));
+    let mut await_writes = || {
+        let count = *written.borrow() + 3;
+        succeeds(&runtime, written.wait_for(|now| *now >= count));
+    };
+    await_writes();
+
+    for (round, next) in ["4", "3", "4"].into_iter().enumerate() {
+        for (index, (server, name)) in servers.iter_mut().zip(NAMES).enumerate() {
+            server.terminate();
+            server.succeed(seconds(60));
+            await_writes();
+            if (round, index) == (1, 0) {
+                // The stopped server may return with the older release, as it now does.
+                assert!(!upgrades(&shell));
+            }
+            *server = start(name, next);
+            wait_ready(server);
+            await_writes();
+            shell.fails("cluster pretend -n shop", 1, "mosaik cluster upgrade");
+            if index == 1 {
+                shell.fails("cluster upgrade -n shop", 1, "runs an older release");
+                assert_eq!(level(&shell), "feature level 3 of 4");
+            }
+        }
+    }
+    until("the level is raised", || upgrades(&shell));
+    assert_eq!(level(&shell), "feature level 4 of 4");
+    shell.output("cluster pretend -n shop");
+    await_writes();
+
+    // There is no way back now, but the attempt does no harm.
+    let [first, second, _third] = servers;
+    stop(first);
+    let mut outdated = start("a", "3");
+    assert!(!outdated.wait(seconds(60)).success());
+    says(&outdated, "supports only level 3");
+    let first = start("a", "4");
+    wait_ready(&first);
+    stop(second);
+    await_writes();
+
+    drop(written);
+    let (node, count) = succeeds(&runtime, load);
+    let map = Map::<u64, u64>::client(&node, "numbers");
+    let mut items = Topic::<u64>::new(&node, "log")
+        .reader(Start::First)
+        .until_end();
+    for number in 0..count {
+        assert_eq!(succeeds(&runtime, map.get(&number)), Some(number));
+        assert_eq!(*succeeds(&runtime, items.next()).unwrap(), number);
+    }
+    assert!(succeeds(&runtime, items.next()).is_none());
+}
+
+fn upgrades(shell: &Shell) -> bool {
+    let mut upgrade = shell.start("cluster upgrade -n shop");
+    upgrade.wait(seconds(60)).success()
+}
+
+#[test]
+fn keepers_become_servers_that_repair_themselves_beside_running_clients() {
+    let shell = Shell(Place::new());
+    let start = |name: &str, role: &str| {
+        shell.start(&format!(
+            "server -n shop --data-dir {name} --health 127.0.0.1:0 --role {role}"
+        ))
+    };
+    let start_server = |name: &str| start(name, "server:3 --replace-after 2s");
+    let mut servers = NAMES.map(|name| start(name, "keeper:3"));
+    servers.iter().for_each(wait_ready);
+    shell.output(&format!("map set {CLIENT} prices tea 1"));
+    let mut publisher = shell.command(&format!("topic pub {CLIENT} log"));
+    let mut publisher = Process::start(publisher.stdin(Stdio::piped()));
+    let reader = shell.start(&format!("topic sub {CLIENT} log"));
+    let mut items = Vec::new();
     let mut publish = |item: &'static str| {
         assert!(publisher.write(&format!("{item}\n")));
         items.push(item);
         assert_eq!(reader.wait_lines(items.len()), items);
     };
-    publish("second");
+    publish("first");
 
-    for (server, name) in servers.iter_mut().zip(["a", "b", "c"]) {
+    for (server, name) in servers.iter_mut().zip(NAMES) {
         server.terminate();
         server.succeed(seconds(60));
-        *server = start_new(name);
+        *server = start_server(name);
         wait_ready(server);
         publish(name);
     }
-    shell.output("cluster upgrade -n shop");
     until("the planner has taken over", || {
         shell
             .output("keeper list")
@@ -143,24 +198,16 @@ fn keepers_are_upgraded_to_servers_that_repair_themselves_beside_released_client
     });
     for (server, name) in servers.iter_mut().zip(["d", "e"]) {
         server.kill();
-        *server = start_new(name);
+        *server = start_server(name);
         wait_ready(server);
         publish(name);
     }
     servers[2].kill();
     publish("last");
     assert_eq!(
-        run_old(&format!("topic sub {CLIENT} log --until-end")),
+        shell.output(&format!("topic sub {CLIENT} log --until-end")),
         items
     );
-    assert_eq!(run_old(&format!("map get {CLIENT} prices tea")), ["1"]);
-    run_old(&format!("lock {CLIENT} report -- true"));
-
-    // This write begins the map's sessions, which a released replica cannot read.
-    shell.output(&format!("map set {CLIENT} prices tea 22"));
-    let replica = start_old(&format!("map watch {CLIENT} prices"));
-    let shows = |value| until(value, || replica.lines().concat().contains(value));
-    shows("22");
-    shell.output(&format!("map set {CLIENT} prices tea 333"));
-    shows("333");
+    assert_eq!(shell.output(&format!("map get {CLIENT} prices tea")), ["1"]);
+    shell.output(&format!("lock {CLIENT} report -- true"));
 }

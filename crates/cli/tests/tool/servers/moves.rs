@@ -1,17 +1,16 @@
-//! Topics move from their own groups to the shared log when an upgrade is finished.
+//! Topics move from their own groups to the shared log when the servers raise a cluster from level 1.
 //!
-//! `fixtures/topics-a4585e67.tgz` was written by 0.7.0, with `fixtures/write-topics.sh`.
+//! `fixtures/topics-10f796e5.tgz` was written by 0.8.0, with `fixtures/write-shop.sh`.
 
 use {
-    super::{program, server, succeeds, wait_kept},
+    super::{program, succeeds, wait_kept},
     crate::{
-        backups::sh,
-        map::{Shell, says},
-        tool::Place,
+        map::Shell,
+        released::{pass_as_original, reserve, unpack},
     },
     mosaik::{
         Network,
-        futures::{StreamExt, future::join_all, stream},
+        futures::future::join_all,
         network::control,
         topics::{Start, Topic},
     },
@@ -30,7 +29,12 @@ use {
     tokio::runtime::Runtime,
 };
 
+const ARCHIVE: &str = "topics-10f796e5";
 const NAMES: [&str; 3] = ["a", "b", "c"];
+/// The topics that have the item 0, which are more than one batch of moves.
+const COUNT: usize = 40;
+/// The fixture also has two topics of orders, each with its dead letters.
+const ALL_TOPICS: usize = COUNT + 4;
 /// The topics that get items during the move.
 const BUSY: usize = 6;
 
@@ -44,50 +48,26 @@ fn segments(shell: &Shell, name: &str) -> BTreeMap<PathBuf, u64> {
 }
 
 fn start(shell: &Shell, at: usize) -> Process {
-    match at {
-        0 => shell.start(
-            "server -n shop --role keeper:3 --data-dir a --node-name a --health 127.0.0.1:0",
-        ),
-        _ => server(shell, NAMES[at], 3),
-    }
+    shell.start(&format!(
+        "server -n shop --role keeper:3 --data-dir {0} --node-name {0} --health 127.0.0.1:0",
+        NAMES[at]
+    ))
 }
 
-/// Waits until no other test runs a copy of the fixture. A server refuses to start beside one.
-fn take_fixture() -> fs::File {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
-    let archive = fs::File::open(format!("{directory}/topics-a4585e67.tgz")).unwrap();
-    archive.lock().unwrap();
-    archive
+fn old_cluster() -> Shell {
+    let shell = unpack(ARCHIVE);
+    for name in NAMES {
+        pass_as_original(&shell.0.file(name));
+    }
+    shell
 }
 
-/// Starts three servers at the first level. `count` topics get the item 0, each in its own group.
-fn old_cluster(
-    shell: &Shell,
-    runtime: &Runtime,
-    count: usize,
-) -> ([Process; 3], Network, Vec<Topic<u64>>) {
-    sh(shell, r#"tar xzf "$FIXTURES/topics-a4585e67.tgz""#);
-    // The fixture is a copy, which continues only while it is alone.
-    let mut alone = shell.start("server -n shop --role keeper:1 --data-dir a");
-    says(&alone, "the server is ready");
-    alone.terminate();
-    alone.succeed(seconds(60));
-    let servers = [0, 1, 2].map(|at| start(shell, at));
-    for (name, spare) in NAMES.iter().zip(&servers).skip(1) {
-        says(spare, "not one of the");
-        shell.output(&format!("keeper add {name}"));
-    }
-    let (_entered, node) = (runtime.enter(), program(runtime, &servers[2]));
-    let topics: Vec<_> = (0..count)
-        .map(|it| Topic::<u64>::new(&node, &format!("topic-{it}")).with_timeout(seconds(120)))
-        .collect();
-    let mut created = stream::iter(&topics)
-        .map(|it| it.publisher().publish(0).send())
-        .buffer_unordered(8);
-    while succeeds(runtime, async { created.next().await.transpose() }).is_some() {}
-    drop(created);
-    // The fixture has the registry and three topics.
-    wait_kept(shell, &servers, count + 4);
+/// Starts two of the servers, and returns them with a client's topics. No move begins without the third.
+fn start_two(shell: &Shell, runtime: &Runtime) -> (Vec<Process>, Network, Vec<Topic<u64>>) {
+    let servers = vec![start(shell, 0), start(shell, 1)];
+    let node = program(runtime, &servers[0]);
+    let topic = |number| Topic::new(&node, &format!("topic-{number}")).with_timeout(seconds(120));
+    let topics = (0..COUNT).map(topic).collect();
     (servers, node, topics)
 }
 
@@ -108,11 +88,11 @@ fn items(runtime: &Runtime, topic: &Topic<u64>) -> Vec<u64> {
 
 #[test]
 fn one_recovery_continues_all_topics_after_two_servers_are_lost_during_the_move() {
-    let _fixture = take_fixture();
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
-    let (mut servers, _node, topics) = old_cluster(&shell, &runtime, 8);
+    let _reserved = reserve(ARCHIVE);
+    let (shell, runtime) = (old_cluster(), Runtime::new().unwrap());
     let _entered = runtime.enter();
-    shell.output("cluster upgrade -n shop");
+    let (mut servers, _node, topics) = start_two(&shell, &runtime);
+    servers.push(start(&shell, 2));
     await_first_move(&shell, &runtime);
     servers[1..].iter_mut().for_each(Process::kill);
     until("the list of topics is known to be doubtful", || {
@@ -135,12 +115,10 @@ fn one_recovery_continues_all_topics_after_two_servers_are_lost_during_the_move(
 // Guarantees: L1, L2
 #[test]
 fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
-    // More than one batch of moves.
-    let count = if testkit::all_variations() { 1_000 } else { 40 };
-    let _fixture = take_fixture();
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
-    let (mut servers, _node, topics) = old_cluster(&shell, &runtime, count);
+    let _reserved = reserve(ARCHIVE);
+    let (shell, runtime) = (old_cluster(), Runtime::new().unwrap());
     let (_entered, start) = (runtime.enter(), |at| start(&shell, at));
+    let (mut servers, _node, topics) = start_two(&shell, &runtime);
     // A lease outlasts the move.
     let mut worker = topics[BUSY].worker("workers").with_lease(seconds(3_600));
     let job = succeeds(&runtime, worker.next()).unwrap();
@@ -148,11 +126,7 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
         let status = runtime
             .block_on(control::status(&shell.0.file(name)))
             .ok()?;
-        let is_topic = |name: &str| {
-            ["topic-", "big", "orders"]
-                .iter()
-                .any(|it| name.starts_with(it))
-        };
+        let is_topic = |name: &str| name.starts_with("topic-") || name.contains("orders");
         Some(
             status
                 .groups
@@ -161,7 +135,7 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
                 .count(),
         )
     };
-    assert_eq!(own_groups("a"), Some(count + 3));
+    assert_eq!(own_groups("a"), Some(ALL_TOPICS));
     let before = segments(&shell, "a");
 
     let is_over = Arc::new(AtomicBool::new(false));
@@ -180,7 +154,7 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
         })
     });
     let load: Vec<_> = load.collect();
-    shell.output("cluster upgrade -n shop");
+    servers.push(start(2));
     // Kill all servers as soon as the first topic is in the shared log, and then one of them.
     for victims in [0..3, 1..2] {
         await_first_move(&shell, &runtime);
@@ -188,14 +162,15 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
         victims.for_each(|at| servers[at] = start(at));
     }
     for name in NAMES {
-        let mut left = count + 3;
+        let mut left = ALL_TOPICS;
         while left > 0 {
             until("further topics have moved", || {
                 own_groups(name).is_some_and(|now| now < core::mem::replace(&mut left, now))
             });
         }
     }
-    wait_kept(&shell, &servers, count + 5);
+    // The registry, the shared log and eight collections.
+    wait_kept(&shell, &servers, ALL_TOPICS + 10);
     is_over.store(true, Ordering::Relaxed);
     let last = runtime.block_on(join_all(load));
     succeeds(&runtime, job.done());
@@ -216,18 +191,13 @@ fn topics_move_under_load_while_servers_are_killed_and_lose_nothing() {
     for (topic, last) in topics.iter().zip(last) {
         assert_eq!(items(&runtime, topic), (0..=last).collect::<Vec<_>>());
     }
-    let released = shell.output("topic sub -n shop --role client big --until-end");
-    assert!(released.len() == 120 && released[119].ends_with("0119"));
-    shell.output("topic retry -n shop --role client orders --group billing --all");
-    let work = "topic work -n shop --role client orders --group billing --until-empty -- cat";
-    let mut jobs = shell.output(work);
+    let orders = "-n shop --role client saved/orders --group billing";
+    shell.output(&format!("topic retry {orders} --all"));
+    let mut jobs = shell.output(&format!("topic work {orders} --until-empty -- cat"));
     jobs.sort();
     assert_eq!(jobs, ["bad", "open"]);
     // The files of a moved topic go with it.
-    shell.output("drop -n shop big --yes");
-    assert!(
-        segments(&shell, "b")
-            .keys()
-            .all(|file| file.metadata().unwrap().len() < 1 << 20)
-    );
+    let count = segments(&shell, "b").len();
+    shell.output("drop -n shop topic-0 --yes");
+    assert!(segments(&shell, "b").len() < count);
 }

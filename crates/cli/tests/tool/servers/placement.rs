@@ -102,34 +102,27 @@ fn every_view_shows_where_objects_are_and_scaling_down_moves_them_first() {
     }
 }
 
-/// `cargo xtask release mixed` runs this with the tool of the last release.
 #[test]
-fn released_clients_find_every_kind_of_object_after_each_move() {
+fn clients_find_every_kind_of_object_after_each_move() {
     let shell = Shell(Place::new());
     let start = |name: &str| {
         shell.start(&format!(
             "server -n shop --role server:1 --data-dir {name} --node-name {name}"
         ))
     };
-    let old = |line: String| {
-        let tool = shell.command(&line);
-        let program = testkit::released(tool.get_program().to_str().unwrap());
-        let mut old = Process::start(&mut with_program(&program, &tool));
-        old.succeed(seconds(60));
-        old.lines()
-    };
+    let run = |line: String| shell.output(&line);
     // Each round finds what the one before has written, and creates a further map.
     let round = |number: usize| {
         let all: Vec<_> = (0..=number).map(|round| round.to_string()).collect();
-        old(format!("map set {CLIENT} map-{number} tea {number}"));
-        old(format!("queue push {CLIENT} jobs {number}"));
-        old(format!("topic pub -n shop news {number}"));
-        old(format!("lock {CLIENT} report -- true"));
+        run(format!("map set {CLIENT} map-{number} tea {number}"));
+        run(format!("queue push {CLIENT} jobs {number}"));
+        run(format!("topic pub -n shop news {number}"));
+        run(format!("lock {CLIENT} report -- true"));
         for value in &all {
-            let read = old(format!("map get {CLIENT} map-{value} tea"));
+            let read = run(format!("map get {CLIENT} map-{value} tea"));
             assert_eq!(read, [value.as_str()]);
         }
-        assert_eq!(old("topic sub -n shop news --until-end".into()), all);
+        assert_eq!(run("topic sub -n shop news --until-end".into()), all);
     };
     let first = start("server-0");
     says(&first, "the server is ready");
@@ -146,6 +139,6 @@ fn released_clients_find_every_kind_of_object_after_each_move() {
     shell.output("keeper retire -n shop server-0");
     drop(first);
     round(2);
-    let jobs = old(format!("queue work {CLIENT} jobs --until-empty -- cat"));
+    let jobs = run(format!("queue work {CLIENT} jobs --until-empty -- cat"));
     assert_eq!(jobs.concat(), "012");
 }

@@ -28,7 +28,7 @@ use {
 
 const PAGE_BYTES: usize = 1 << 20;
 /// The history in the id of a reader that has not reached its topic yet. Its offset is 0 if the topic did not exist,
-/// because every item is then new. Gateways of 0.7.0 take it for a replaced topic, and resume there after a gap.
+/// because every item is then new.
 const UNSEEN: u64 = 0;
 /// The offset in such an id if no server has answered. The reader starts at the time of its first request.
 const BY_TIME: u64 = u64::MAX;

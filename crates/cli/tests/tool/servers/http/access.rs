@@ -9,8 +9,9 @@ use {
         map::{Shell, says},
         tool::Place,
     },
+    mosaik::{SecretKey, credentials::Credentials},
     serde_json::{Value, json},
-    std::{fs, process::Command},
+    std::{fs, process::Command, time::Duration},
     testkit::{Process, piped, seconds, until, without_proxies},
 };
 
@@ -244,10 +245,12 @@ fn only_a_valid_token_counts_and_its_end_ends_streams() {
     bearing(&token).send(put, 1).ok();
     bearing(&token).send("POST /topics/t/items", 1).ok();
 
-    let id = shell.output("id --create --identity-file id").concat();
-    let ticket = shell
-        .output(&format!("credentials ticket web --peer {id}"))
-        .concat();
+    let file: Credentials = fs::read_to_string(shell.0.file("web"))
+        .unwrap()
+        .parse()
+        .unwrap();
+    let ticket = file.ticket(&SecretKey::generate().public(), Duration::from_hours(1));
+    let ticket = String::from_utf8(ticket.unwrap().data().to_vec()).unwrap();
     shell.output("credentials init other.root");
     save(
         &shell,

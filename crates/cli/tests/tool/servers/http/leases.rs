@@ -2,8 +2,7 @@
 
 use {
     super::{
-        super::credentials::save, Api, Response, access::as_holder, gateway, machines::Host,
-        released, single,
+        super::credentials::save, Api, Response, access::as_holder, gateway, machines::Host, single,
     },
     serde_json::{Value, json},
     std::thread,
@@ -165,29 +164,5 @@ fn a_key_holds_for_all_tokens_of_a_service_and_for_no_other_service() {
         assert_eq!(grant(&kind.claim(&again, "work", 0).ok()), grant(&claimed));
         let status = kind.claim(&other, "work", 0).status;
         assert_eq!(status, if kind.fill.is_some() { 204 } else { 409 });
-    }
-}
-
-#[test]
-fn every_key_needs_the_second_feature_level_and_works_as_soon_as_that_is_raised() {
-    let shell = released::unpack();
-    let server = released::serve(&shell, "data");
-    let api = as_holder(&Api::of(&server), &shell, "test-only-keys/admin");
-    let (keyed, put) = (keyed(&api, "a"), "PUT /map/entry?name=work&key=k");
-    api.send(put, 1).ok();
-    keyed.send(put, 2).refused(409, "feature level 2");
-    let leases = KINDS.each_ref().map(|kind| {
-        kind.fill(&api, "work", 1);
-        kind.claim(&keyed, "work", 0)
-            .refused(409, "feature level 2");
-        let claimed = kind.claim(&api, "work", 60_000).ok();
-        settle(&keyed, "release", &claimed).refused(409, "feature level 2");
-        claimed
-    });
-    shell.output(&format!("cluster upgrade {}", released::ADMIN));
-    keyed.send(put, 2).ok();
-    for (kind, claimed) in KINDS.iter().zip(&leases).rev() {
-        settle(&keyed, "release", claimed).ok();
-        grant(&kind.claim(&keyed, "work", 60_000).ok());
     }
 }

@@ -7,30 +7,24 @@
 use {
     super::{super::credentials::save, Api},
     crate::{
-        backups::sh,
         map::{Shell, says, stop},
+        released::{reserve, unpack},
         repairs::objects,
-        tool::Place,
     },
     serde_json::{Value, json},
     std::fs,
     testkit::Process,
 };
 
-pub(super) const ADMIN: &str = "-n shop --credentials test-only-keys/admin";
+const ARCHIVE: &str = "secured-a4585e67";
+const ADMIN: &str = "-n shop --credentials test-only-keys/admin";
 const BILLING: &str = "-n shop --credentials test-only-keys/billing";
 /// The objects under both have the same history. The data directory has it as snapshots, or as commands.
 const PREFIXES: [&str; 2] = ["saved", "logged"];
 const DUE: &str = "2025-01-01T00:00:00.000Z";
 const ERROR: &str = "the command failed (exit status: 7)";
 
-pub(super) fn unpack() -> Shell {
-    let shell = Shell(Place::new());
-    sh(&shell, r#"tar xzf "$FIXTURES/secured-a4585e67.tgz""#);
-    shell
-}
-
-pub(super) fn serve(shell: &Shell, directory: &str) -> Process {
+fn serve(shell: &Shell, directory: &str) -> Process {
     let server = shell.start(&format!(
         "server -n shop --credentials test-only-keys/server --data-dir {directory} --http 127.0.0.1:0"
     ));
@@ -169,18 +163,17 @@ fn finish_queue(shell: &Shell, prefix: &str) {
     assert_eq!(done, ["dead", "delayed", "open"]);
 }
 
-/// One test runs both directories, because nodes with one identity would meet.
 // Guarantees: G6, R5
 #[test]
 fn a_released_secured_server_and_its_backup_keep_their_data_and_their_rules() {
-    let shell = &unpack();
+    let (_reserved, shell) = (reserve(ARCHIVE), &unpack(ARCHIVE));
     shell.output("group verify backup");
     shell.output("group restore backup restored");
     for directory in ["data", "restored"] {
         let server = serve(shell, directory);
         let [then, now] = check_listing(shell);
         assert_eq!(now, then, "the cluster's id");
-        // A revocation of nothing must not end the warning, even at the first feature level.
+        // A revocation of nothing must not end the warning.
         shell.fails(&format!("revoke {ADMIN} nobody --all"), 1, "has no grants");
         // Any copy begins a new epoch, and the grants are from the one before.
         let grants = objects(shell, &format!("grants {ADMIN} --json"));
@@ -194,7 +187,7 @@ fn a_released_secured_server_and_its_backup_keep_their_data_and_their_rules() {
     }
 
     // The directory opens again with this version's writes, and the root issues files that it accepts.
-    let _server = serve(shell, "data");
+    let server = serve(shell, "data");
     save(
         shell,
         "new",
@@ -207,18 +200,19 @@ fn a_released_secured_server_and_its_backup_keep_their_data_and_their_rules() {
         assert_eq!(objects(shell, &pending), [] as [Value; 0]);
     }
 
-    // A server that went back to 0.7.0 would accept a revoked token again.
-    save(shell, "leaked", "credentials token new");
-    shell.fails(
-        &format!("credentials revoke {ADMIN} leaked"),
-        1,
-        "mosaik cluster upgrade",
+    // The released token can be revoked, because the server has raised the level.
+    shell.output(&format!("credentials revoke {ADMIN} test-only-keys/token"));
+    let token = fs::read_to_string(shell.0.file("test-only-keys/token")).unwrap();
+    let billing = Api::of(&server).with(&format!("Authorization: Bearer {}", token.trim()));
+    assert_eq!(
+        billing.ask("GET /maps/saved%2Fprices/entries/tea").status,
+        401
     );
 }
 
 #[test]
 fn a_released_export_imports_whole_after_its_delayed_items_have_become_due() {
-    let shell = &unpack();
+    let shell = &unpack(ARCHIVE);
     let _server = serve(shell, "empty");
     shell.output(&format!("import {ADMIN} export"));
     check_listing(shell);
