@@ -68,7 +68,7 @@ class Platform:
         time.sleep(self.rng.triangular(1, 15, 12))
 
 
-def extend(may_retire: bool, old_package: Path | None) -> None:
+def extend(may_retire: bool) -> None:
     """Changes the role of the rig's servers, and adds the faults."""
     module = importlib.import_module("rig")
     rig_type = module.Rig
@@ -76,8 +76,6 @@ def extend(may_retire: bool, old_package: Path | None) -> None:
 
     def spawn_with_role(rig: Any, host: str, holder: str, *command: object, **more: Any) -> Any:
         words = [str(word) for word in command]
-        if old_package and host in module.CLIENTS[1:] and words[0] == sys.executable:
-            more["env"] = {"PYTHONPATH": old_package.resolve()}
         if words[1] == "keeper" and not (may_retire and words[2] in ("retire", "list")):
             raise RuntimeError(f"this fault needs an operator: {' '.join(words)}")
         if words[1] == "server":
@@ -106,19 +104,12 @@ def main() -> int:
         "need no operator, separated by commas. With grow, which shrink reverses, the cluster "
         "begins with three servers and keeps three copies",
     )
-    parser.add_argument(
-        "--old-package",
-        type=Path,
-        help="a directory with an earlier release's mosaik_net, for two of the three clients",
-    )
     parser.add_argument("--seconds", type=int, default=0, help="repeat the faults for this long")
     parser.add_argument("--inside", help=argparse.SUPPRESS)
     given = parser.parse_args()
     if not (given.rig / "run.py").is_file():
         parser.error(f"{given.rig} has no run.py")
     tool = shutil.which(os.environ.get("MOSAIK", "mosaik"))
-    if given.old_package and not (given.old_package / "mosaik_net").is_dir():
-        parser.error(f"{given.old_package} has no mosaik_net")
     if tool is None:
         parser.error("set MOSAIK to the path of the tool")
 
@@ -126,7 +117,7 @@ def main() -> int:
         os.environ["MOSAIK"] = tool
         sys.path.insert(0, str(given.rig.resolve()))
         grows = "grow" in given.faults.split(",")
-        extend(grows, given.old_package)
+        extend(grows)
         if grows:
             growth.extend()
         run = importlib.import_module("run").main

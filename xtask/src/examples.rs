@@ -31,7 +31,7 @@ fn text(value: &Value) -> &str {
 }
 
 fn array(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+    value.as_array().map_or_default(Vec::as_slice)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use {
     std::{
         io::{Error, Result},
         path::Path,
+        thread,
     },
 };
 
@@ -70,7 +71,7 @@ pub(crate) fn variations(root: &Path) -> Result<()> {
                 "kills::",
                 "with_16_clients",
                 "every_route_works_behind",
-                "topics_move_under_load",
+                "released::",
             ])
             .env(testkit::ALL_VARIATIONS, "1"),
     )
@@ -104,13 +105,27 @@ pub(crate) fn topics(root: &Path, seeds: u32) -> Result<()> {
     )
 }
 
-/// Tests upgrading from the `mosaik` binary at `old` to the current build.
-pub(crate) fn upgrade(root: &Path, old: &str) -> Result<()> {
-    // Make the path absolute, because the test runs in another directory.
-    let old = std::fs::canonicalize(old).map_err(|why| Error::other(format!("{old}: {why}")))?;
-    call(
-        cargo_test(root)
-            .args(["--test=tool", "--", "--nocapture", "lifecycles::released"])
-            .env("MOSAIK_OLD_TOOL", old),
-    )
+/// Runs the simulation of `mosaik-bft` with the first `seeds` seeds, divided among the processors.
+pub(crate) fn bft(root: &Path, seeds: usize) -> Result<()> {
+    if !cfg!(unix) {
+        return Err(Error::other("mosaik-bft builds only on Unix"));
+    }
+    let parts = thread::available_parallelism()?.get();
+    let run = |part: usize| {
+        let range = format!("{}..{}", seeds * part / parts, seeds * (part + 1) / parts);
+        call(
+            cargo_test(root)
+                .args(["--lib", "--", "--nocapture", "--exact"])
+                .arg("simulation::any_seed_keeps_the_promises")
+                .env("MOSAIK_BFT_SEEDS", range),
+        )
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..parts)
+            .map(|part| scope.spawn(move || run(part)))
+            .collect();
+        threads
+            .into_iter()
+            .try_for_each(|thread| thread.join().expect("running Cargo does not panic"))
+    })
 }

@@ -6,7 +6,6 @@
 //! mdBook calls `book-links`. The other commands are long test runs (see
 //! `docs/internals/testing.md`).
 
-mod bft;
 mod cargo;
 mod compare;
 mod confidential;
@@ -37,8 +36,8 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | placements [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | platforms [arm | windows | cluster] [FILTER...] | upgrade OLD_TOOL \
-     | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT] | compare [OPTION...]>";
+     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | placements [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | platforms [arm | windows | cluster] [FILTER...] \
+     | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT | sources COMMIT] | compare [OPTION...]>";
 /// Default run counts and durations for the long runs.
 const ADVERSARY_SEEDS: u32 = 5_000;
 const SOAK_RUNS: u32 = 20;
@@ -89,6 +88,7 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
             Ok(())
         }
         ["release", "mixed", commit] => release::mixed::run(root, commit),
+        ["release", "sources", commit] => release::sources::run(root, commit),
         ["release", "semver", commit] => release::semver(root, commit),
         ["release"] | ["release", _] => release::run(root, first),
         ["soak"] | ["soak", _] => soak::run(root, number(first, SOAK_RUNS)?),
@@ -111,13 +111,12 @@ fn run(root: &Path, words: &[&str]) -> Result<()> {
             long_runs::simulate(root, "--request-runs", number(first, SERVER_SEEDS)?)
         }
         ["machines"] | ["machines", _] => long_runs::machines(root, number(first, SERVER_SEEDS)?),
-        ["bft"] | ["bft", _] => bft::simulate(root, number(first, BFT_SEEDS)?),
+        ["bft"] | ["bft", _] => long_runs::bft(root, number(first, BFT_SEEDS)?),
         ["types", ..] if words.len() <= 3 => {
             types::run(root, number(first, TYPES)?, number(second, 0)?)
         }
         ["platforms", ref part @ ..] => platforms::run(root, part),
         ["variations"] => long_runs::variations(root),
-        ["upgrade", old] => long_runs::upgrade(root, old),
         ["image"] | ["image", _] => image::run(root, number(first, STARTS)?),
         ["fuzz", ..] if words.len() <= 3 => {
             fuzz::run(root, number(first, FUZZ_SECONDS)?, second.unwrap_or(""))

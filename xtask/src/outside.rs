@@ -7,7 +7,10 @@ use {
         manual::{DIRECTORY, code},
         test,
     },
+    serde_json::Value,
     std::{
+        collections::BTreeSet,
+        env::consts::DLL_EXTENSION,
         fmt::Write as _,
         fs,
         path::{Path, PathBuf},
@@ -39,7 +42,7 @@ const FIRST_STEPS: [&str; 2] = ["README.md", "docs/tutorial.md"];
 /// The page whose blocks are the parts of a single program.
 const ONE_PROGRAM: &str = "docs/build-your-own-service.md";
 /// The page whose program needs `mosaik-bft`, which is not packaged. It is a doctest of that crate.
-const DOCTESTED: &str = "docs/byzantine.md";
+pub(crate) const DOCTESTED: &str = "docs/byzantine.md";
 /// A typical program, and how many functions its release build may hand to LLVM.
 const SAMPLE: &str = "examples/shop.rs";
 const MAX_FUNCTIONS: usize = 7_000;
@@ -85,7 +88,8 @@ pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
         unpack(root, &outside, package)?;
     }
     let manifest = manifest(root, &outside)?;
-    fs::copy(root.join("Cargo.lock"), outside.join("Cargo.lock")).map_err(|it| it.to_string())?;
+    fs::copy(root.join("Cargo.lock"), outside.join("Cargo.lock"))
+        .map_err(|error| error.to_string())?;
     write_code(root, &source)?;
     write(&outside.join("Cargo.toml"), &manifest)?;
     let check = |features: &str| {
@@ -98,38 +102,9 @@ pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
         check("--no-default-features")?;
         return check("--all-features");
     }
-    check_against_workspace(root, &source)
-}
-
-fn check_against_workspace(root: &Path, source: &Path) -> Result<(), String> {
-    let mut options = vec!["--edition=2024".to_owned(), "--emit=metadata".to_owned()];
-    for artifact in test::artifacts(root, &[]).map_err(|error| error.to_string())? {
-        if let Some(name) = artifact["target"]["name"].as_str()
-            && let Some(file) = artifact["filenames"][0].as_str()
-            && Path::new(file).extension().is_some_and(|it| it == "rlib")
-            && (name == PACKAGES[0] || MANIFEST.replace('-', "_").contains(&format!("\n{name} =")))
-            // Only the builds for procedural macros are unoptimised, apart from our own crates.
-            && (name.starts_with("mosaik") || artifact["profile"]["opt_level"] != "0")
-        {
-            options.push(format!("--extern={name}={file}"));
-            options.push(format!(
-                "-L{}",
-                Path::new(file).with_file_name("").display()
-            ));
-        }
-    }
-    let rustc = || {
-        let mut rustc = Command::new("rustc");
-        rustc.args(&options).current_dir(source);
-        rustc
-    };
-    compile(rustc().args(["--crate-type=lib", "--crate-name=weather", "../lib.rs"]))?;
-    compile(rustc().arg("fragments/main.rs"))?;
-    for (program, _) in files::read_all(source, "rs")? {
-        if !program.starts_with("fragments") {
-            compile(rustc().args(["--extern=weather=libweather.rmeta", &program]))?;
-        }
-    }
+    let artifacts = test::artifacts(root, &[]).map_err(|error| error.to_string())?;
+    let rustc = compiler(&artifacts, &[], &source)?;
+    check_code(&rustc, &source)?;
     compile(
         rustc()
             .args([
@@ -142,6 +117,62 @@ fn check_against_workspace(root: &Path, source: &Path) -> Result<(), String> {
             .env("CARGO_MANIFEST_DIR", root.join("examples")),
     )?;
     check_functions(&source.join("shop.ll"))
+}
+
+/// Returns a function that prepares rustc to check a file in `source` against Cargo's `artifacts`.
+/// The file can use mosaik, the dependencies in [`MANIFEST`], and the `further` crates.
+pub(crate) fn compiler(
+    artifacts: &[Value],
+    further: &[&str],
+    source: &Path,
+) -> Result<impl Fn() -> Command + use<>, String> {
+    let mut options = BTreeSet::from(["--edition=2024", "--emit=metadata"].map(str::to_owned));
+    for artifact in artifacts {
+        let Some(name) = artifact["target"]["name"].as_str() else {
+            continue;
+        };
+        let is_named = name == PACKAGES[0]
+            || further.contains(&name)
+            || MANIFEST.replace('-', "_").contains(&format!("\n{name} ="));
+        // Only the builds for procedural macros are unoptimised, apart from our own crates.
+        let is_own = artifact["package_id"]
+            .as_str()
+            .is_some_and(|id| id.starts_with("path+"));
+        let is_for_programs = is_own || artifact["profile"]["opt_level"] != "0";
+        let files = artifact["filenames"].as_array().into_iter().flatten();
+        for file in files.filter_map(Value::as_str).map(Path::new) {
+            let extension = file.extension().unwrap_or_default();
+            let is_library = extension == "rlib" || extension == "rmeta";
+            if is_library || extension == DLL_EXTENSION {
+                let directory = file.with_file_name("");
+                options.insert(format!("-Ldependency={}", directory.display()));
+            }
+            if is_library && is_named && is_for_programs {
+                options.insert(format!("--extern={name}={}", file.display()));
+            }
+        }
+    }
+    // Each crate has a directory of its own, which is too much for some systems' command lines.
+    let options = Vec::from_iter(options).join("\n");
+    write(&source.join("options"), &options)?;
+    let source = source.to_owned();
+    Ok(move || {
+        let mut rustc = Command::new("rustc");
+        rustc.arg("@options").current_dir(&source);
+        rustc
+    })
+}
+
+/// Checks the files that [`write_code`] has written to `source`.
+pub(crate) fn check_code(rustc: &impl Fn() -> Command, source: &Path) -> Result<(), String> {
+    compile(rustc().args(["--crate-type=lib", "--crate-name=weather", "../lib.rs"]))?;
+    compile(rustc().arg("fragments/main.rs"))?;
+    for (program, _) in files::read_all(source, "rs")? {
+        if !program.starts_with("fragments") {
+            compile(rustc().args(["--extern=weather=libweather.rmeta", &program]))?;
+        }
+    }
+    Ok(())
 }
 
 /// Fails if programs have begun to compile a large part of the library again.
@@ -173,7 +204,7 @@ fn compile(command: &mut Command) -> Result<(), String> {
 }
 
 /// Writes one binary for each program that needs no features, and one for all other code.
-fn write_code(root: &Path, binaries: &Path) -> Result<(), String> {
+pub(crate) fn write_code(root: &Path, binaries: &Path) -> Result<(), String> {
     let fragments = binaries.join("fragments");
     fs::create_dir_all(&fragments).map_err(|error| failed(&fragments, &error))?;
     write(&fragments.join("prelude.rs"), code::PRELUDE)?;

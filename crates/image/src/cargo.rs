@@ -71,8 +71,8 @@ impl Script {
         Some(Self {
             package: env::var("CARGO_PKG_NAME").ok()?,
             manifest: env::var_os("CARGO_MANIFEST_PATH")?.into(),
-            // Go up to `target/debug` from `target/debug/build/<package>-<hash>/out`.
-            output: output.ancestors().nth(3)?.to_owned(),
+            // Go up to `target/debug` from `target/debug/build/<package>/<hash>/out`.
+            output: output.ancestors().nth(4)?.to_owned(),
         })
     }
 

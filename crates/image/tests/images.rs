@@ -744,7 +744,7 @@ fn a_build_script_builds_its_own_package() {
             .env("HOST", "here")
             .env("TARGET", "here")
             .env("PROFILE", "debug")
-            .env("OUT_DIR", shop.path("target/debug/build/guest-0123/out"))
+            .env("OUT_DIR", shop.path("target/debug/build/guest/0123/out"))
             .env("CARGO_PKG_NAME", "guest")
             .env("CARGO_MANIFEST_PATH", package.join("Cargo.toml"))
             .env("CARGO_CFG_FEATURE", "loud")

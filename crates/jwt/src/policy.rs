@@ -298,7 +298,7 @@ impl Jwt {
         };
         let values = match claims.all.get(name) {
             Some(Value::Array(values)) => &values[..],
-            value => value.map(slice::from_ref).unwrap_or_default(),
+            value => value.map_or_default(slice::from_ref),
         };
         let peers = values.iter().filter_map(|value| peer(value.as_str()?));
         // The issuer's binding in `cnf` holds as well.

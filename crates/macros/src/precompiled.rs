@@ -14,9 +14,11 @@ pub(crate) fn expand(input: TokenStream) -> Result<TokenStream> {
     let ItemFn {
         attrs,
         vis,
+        modifiers,
         mut sig,
         block,
     } = syn::parse2(input)?;
+    modifiers.require_empty()?;
     if sig.asyncness.is_none() || !sig.generics.params.is_empty() {
         return Err(Error::new_spanned(
             sig,
@@ -33,9 +35,7 @@ pub(crate) fn expand(input: TokenStream) -> Result<TokenStream> {
     for input in &mut sig.inputs {
         match input {
             FnArg::Receiver(receiver) => {
-                if receiver.reference.is_none() {
-                    receiver.mutability = None;
-                }
+                receiver.mutability = None;
                 arguments.push(receiver.self_token.to_token_stream());
             }
             FnArg::Typed(typed) => {

@@ -81,7 +81,7 @@ fn redirect(page: &str, text: &str, linked: &mut Vec<String>) -> String {
             redirected.replace_range(open..=at.end + close, &plain);
             continue;
         }
-        let anchor = anchor.map(|name| format!("#{name}")).unwrap_or_default();
+        let anchor = anchor.map_or_default(|name| format!("#{name}"));
         redirected.replace_range(at, &format!("{to_top}{}{anchor}", in_book(&file)));
         if !file.starts_with(DIRECTORY) && !linked.contains(&file) {
             linked.push(file);

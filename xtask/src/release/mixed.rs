@@ -1,20 +1,19 @@
-//! `cargo xtask release mixed [COMMIT]`: upgrades running networks from a release.
+//! `cargo xtask release mixed [COMMIT]`: runs the tool of a release beside today's, and upgrades its data.
 
 use {
-    crate::{
-        cargo::{self, call},
-        test,
-    },
+    crate::cargo::{self, call},
     std::{
-        fs,
-        io::Result,
+        env, fs,
+        io::{Error, Result},
         path::{Path, PathBuf},
         process::Command,
     },
 };
 
-/// The tests that start with the programs of `testkit::released`.
-const TESTS: [&str; 3] = ["released_clients_", "_are_upgraded_", "killing_any_role"];
+/// The tests that use `testkit::released`.
+const TESTS: &str = "released::upgrade::";
+/// The variable that names a directory with the release's tool. If it is set, the tool is not built.
+const RELEASED: &str = "MOSAIK_RELEASED";
 
 /// Writes the sources of `commit` to `target/COMMIT`, and returns that directory.
 pub(crate) fn extract(root: &Path, commit: &str) -> Result<PathBuf> {
@@ -36,42 +35,38 @@ pub(crate) fn extract(root: &Path, commit: &str) -> Result<PathBuf> {
     Ok(source)
 }
 
-pub(crate) fn run(root: &Path, commit: &str) -> Result<()> {
+/// Builds the tool of `commit`, and returns its directory.
+fn build(root: &Path, commit: &str) -> Result<PathBuf> {
     let (source, target) = (extract(root, commit)?, root.canonicalize()?.join("target"));
     call(
         cargo::fresh()
             .current_dir(&source)
-            // Share the dependencies whose builds are equal, but keep the programs apart from today's. Selecting a
-            // test gives the dependencies the features that they have in the tests.
+            // Share the dependencies whose builds are equal, but keep the tool apart from today's.
             .env("CARGO_BUILD_BUILD_DIR", &target)
             .env("CARGO_PROFILE_DEV_DEBUG", "false")
             .env("CARGO_INCREMENTAL", "0")
             .env_remove("RUSTC_WORKSPACE_WRAPPER")
-            .args([
-                "build",
-                "--target-dir=target",
-                "--workspace",
-                "--locked",
-                "--test=kill",
-            ])
-            .args([
-                "--bin=mosaik",
-                "--bin=zipnet",
-                "--bin=near-intents",
-                "--bin=mosaik-bft",
-            ])
-            .arg("--features=near-intents/byzantine"),
+            .args(["build", "--target-dir=target", "--locked"])
+            .args(["--package=mosaik-cli", "--bin=mosaik"]),
     )?;
+    Ok(source.join("target/debug"))
+}
+
+pub(crate) fn run(root: &Path, commit: &str) -> Result<()> {
+    let released = match env::var_os(RELEASED) {
+        Some(directory) => fs::canonicalize(directory)?,
+        None => build(root, commit)?,
+    };
+    let artifacts = super::built(root, &["--test=tool"])?;
+    let tests = artifacts
+        .iter()
+        .filter(|artifact| artifact["target"]["name"] == "tool")
+        .find_map(|artifact| artifact["executable"].as_str())
+        .ok_or_else(|| Error::other("the build lacks the tests of the tool"))?;
     call(
-        test::cargo_test(root)
-            .env("MOSAIK_RELEASED", source.join("target/debug"))
-            .args([
-                "--test=tool",
-                "--test=service",
-                "--test=processes",
-                "--test=groups",
-                "--",
-            ])
-            .args(TESTS),
+        Command::new(tests)
+            .current_dir(root.join("crates/cli"))
+            .env(RELEASED, released)
+            .arg(TESTS),
     )
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod mixed;
 mod progress;
+pub(crate) mod sources;
 
 use {
     crate::{
@@ -10,6 +11,7 @@ use {
         image,
     },
     progress::Progress,
+    serde_json::Value,
     std::{
         env, fs,
         io::{Error, Result},
@@ -28,7 +30,7 @@ const TARGETS: [&str; 3] = [
 ];
 
 /// The last release. Without it, cargo-semver-checks would download an unrelated crate.
-const BASELINE: &str = "a4585e67";
+const BASELINE: &str = "10f796e5";
 /// Named, because `--workspace` leaves out the services, which are not published.
 const LIBRARIES: [&str; 13] = [
     "mosaik",
@@ -48,9 +50,10 @@ const LIBRARIES: [&str; 13] = [
 
 type Check = fn(&Path) -> Result<()>;
 
-const CHECKS: [(&str, Check); 11] = [
+const CHECKS: [(&str, Check); 12] = [
     ("semver", |root| semver(root, BASELINE)),
     ("mixed", |root| mixed::run(root, BASELINE)),
+    ("sources", |root| sources::run(root, BASELINE)),
     ("packages", |root| {
         crate::outside::check(root, true).map_err(Error::other)
     }),
@@ -102,6 +105,17 @@ fn run_checks(root: &Path, checks: &[(&str, Check)], only: Option<&str>) -> Resu
     } else {
         Err(Error::other(failed.join("\n")))
     }
+}
+
+/// Builds the tests with Cargo's `options`, and returns its description of everything that they need.
+///
+/// `MOSAIK_BUILT` can name a file with the JSON messages of a finished build, to use that one instead.
+fn built(root: &Path, options: &[&str]) -> Result<Vec<Value>> {
+    let Some(file) = env::var_os("MOSAIK_BUILT") else {
+        return crate::test::artifacts(root, options);
+    };
+    let messages = fs::read_to_string(file)?;
+    messages.lines().map(|line| Ok(line.parse()?)).collect()
 }
 
 /// Returns the Cargo subcommand `name`, which the crate `cargo-{name}` provides.

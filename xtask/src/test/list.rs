@@ -3,7 +3,6 @@
 use {
     super::costs,
     crate::{
-        bft,
         cargo::{self, stdout},
         python::{self, Environment},
         soak,
@@ -151,10 +150,11 @@ pub(crate) fn workspace(root: &Path, verb: &str) -> Command {
         "--features",
         "mosaik-cli/attest,mosaik-sim/mutants",
     ]);
-    match bft::support(root) {
-        Ok(()) => command.args(["--features", "near-intents/byzantine"]),
-        Err(_) => command.args(["--exclude", bft::PACKAGE]),
-    };
+    if cfg!(unix) {
+        command.args(["--features", "near-intents/byzantine"]);
+    } else {
+        command.args(["--exclude", "mosaik-bft"]);
+    }
     command
 }
 

@@ -12,7 +12,6 @@ mod list;
 pub(crate) use list::{artifacts, cargo_test, messages, tuned, workspace};
 
 use {
-    crate::bft,
     costs::Costs,
     execute::{Outcome, QUICK_TEST, run_one},
     list::Test,
@@ -71,9 +70,8 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<()> {
         skipped = list::add_python(root, is_wanted, &mut tests)?;
     }
     let is_bft_wanted = !only_python && !options.contains(&list::ONLY_LIBRARY) && is_wanted("bft/");
-    if is_bft_wanted
-        && testkit::or_skip("a machine that builds mosaik-bft", bft::support(root)).is_none()
-    {
+    let unix = cfg!(unix).then_some(()).ok_or("this system is not Unix");
+    if is_bft_wanted && testkit::or_skip("Unix, for mosaik-bft", unix).is_none() {
         // Its tests cannot be counted without building them.
         skipped += 1;
     }

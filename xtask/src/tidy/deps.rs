@@ -129,8 +129,7 @@ fn check_direction(package: &Value) -> Vec<Violation> {
     let may_run = layer.is_none() || ["mosaik", "mosaik-relay", "testkit"].contains(&name);
     let dependencies = package["dependencies"]
         .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+        .map_or_default(Vec::as_slice);
     dependencies
         .iter()
         .filter(|dependency| text(dependency, "kind") != "dev")

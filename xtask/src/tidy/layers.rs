@@ -11,7 +11,6 @@ const ROOT: &str = "crates/mosaik/src/";
 /// The library's folders by layer, lowest first. Folders in one layer must not use each other.
 const LAYERS: &[&[&str]] = &[
     &["util"],
-    &["compat"],
     &["primitives", "dynamic"],
     &["transport"],
     &["peer"],

@@ -1,7 +1,8 @@
 //! Refuses a decision by a message's text, because rewording the message would change behavior.
 //!
 //! The rule knows no types. It recognizes a message by its name, and a fixed text as a string
-//! literal, a constant, a `format!`, or a variable that the file binds to one of those. Tests and `compat` modules may read texts.
+//! literal, a constant, a `format!`, or a variable that the file binds to one of those. Tests,
+//! `stored` modules and [`MARKERS`] may read texts.
 
 use super::{
     Violation,
@@ -10,6 +11,8 @@ use super::{
 };
 
 const CRATES: &[&str] = &["mosaik", "state", "http", "cli", "python", "toolkit"];
+/// Writes and reads the facts that public errors carry only as text.
+const MARKERS: &str = "crates/mosaik/src/util/texts.rs";
 
 /// The names of variables, fields, methods and macros that give a message.
 const MESSAGES: &[&str] = &[
@@ -89,7 +92,7 @@ fn check_except(files: &[(String, String)], exemptions: &[Exemption]) -> Vec<Vio
             if !exemptions.iter().any(applies) {
                 violations.push(Violation::new(
                     format!("{name}:{line}"),
-                    "decision by a message's text; use a typed value, or read a released text in `compat`",
+                    "decision by a message's text; use a typed value, or a marker in `util/texts.rs`",
                 ));
             }
         }
@@ -106,9 +109,10 @@ fn check_except(files: &[(String, String)], exemptions: &[Exemption]) -> Vec<Vio
 fn is_checked(name: &str) -> bool {
     let parts: Vec<_> = name.trim_end_matches(".rs").split('/').collect();
     let is_exempt = |part: &&str| {
-        matches!(*part, "compat" | "tests" | "simulation") || part.ends_with("_tests")
+        matches!(*part, "stored" | "tests" | "simulation") || part.ends_with("_tests")
     };
-    matches!(&parts[..], ["crates", package, "src", module @ ..]
+    name != MARKERS
+        && matches!(&parts[..], ["crates", package, "src", module @ ..]
         if CRATES.contains(package) && !module.iter().any(is_exempt))
 }
 
@@ -270,12 +274,13 @@ mod tests {
     }
 
     #[test]
-    fn only_tests_and_compat_modules_are_skipped() {
+    fn only_tests_markers_and_stored_modules_are_skipped() {
         for (name, expected) in [
             ("crates/http/src/a.rs", true),
-            ("crates/http/src/incompatible.rs", true),
-            ("crates/http/src/compat.rs", false),
-            ("crates/mosaik/src/compat/texts.rs", false),
+            ("crates/http/src/restored.rs", true),
+            ("crates/state/src/stored/topics.rs", false),
+            ("crates/mosaik/src/util/texts.rs", false),
+            ("crates/http/src/texts.rs", true),
             ("crates/cli/src/a/tests.rs", false),
             ("crates/cli/tests/a.rs", false),
         ] {

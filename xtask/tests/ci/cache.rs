@@ -31,6 +31,7 @@ fn is_reused(cache: &Path, own: u8, dependency: u8) -> bool {
         ("Cargo.toml", MANIFEST),
         ("main.rs", &main),
         ("patches/helper/Cargo.toml", HELPER_MANIFEST),
+        ("patches/helper/build.rs", "fn main() {}"),
         ("patches/helper/lib.rs", &helper),
     ] {
         fs::write(checkout.file(name), text).unwrap();

@@ -188,7 +188,7 @@ fn statuses(quote: &Quote, collateral: &Collateral) -> Result<Vec<TcbStatus>, Re
     }
     let enclave = collateral.identity().tcb_levels.iter();
     let report = EnclaveReport::decode(&mut &quote.signatures().qe_report[..]);
-    let version = report.map(|report| report.isv_svn).unwrap_or_default();
+    let version = report.map_or_default(|report| report.isv_svn);
     let mut enclave = enclave.filter(|level| version >= level.tcb.isvsvn);
     let level = enclave
         .next()
