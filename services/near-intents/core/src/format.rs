@@ -66,7 +66,7 @@ pub(crate) fn check_former_extras(text: &str) -> Result<(), Refusal> {
     parse::<Message>(text).map(drop)
 }
 
-/// Returns whether a payload spells a value in a way that members from before the upgrade reject.
+/// Returns whether a payload spells a value in a way that the rules before the upgrade reject.
 pub(crate) fn has_newer_spelling(text: &str) -> bool {
     let Ok(message) = serde_json::from_str::<serde_json::Value>(text) else {
         return true;
