@@ -334,7 +334,6 @@ fn consensus_message_seeds() -> Vec<Vec<u8>> {
     };
     let hello = consensus::message::Hello {
         sees: vec![member(1)],
-        profile: Some(consensus::Profile::default()),
         ..Default::default()
     };
     let bodies = [

@@ -75,7 +75,7 @@ impl Failure {
 
     /// Adds the cause and the remedy to a general failure that happened during a stall.
     pub(crate) fn during(mut self, stall: Option<mosaik::groups::Stall>) -> Self {
-        let stall = stall.map(|stall| stall.to_string()).unwrap_or_default();
+        let stall = stall.map_or_default(|stall| stall.to_string());
         if self.code == 1 && !self.message.is_empty() && !self.message.contains(&stall) {
             self.message = format!("{}; {stall}", self.message);
         }

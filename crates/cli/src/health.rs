@@ -41,7 +41,7 @@ pub(crate) async fn serve(
     health: watch::Receiver<Health>,
 ) -> Infallible {
     let Some(listener) = listener else {
-        return pending().await;
+        pending::<Infallible>().await
     };
     HTTP.serve(listener, move |request| {
         let probe = match request.uri().path() {

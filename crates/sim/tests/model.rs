@@ -297,8 +297,8 @@ impl World {
     fn note(&mut self, id: Id) {
         let node = &self.nodes[usize::from(id)];
         let Some(lineage) = node.lineage else { return };
-        for index in 0..node.commit.min(node.log.len()) {
-            self.committed.insert((lineage, index, node.log[index]));
+        for (index, entry) in node.log.iter().enumerate().take(node.commit) {
+            self.committed.insert((lineage, index, *entry));
         }
     }
 

@@ -259,7 +259,7 @@ fn copy_refuses_a_non_empty_target_and_an_invalid_source() {
         .back_up(source.path())
         .expect_err("the target is the source");
     assert!(matches!(error.reason, BackUpFailure::Occupied { .. }));
-    assert!(contents(other.path()) == before);
+    assert_eq!(contents(other.path()), before);
 
     let new = other.file("new");
     let error = DiskStore::restore(source.path(), &new).expect_err("it is in use");

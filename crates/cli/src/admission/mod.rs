@@ -19,7 +19,7 @@ pub(crate) use {
     node::AdmissionArgs,
     presented::refusal,
     required::{CollectionTickets, FunctionTickets, StreamTickets, TopicTickets},
-    role::{RoleArgs, parse_peer},
+    role::RoleArgs,
     rule::parse_claim,
     trust::Trust,
 };

@@ -31,7 +31,7 @@ pub(crate) struct RoleArgs {
     keeper_id: Vec<PeerId>,
 }
 
-pub(crate) fn parse_peer(text: &str) -> Result<PeerId, &'static str> {
+fn parse_peer(text: &str) -> Result<PeerId, &'static str> {
     text.trim()
         .to_ascii_lowercase()
         .parse()

@@ -210,9 +210,7 @@ pub(crate) async fn limit(args: LimitArgs) -> Result<(), Failure> {
                 .limits
                 .into_iter()
                 .find(|it| it.prefix == args.prefix);
-            let (objects, bytes) = before
-                .map(|it| (it.max_objects, it.max_bytes))
-                .unwrap_or_default();
+            let (objects, bytes) = before.map_or_default(|it| (it.max_objects, it.max_bytes));
             Ok(cluster
                 .limit(
                     &args.prefix,

@@ -9,7 +9,7 @@ use {
             Link, Node, NodeState, Overview, Problem, Refusal, Severity, Silence, Ticket, Wait,
         },
         plans,
-        roster::{Roster, clean_name, short},
+        roster::{Roster, clean_name},
     },
     mosaik::{
         Digest, PeerId,

@@ -181,14 +181,8 @@ impl Roster {
         };
         Node {
             name: name.map_or_else(|| seen.key(), clean_name),
-            id: seen
-                .latest
-                .map(|it| it.node.id.to_string())
-                .unwrap_or_default(),
-            network: seen
-                .latest
-                .map(|it| self.subject(&it.network))
-                .unwrap_or_default(),
+            id: seen.latest.map_or_default(|it| it.node.id.to_string()),
+            network: seen.latest.map_or_default(|it| self.subject(&it.network)),
             state: seen.state,
             note: seen.note.as_ref().map(|note| clean(note, MAX_TEXT_CHARS)),
             silence: seen.silence,

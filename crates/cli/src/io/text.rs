@@ -80,7 +80,9 @@ impl<R: Read> Decoder<R> {
     fn decode(&mut self, order: Order, at_end: bool) -> io::Result<()> {
         let mut units = self
             .raw
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .map(|unit| order([unit[0], unit[1]]));
         let mut decoded = 0;
         let wrong = |position: u64| {

@@ -26,7 +26,7 @@ pub(super) fn sync(directory: &Path) -> io::Result<()> {
 
 fn parent(path: &Path) -> &Path {
     path.parent()
-        .filter(|parent| *parent != "")
+        .filter(|parent| !parent.is_empty())
         .unwrap_or(Path::new("."))
 }
 

@@ -43,7 +43,7 @@ impl Site {
                 preset: network.preset(),
                 keepers: network.keepers.clone(),
                 locator: Arc::clone(&network.locator),
-                keeper: network.keeper().map(Arc::downgrade).unwrap_or_default(),
+                keeper: network.keeper().map_or_default(Arc::downgrade),
                 services: Services::default(),
                 calls: Mutex::default(),
             })

@@ -103,8 +103,7 @@ impl Access {
         self.ledger
             .registry
             .get()
-            .map(|state| read(&state.borrow().grants))
-            .unwrap_or_default()
+            .map_or_default(|state| read(&state.borrow().grants))
     }
 
     pub(crate) fn version(&self) -> Version {
@@ -185,8 +184,7 @@ impl Access {
         let group = target
             .group
             .as_ref()
-            .map(|it| format!(" for the consumer group {it:?}"))
-            .unwrap_or_default();
+            .map_or_default(|it| format!(" for the consumer group {it:?}"));
         let caution = if target.label().ends_with('*') {
             " The `*` makes that a grant for every name with this prefix."
         } else {

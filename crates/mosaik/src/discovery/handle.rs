@@ -214,7 +214,7 @@ impl Discovery {
     #[cfg(feature = "zones")]
     pub(crate) fn admitted_peers(&self) -> Vec<PeerInfo> {
         let holders = self.0.holders.get().and_then(Weak::upgrade);
-        holders.map(|it| it.entries()).unwrap_or_default()
+        holders.map_or_default(|it| it.entries())
     }
 
     /// Returns whether peers could be on other machines, directly or through a relay.

@@ -129,8 +129,7 @@ pub(super) fn nest(message: Bytes, form: Option<&Arc<Shape>>) -> Result<Bytes, V
 /// Encodes a function's types. If they are too large, leaves out their notes, or else returns no bytes.
 fn describe(shapes: [&Option<Arc<Shape>>; 3], to_wire: fn(&Shape) -> Bytes) -> Bytes {
     let encode = |to_wire: fn(&Shape) -> Bytes| {
-        let [request, answer, error] =
-            shapes.map(|shape| shape.as_deref().map(to_wire).unwrap_or_default());
+        let [request, answer, error] = shapes.map(|shape| shape.as_deref().map_or_default(to_wire));
         let wire = Described {
             request,
             answer,

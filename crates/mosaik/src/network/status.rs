@@ -116,8 +116,7 @@ impl NetworkStatus {
         });
         Self {
             addresses: endpoint
-                .map(|endpoint| endpoint.addr().ip_addrs().copied().collect())
-                .unwrap_or_default(),
+                .map_or_default(|endpoint| endpoint.addr().ip_addrs().copied().collect()),
             relay,
             failed_relays,
             peers,

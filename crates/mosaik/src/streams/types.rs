@@ -134,9 +134,7 @@ impl Offered {
 
     /// Returns the encoded schema of the item type, or empty bytes if the type has no schema.
     pub(super) fn to_wire(&self) -> Bytes {
-        self.shape()
-            .map(|shape| shape.to_exact_wire())
-            .unwrap_or_default()
+        self.shape().map_or_default(|shape| shape.to_exact_wire())
     }
 
     /// Returns why a consumer with the encoded schema `wanted` cannot read the items, if it cannot.

@@ -479,7 +479,7 @@ impl Inner {
             Vec::new()
         } else {
             let request = state.requests.remove(&id);
-            request.map(|request| request.waiting).unwrap_or_default()
+            request.map_or_default(|request| request.waiting)
         };
         drop(state);
         self.verdict_ready.notify_all();

@@ -14,7 +14,8 @@ use {
             Endpoint,
             endpoint::{ConnectionError, VarInt},
         },
-        network::{NetworkBuilder, Role},
+        keepers::Role,
+        network::NetworkBuilder,
     },
     mosaik_storage::DiskStore,
     std::path::Path,
@@ -29,7 +30,7 @@ const REMEDY: &str = "Stop every node of this network";
 /// How a node of another release refuses this one.
 #[derive(Clone, Copy, Debug)]
 enum Refusal {
-    /// The TLS handshake fails, as up to 0.5.0.
+    /// The TLS handshake fails, as up to `e3556a92`.
     Alpn,
     /// The header is a protocol violation, as up to 0.8.0.
     Header,
@@ -43,7 +44,7 @@ async fn other_release(refusal: Refusal) -> Endpoint {
         Refusal::Header | Refusal::Connection => MOSAIK,
     };
     let endpoint = raw::stranger_with(|builder| builder.alpns(vec![alpn.to_vec()])).await;
-    let serve = async move |incoming: mosaik::iroh::endpoint::Incoming| {
+    let serve = move |incoming: mosaik::iroh::endpoint::Incoming| async move {
         let connection = incoming.await.ok()?;
         loop {
             let (mut answer, _header) = raw::accept(&connection).await.ok()?;

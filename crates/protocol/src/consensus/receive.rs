@@ -175,7 +175,7 @@ impl Core {
 
     pub(super) fn hello(&self, answer: bool) -> Box<Hello> {
         let leader = match &self.role {
-            Role::Leader(leader) => Some(self.me()).filter(|_| leader.is_ready(self.commit)),
+            Role::Leader(leader) => leader.is_ready(self.commit).then(|| self.me()),
             Role::Follower => self.following.leader,
             _ => None,
         };

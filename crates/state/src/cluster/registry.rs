@@ -45,7 +45,7 @@ pub enum Command {
     Adopt(Vec<GroupId>),
     /// Records a group's genesis, unless the group has a record.
     Found(GroupId, Vec<u8>),
-    /// Creates an object, unless `limit` objects hold a slot.  
+    /// Creates an object, unless `limit` objects hold a slot.
     Describe {
         group: GroupId,
         description: Vec<u8>,

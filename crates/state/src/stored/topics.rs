@@ -44,7 +44,7 @@ impl Operation {
 }
 
 impl Rules {
-    /// Marks a signature as a rule for workers.  
+    /// Marks a signature as a rule for workers.
     pub fn for_workers(signature: &Digest) -> Digest {
         let mut bytes = *signature.as_bytes();
         bytes[32 - WORKER_MARK.len()..].copy_from_slice(WORKER_MARK);

@@ -99,12 +99,12 @@ pub enum Operation {
     Resolve(Resolution),
     /// Moves the kept items with these handles and records to a new shelf.
     Shelve(Vec<u64>, Bytes),
-    /// Sets [`State::counts_exactly`](super::State::counts_exactly).  
+    /// Sets [`State::counts_exactly`](super::State::counts_exactly).
     CountExactly,
     /// Like `Lease`, for one item. A repeat of the id renews and returns the first lease, or has the
-    /// outcome `Settled` if that has ended.  
+    /// outcome `Settled` if that has ended.
     LeaseOnce(u128, Claim, String, Scan),
-    /// Like `Settle`. A settlement that repeats its id is not stale.  
+    /// Like `Settle`. A settlement that repeats its id is not stale.
     SettleOnce(String, Vec<(Settlement, Option<u128>)>),
 }
 

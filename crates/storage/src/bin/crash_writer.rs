@@ -49,7 +49,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     if let Some(backups) = backups.map(PathBuf::from) {
         let store = store.clone();
         thread::spawn(move || {
-            for number in 0.. {
+            for number in 0..u32::MAX {
                 println!("backup {number}");
                 let made = store.back_up(backups.join(number.to_string()));
                 made.expect("the backup succeeds");

@@ -71,19 +71,14 @@ impl ReadArgs {
                     json!(String::from_utf8_lossy(item.key())),
                 );
                 let exact_key = super::binary_key(item.key())
-                    .map(|it| format!(r#","key_hex":"{it}""#))
-                    .unwrap_or_default();
+                    .map_or_default(|it| format!(r#","key_hex":"{it}""#));
                 let origin = item
                     .dead_letter()
-                    .map(|it| format!(r#","dead_letter":{}"#, json!(it)))
-                    .unwrap_or_default();
+                    .map_or_default(|it| format!(r#","dead_letter":{}"#, json!(it)));
                 let headers = Item::headers(item).next().map(|_| super::headers(item));
-                let headers = headers
-                    .map(|it| format!(r#","headers":{it}"#))
-                    .unwrap_or_default();
-                let due = Item::due(item)
-                    .map(|it| format!(r#","due":"{}""#, timestamp(it)))
-                    .unwrap_or_default();
+                let headers = headers.map_or_default(|it| format!(r#","headers":{it}"#));
+                let due =
+                    Item::due(item).map_or_default(|it| format!(r#","due":"{}""#, timestamp(it)));
                 escape_controls(&format!(
                     r#"{{"offset":{offset},"time":{time},"key":{key}{exact_key},"value":{}{headers}{due}{origin}}}"#,
                     value.to_json()

@@ -75,8 +75,7 @@ pub(super) fn servers(overview: &Overview) -> Table {
     .number("DATA", |(_, server)| {
         server
             .bytes
-            .map(|bytes| units::bytes(bytes as f64))
-            .unwrap_or_default()
+            .map_or_default(|bytes| units::bytes(bytes as f64))
     })
     .text("LOCATION", |(_, server)| {
         server.location.as_deref().unwrap_or_default()

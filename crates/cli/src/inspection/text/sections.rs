@@ -200,9 +200,7 @@ fn groups(overview: &Overview) -> Table {
         .text("GROUP", |g| subject(overview, &g.name))
         .text("NETWORK", |g| network(overview, &g.network))
         .text("KIND", |g| &g.kind)
-        .number("VERSION", |g| {
-            g.version.map(|it| it.to_string()).unwrap_or_default()
-        })
+        .number("VERSION", |g| g.version.map_or_default(|it| it.to_string()))
         .prose("UPGRADE", |g| upgrade(g).unwrap_or_default())
         .text("LEADER", |g| {
             g.leader.as_ref().map_or_else(|| "none".red(), Span::raw)
@@ -258,7 +256,7 @@ fn upgrade(group: &Group) -> Option<String> {
 
 /// Returns an empty cell for other groups, so that the column is omitted if there is no queue.
 fn of_queue(group: &Group, cell: impl Fn(&QueueReport) -> Span<'static>) -> Span<'static> {
-    group.queue.as_ref().map(cell).unwrap_or_default()
+    group.queue.as_ref().map_or_default(cell)
 }
 
 /// Returns a row for each consumer group, and for each topic without one.
@@ -284,7 +282,7 @@ pub(crate) fn topics<'a>(
         })
     });
     let of_group = |cell: fn(&ConsumerGroupReport) -> Span<'static>| {
-        move |(_, _, group): (_, _, Option<_>)| group.map(cell).unwrap_or_default()
+        move |(_, _, group): (_, _, Option<_>)| group.map_or_default(cell)
     };
     Builder::new(rows, |([network, ..], t, g)| {
         format!("{network}\n{}\n{:?}", t.name, g.map(|it| &it.name))
@@ -308,7 +306,7 @@ pub(crate) fn topics<'a>(
     .number("MISSED", of_group(|g| faults(g.missed)))
     .detail("OFFSETS", |(_, t, _)| format!("{}..{}", t.first, t.next))
     .detail("MAX AGE", |(_, t, _)| {
-        t.max_age_ms.map(|ms| span(ms / 1000)).unwrap_or_default()
+        t.max_age_ms.map_or_default(|ms| span(ms / 1000))
     })
     .detail("WHEN FULL", |(_, t, _)| {
         if t.drops_oldest {
@@ -365,7 +363,7 @@ pub(crate) fn pending<'a>(
         table = table
             .text("GROUP", |(place, ..)| place.map_or("", |it| &it.0))
             .number("OFFSET", |(place, ..)| {
-                place.map(|it| it.1.to_string()).unwrap_or_default()
+                place.map_or_default(|it| it.1.to_string())
             });
     }
     table
@@ -379,8 +377,7 @@ pub(crate) fn pending<'a>(
             let left = it
                 .next_try
                 .map(|at| at.duration_since(now).unwrap_or_default());
-            left.map(|left| format!("in {}", units::span(left)))
-                .unwrap_or_default()
+            left.map_or_default(|left| format!("in {}", units::span(left)))
         })
         .prose("ERROR", |(.., it)| it.error.as_deref().unwrap_or_default())
         .build()

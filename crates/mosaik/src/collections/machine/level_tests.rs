@@ -134,7 +134,7 @@ async fn raise_every_kind(roles: [Option<keepers::Role>; 3]) {
     ];
     let all = tokio::time::timeout(testkit::seconds(60), join_all(kinds));
     all.await.expect("it ends");
-    join_all(nodes.iter().map(Network::close)).await;
+    join_all(nodes.into_iter().map(Network::close)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

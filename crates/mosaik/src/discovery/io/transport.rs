@@ -225,7 +225,7 @@ impl Transport {
     /// a temporary key, because it cannot dial its own id.
     async fn serve_duplicate(&self, incoming: Incoming, call: &[u8]) {
         let mine = self.0.state.process_info();
-        let reply = mine.as_ref().map(ProcessInfo::encode).unwrap_or_default();
+        let reply = mine.as_ref().map_or_default(ProcessInfo::encode);
         let Some((_, _, link)) = incoming.accept(reply).await else {
             return;
         };

@@ -209,7 +209,7 @@ impl Frame {
                 Some(message)
             }
             Self::Hello(hello) => {
-                let side = hello.side.map(encode_side).unwrap_or_default();
+                let side = hello.side.map_or_default(encode_side);
                 put_prefix(bytes, HELLO, HELLO_BYTES + side.len());
                 bytes.put_slice(hello.group.as_bytes());
                 bytes.put_u32(hello.slot);

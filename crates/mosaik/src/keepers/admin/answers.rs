@@ -520,8 +520,7 @@ impl Admin {
             .audit(&asker.peer, format_args!("began to import the {object}"));
         let generation = self
             .object(head.id)
-            .map(|(object, _)| object.generation)
-            .unwrap_or_default();
+            .map_or_default(|(object, _)| object.generation);
         self.import((head.id, generation), vec![head.first], asker)
             .await
             .map(|()| generation)

@@ -106,7 +106,7 @@ impl Cluster {
     /// file's other tokens stay valid.
     ///
     /// Takes the token, or its id of 64 hex digits. An id does not tell the expiry, so the cluster
-    /// remembers it forever, and at most 1,024 of them.  
+    /// remembers it forever, and at most 1,024 of them.
     #[mosaik_macros::precompiled]
     pub async fn revoke_token(&self, token_or_id: &str) -> Result<(), Error> {
         let serial = if let Some(id) = Digest::from_hex(strip_bom(token_or_id).trim()) {
@@ -133,7 +133,7 @@ impl Cluster {
     /// States that no revocation is missing after a restore or recovery, which clears
     /// [`Grants::may_be_rolled_back`].
     ///
-    /// Revoking something clears it too.  
+    /// Revoking something clears it too.
     pub async fn confirm_grants(&self) -> Result<(), Error> {
         self.change(Change::confirmation()).await
     }

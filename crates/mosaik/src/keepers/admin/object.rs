@@ -47,7 +47,7 @@ pub struct Object {
     /// Whether the object is in use.
     pub state: ObjectState,
     pub(super) generation: Generation,
-    /// What each of a collection's `rules` means.  
+    /// What each of a collection's `rules` means.
     #[serde(default)]
     pub(super) typed_rules: Vec<Rule>,
     /// The names of the servers that hold the object. Empty if every server has a copy.

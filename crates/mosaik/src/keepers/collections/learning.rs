@@ -28,8 +28,7 @@ impl CollectionServer {
     pub(super) fn types(&self, group: &GroupId) -> [String; 2] {
         let recorded = self
             .recorded(group)
-            .map(|description| description.types)
-            .unwrap_or_default();
+            .map_or_default(|description| description.types);
         let latest = self.latest_types.lock().get(group).cloned();
         latest
             .filter(|latest| !corrects_key(&recorded, latest))

@@ -76,8 +76,7 @@ impl CollectionServer {
                 directory
                     .names
                     .get(&name)
-                    .map(|entry| entry.revision)
-                    .unwrap_or_default(),
+                    .map_or_default(|entry| entry.revision),
                 objects,
             )
         };

@@ -37,7 +37,7 @@ pub(super) enum Question {
     Trouble(Option<String>),
     /// Verifies these segments of a topic, and lists all that the server lacks.
     Missing(String, Vec<Segment>),
-    /// Makes a closed topic's files durable, and lists the segments that the server may lack.  
+    /// Makes a closed topic's files durable, and lists the segments that the server may lack.
     Park(String),
 }
 
@@ -51,7 +51,7 @@ pub(super) struct Disks {
     calls: Caller<Question, Account, Error>,
     /// Why this server should get no further items, by topic.
     own: watch::Sender<BTreeMap<String, String>>,
-    /// The same for the other keepers.  
+    /// The same for the other keepers.
     others: Mutex<BTreeMap<PeerId, String>>,
 }
 

@@ -29,7 +29,7 @@ impl Replica {
             .collect())
     }
 
-    /// Returns the segments that any keeper lacks, each with whether all do.  
+    /// Returns the segments that any keeper lacks, each with whether all do.
     async fn survey(&self, suspects: Vec<Segment>) -> Result<Vec<(Segment, bool)>, Refusal> {
         let mut lists = vec![self.missing(&suspects).await?];
         let bonds = self.log.group.bonds();

@@ -41,7 +41,7 @@ impl TopicServer {
         let closed = keeper.openable(scope, |id, bytes| {
             !bytes.starts_with(TOPIC_PREFIX) || groups.has_joined(id)
         });
-        for batch in closed.chunks_exact(WAKING) {
+        for batch in closed.as_chunks::<WAKING>().0 {
             let batch = Scope::Only(batch.iter().map(|(id, _)| *id).collect());
             self.open_recorded(&batch).await;
             keeper.pace(&batch).await;

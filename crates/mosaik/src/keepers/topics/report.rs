@@ -42,8 +42,7 @@ fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
         item_type: state
             .types
             .last()
-            .map(|latest| latest.name.clone())
-            .unwrap_or_default(),
+            .map_or_default(|latest| latest.name.clone()),
         first: state.first().offset,
         next: state.end.offset,
         bytes: state.bytes(),

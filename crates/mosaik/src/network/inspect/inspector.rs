@@ -70,7 +70,7 @@ impl Inspector {
             process: std::process::id(),
             uptime_ms: millis(self.started.elapsed()),
             tags: tags.collect(),
-            location: me.location().map(|it| it.to_string()).unwrap_or_default(),
+            location: me.location().map_or_default(|it| it.to_string()),
             addresses: status.addresses.iter().map(ToString::to_string).collect(),
             peers: peers.collect(),
             servers: servers

@@ -1,4 +1,4 @@
-//! The public types of a keeper's view of the registry.  
+//! The public types of a keeper's view of the registry.
 
 use {
     crate::util::inspection::{plan::Plan, report::Subject},

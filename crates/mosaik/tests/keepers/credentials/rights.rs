@@ -361,7 +361,7 @@ impl Table<'_> {
             rows!(self, "topics/client/worker", worker.lock().await; WORK => online(), next(), try_next(), try_next_with_id(Some(mosaik::gateway::LeaseId(mosaik::Digest::random()))););
             rows!(self, "topics/client/worker", topic.worker("of-another-service"); "manage" => online(););
             rows!(self, "topics/client/job", some(worker.lock().await.next().await)?;
-                WORK => done(), ack(), retry(), retry_after(LEASE), release(), renew(), extend(), reject("bad");
+                WORK => done(), retry(), retry_after(LEASE), release(), renew(), reject("bad");
             );
             let theirs = Topic::<u8>::new(self.secured.admin(), topic.name());
             let mut admins = theirs.worker(self.right).with_lease(LEASE);

@@ -35,14 +35,14 @@ pub(crate) struct Abstention {
 
 impl Core {
     pub(crate) fn abstain(&mut self) {
-        self.damage.abstention = Some(Box::new(Abstention {
+        let abstention = Box::new(Abstention {
             member: self.me(),
             lineage: self.lineage(),
             heard: BTreeMap::new(),
             term: Term::ZERO,
             leader: None,
-        }))
-        .filter(|_| !mutant!("damage-ignored"));
+        });
+        self.damage.abstention = (!mutant!("damage-ignored")).then_some(abstention);
     }
 
     /// Returns whether this member must ignore `message` because it abstains. Notes what a hello

@@ -66,10 +66,7 @@ impl Io {
             {
                 own.find_removed();
             }
-            self.holders.others = self
-                .holdings()
-                .map(|own| own.of_others())
-                .unwrap_or_default();
+            self.holders.others = self.holdings().map_or_default(|own| own.of_others());
         }
         self.holders.others.get(group).cloned().unwrap_or_default()
     }

@@ -185,9 +185,8 @@ impl Member {
             .bonds
             .get_mut(&key)
             .and_then(|bond| bond.up.as_mut());
-        for (intent, message, bytes) in up
-            .map(|up| core::mem::take(&mut up.screening.held))
-            .unwrap_or_default()
+        for (intent, message, bytes) in
+            up.map_or_default(|up| core::mem::take(&mut up.screening.held))
         {
             if intent <= allowed {
                 self.receive_paced(message, bytes, io);

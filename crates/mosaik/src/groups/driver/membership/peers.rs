@@ -188,8 +188,7 @@ impl Peers {
     pub(crate) fn slots(&self, peer: &PeerId) -> Vec<Slot> {
         self.table
             .get(peer)
-            .map(|peer| peer.slots.iter().copied().collect())
-            .unwrap_or_default()
+            .map_or_default(|peer| peer.slots.iter().copied().collect())
     }
 
     /// Returns those of the `given` groups that use `peer`.

@@ -62,7 +62,7 @@ impl Content {
             return None;
         }
         let earlier = self.arriving.remove(&label.name).filter(|_| at > 0);
-        let mut bytes = earlier.map(|(_, bytes)| bytes).unwrap_or_default();
+        let mut bytes = earlier.map_or_default(|(_, bytes)| bytes);
         bytes.extend_from_slice(part);
         if end == len {
             return Some(bytes);

@@ -80,8 +80,7 @@ impl Registrar {
                 let epoch = self
                     .locator
                     .handshake_stamp(None)
-                    .map(|stamp| stamp.epoch)
-                    .unwrap_or_default();
+                    .map_or_default(|stamp| stamp.epoch);
                 Stamp {
                     cluster,
                     epoch,

@@ -138,7 +138,7 @@ impl Keeper {
             && self.allows(peer, Need::Prepare, group)
     }
 
-    /// Replaces a collection's description if that is still `from`.  
+    /// Replaces a collection's description if that is still `from`.
     pub(crate) async fn redescribe(
         &self,
         group: GroupId,

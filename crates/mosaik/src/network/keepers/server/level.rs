@@ -85,7 +85,7 @@ impl Keeper {
             let enrolled = state.nodes.iter().find(|(known, _)| *known == id);
             ServerLevel {
                 id,
-                name: enrolled.map(|(_, name)| name.clone()).unwrap_or_default(),
+                name: enrolled.map_or_default(|(_, name)| name.clone()),
                 supports: level.map(Level::number),
             }
         });

@@ -103,7 +103,7 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
     // Show no progress without a leader, because no copy is then known to be up to date.
     let report = view.reports.get(&id).filter(|_| view.has_leader);
     let common = report.map_or(0, |_| view.groups());
-    let placed = report.map(|report| report.placed).unwrap_or_default();
+    let placed = report.map_or_default(|report| report.placed);
     let location = view.state.placement.servers.get(&id);
     PlannedServer {
         id,

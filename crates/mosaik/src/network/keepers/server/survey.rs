@@ -264,8 +264,7 @@ impl Survey {
                 .collect(),
             location: own
                 .location()
-                .map(|location| location.to_string())
-                .unwrap_or_default(),
+                .map_or_default(|location| location.to_string()),
             tags: own.tags().iter().copied().collect(),
             placed: self.placed(keeper),
             unplaced: keeper.planning.unplaced(),

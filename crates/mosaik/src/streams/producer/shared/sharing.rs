@@ -429,11 +429,7 @@ impl Shared {
                         ));
                     }
                 }
-                let loss = infos
-                    .remove(&id)
-                    .map(|info| info.loss)
-                    .unwrap_or_default()
-                    .and(lost);
+                let loss = infos.remove(&id).map_or_default(|info| info.loss).and(lost);
                 if ended == Ended::Drained || !loss.is_nothing() {
                     tally.ended(loss);
                 }

@@ -15,12 +15,11 @@ use {
     bytes::Bytes,
     mosaik_primitives::{
         Digest,
-        codec::Versioned,
         time::{Instant, UnixMillis},
     },
     mosaik_protocol::catalog::{
-        Catalog, Config, Departure, Event, Gossip, Input, LinkLoss, Message, NodeKey, Output,
-        Outputs, Topic, Version,
+        Catalog, Config, Departure, Event, Input, LinkLoss, NodeKey, Output, Outputs, Topic,
+        Version,
     },
     std::{
         cmp::Reverse,

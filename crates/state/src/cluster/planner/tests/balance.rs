@@ -2,10 +2,7 @@
 
 use {
     super::fleet::{Fleet, MIB},
-    crate::{
-        cluster::planner::{Decision, REPLACE_AFTER},
-        collections::planted::{PLANTED, seeds},
-    },
+    crate::{cluster::planner::REPLACE_AFTER, collections::planted::PLANTED},
     mosaik_primitives::prng::Prng,
 };
 
