@@ -145,6 +145,8 @@ fn servers_keep_their_data_when_all_stop_and_start_with_this_release() {
     }
     if is_mixed {
         old_clients_are_named(old, new, &servers);
+        let clients = ["lock * turn --timeout 15 -- echo held"];
+        the_release_founds_nothing(old, "server -n shop --role server:1", &clients);
     }
     servers.into_iter().for_each(stop);
     if is_mixed {
@@ -186,6 +188,13 @@ fn a_map_and_a_lock_without_servers_keep_their_data_when_all_stop_and_start_with
     }
     keepers.into_iter().for_each(stop);
     let _keepers = keep(new);
+    if released != TOOL {
+        let clients = [
+            "map set MAP tea 2 --timeout 15",
+            "lock -n shop door --timeout 15 -- echo held",
+        ];
+        the_release_founds_nothing(old, "map keep MAP", &clients);
+    }
     assert_eq!(new.run("map ls MAP"), ["tea\t1"]);
     assert!(new.token("-n shop door") > token);
 }
@@ -240,21 +249,31 @@ fn no_cluster_is_founded_beside_old_servers(new: Tool<'_>) {
 }
 
 fn no_collection_is_founded_beside_old_keepers(new: Tool<'_>) {
-    let keeper = new.start("map keep MAP --data-dir second");
-    names_the_release(&keeper);
     all_fail(
         new,
         &[
+            "map keep MAP --data-dir second",
             "map set MAP tea 2 --timeout 15",
             "lock -n shop door --timeout 15 -- echo held",
         ],
     );
     assert_is_unfounded(new, "second");
-    stop(keeper);
 }
 
-fn assert_is_unfounded(new: Tool<'_>, directory: &str) {
-    let status = new.run(&format!("group status --json {directory}"));
+/// Checks that an old `node` founds nothing in the directory `stray`, for as long as old `clients` try in vain.
+fn the_release_founds_nothing(old: Tool<'_>, node: &str, clients: &[&str]) {
+    let node = old.start(&format!("{node} --data-dir stray"));
+    let tools: Vec<_> = clients.iter().map(|line| old.start(line)).collect();
+    for (mut tool, line) in tools.into_iter().zip(clients) {
+        assert!(!tool.wait(seconds(60)).success(), "{line}");
+        assert!(tool.lines().is_empty(), "{line}: {:?}", tool.lines());
+    }
+    assert_is_unfounded(old, "stray");
+    stop(node);
+}
+
+fn assert_is_unfounded(tool: Tool<'_>, directory: &str) {
+    let status = tool.run(&format!("group status --json {directory}"));
     let status: Value = status.concat().parse().unwrap();
     let groups = status["groups"].as_array().unwrap();
     let is_unfounded = |group: &Value| group["lineage"].is_null();
@@ -266,13 +285,14 @@ fn assert_is_unfounded(new: Tool<'_>, directory: &str) {
 
 fn old_clients_are_named(old: Tool<'_>, new: Tool<'_>, servers: &[Process]) {
     // One keeps running like a program, and one ends by itself.
-    let client = old.start("topic sub * log");
-    let mut tool = old.start("map set * prices stray 1 --timeout 10");
-    for process in [&client, &tool] {
-        let id = format!("process {}", process.id());
-        until("a server's log names the process", || {
+    let client = old.start("topic sub * log --identity secret-of-client");
+    let mut tool = old.start("map set * prices stray 1 --timeout 10 --identity secret-of-tool");
+    for identity in ["secret-of-client", "secret-of-tool"] {
+        let id = old.run(&format!("id --identity {identity}")).remove(0);
+        let node = format!("the node {}", &id[..10]);
+        until("a server's log names the node", || {
             let mut lines = servers.iter().flat_map(Process::said);
-            lines.any(|line| line.contains(&id) && REFUSAL.iter().all(|text| line.contains(text)))
+            lines.any(|line| line.contains(&node) && REFUSAL.iter().all(|text| line.contains(text)))
         });
     }
     inspect_names_the_release(new, &format!("process {}", client.id()));
