@@ -47,6 +47,13 @@ impl Fixture {
         }
     }
 
+    /// Returns whether the nodes have taken all steps of a start.
+    fn has_settled(&self, shell: &Shell, source: Source, directories: &[&str]) -> bool {
+        // No topic moves while one of its servers is missing.
+        let lacks_servers = self.archive == LEVEL_1.archive && matches!(source, Backup(_));
+        lacks_servers || have_topics_moved(shell, directories)
+    }
+
     fn ready_text(&self) -> &'static str {
         if self.has_servers() {
             "the server is ready"
@@ -86,7 +93,7 @@ impl Fixture {
 
     /// Starts all nodes, and kills them when one begins its sync of this number. Returns `false` if the
     /// start ended before that sync.
-    fn kill_start(&self, shell: &Shell, directories: &[&str], sync: usize) -> bool {
+    fn kill_start(&self, shell: &Shell, source: Source, directories: &[&str], sync: usize) -> bool {
         let (disk, victim) = (BadDisk::build(), sync % directories.len());
         let start = |(index, directory): (usize, &&str)| {
             let mut command = self.command(shell, directory);
@@ -99,7 +106,7 @@ impl Fixture {
         let is_ready = |node: &Process| node.said().concat().contains(self.ready_text());
         until("the start ends", || {
             BadDisk::has_killed(&nodes[victim])
-                || nodes.iter().all(is_ready) && have_topics_moved(shell, directories)
+                || nodes.iter().all(is_ready) && self.has_settled(shell, source, directories)
         });
         BadDisk::has_killed(&nodes[victim])
     }
@@ -119,7 +126,7 @@ impl Fixture {
             let status = shell.output(&format!("cluster status {client}"));
             assert_eq!(status[0], "feature level 3 of 3");
             until("the topics have moved", || {
-                have_topics_moved(shell, directories)
+                self.has_settled(shell, source, directories)
             });
         }
         (self.check)(&mut Opened {
@@ -137,7 +144,7 @@ impl Fixture {
         let _reserved = reserve(self.archive);
         let run = || {
             let (shell, directories) = self.prepare(source);
-            let is_killed = source != Export && self.kill_start(&shell, directories, sync);
+            let is_killed = source != Export && self.kill_start(&shell, source, directories, sync);
             for round in 0..rounds {
                 self.check(&shell, source, directories, round);
             }
@@ -175,6 +182,25 @@ fn have_topics_moved(shell: &Shell, directories: &[&str]) -> bool {
         let status = runtime.block_on(control::status(&shell.0.file(directory)));
         status.is_ok_and(|node| !node.groups.iter().any(|group| is_topic(&group.name)))
     })
+}
+
+/// Checks a server that was restored alone. After its restart, replaces the other two, which lets the topics move.
+fn check_and_replace_servers(opened: &mut Opened<'_>) {
+    let shell = opened.shell;
+    if opened.round == 1 {
+        for lost in ["b", "c"] {
+            let spare = shell.start(&format!(
+                "server -n shop --role keeper:3 --data-dir new-{lost} --node-name new-{lost}"
+            ));
+            says(&spare, "not one of the");
+            shell.output(&format!("keeper replace {lost} new-{lost}"));
+            opened.nodes.push(spare);
+        }
+        until("the topics have moved", || {
+            have_topics_moved(shell, &["restored", "new-b", "new-c"])
+        });
+    }
+    checks::shop_without_ids(opened);
 }
 
 const FORMAT_1: Fixture = Fixture {
@@ -227,6 +253,10 @@ const LEVEL_1: Fixture = Fixture {
     node: Node::Tool("server -n shop --role keeper:3"),
     client: CLIENT,
     check: checks::shop_without_ids,
+};
+const RESTORED_LEVEL_1: Fixture = Fixture {
+    check: check_and_replace_servers,
+    ..LEVEL_1
 };
 const MOVING: Fixture = Fixture {
     archive: "moving-10f796e5",
@@ -287,7 +317,7 @@ fn a_cluster_at_level_1_opens_whole() {
 
 #[test]
 fn a_backup_at_level_1_opens_whole() {
-    LEVEL_1.sample(Backup("backup"), 20);
+    RESTORED_LEVEL_1.sample(Backup("backup"), 20);
 }
 
 #[test]
