@@ -14,7 +14,7 @@ import {
 import { configureSDK, solverRelay } from "@defuse-protocol/internal-utils";
 import type { KeyPair } from "near-api-js";
 import { CONTRACT } from "./chain.js";
-import type { Service } from "./service.js";
+import { type Service, WINDOW_MS } from "./service.js";
 
 export type Quote = Awaited<ReturnType<typeof solverRelay.getQuote>>;
 type QuoteParams = ({ exact_amount_in: string } | { exact_amount_out: string }) & {
@@ -59,7 +59,8 @@ export class Client {
   quote(sells: string, buys: string, params: QuoteParams): Promise<Quote> {
     const pair = { defuse_asset_identifier_in: sells, defuse_asset_identifier_out: buys };
     return solverRelay.getQuote({
-      quoteParams: { ...pair, min_wait_ms: 0, ...params },
+      // Sealed quotes open when the window closes, and the SDK gives up 10 s after `wait_ms`.
+      quoteParams: { ...pair, min_wait_ms: 0, wait_ms: WINDOW_MS, ...params },
       config: { logBalanceSufficient: false },
     });
   }
