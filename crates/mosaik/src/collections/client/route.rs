@@ -33,6 +33,8 @@ struct CollectionRoute<'a> {
     connection: &'a Connection,
     request: &'a Request,
     deadline: Instant,
+    /// Until when a write with an id waits for the server to offer sessions.
+    sessions_deadline: Instant,
     /// The collection's version, if this attempt is in a session.
     version: Option<u64>,
     session: Option<Session>,
@@ -54,6 +56,7 @@ impl Connection {
             connection: self,
             request,
             deadline,
+            sessions_deadline: deadline - deadline.saturating_duration_since(Instant::now()) / 2,
             version: None,
             session: None,
             resets: None,
@@ -110,6 +113,13 @@ impl Route for CollectionRoute<'_> {
         self.version = *connection.session_version.lock();
         match self.version {
             Some(_) => Ok((server, Repeat::Idempotently)),
+            // A server offers no sessions for a moment while its copy starts, or the collection moves.
+            None if self.request.has_id()
+                && connection.history.lock().stamp.is_some()
+                && Instant::now() < self.sessions_deadline =>
+            {
+                Err(Refusal::offline(NO_SESSIONS))
+            }
             None if self.request.has_id() => Err(Fault::Invalid(NO_SESSIONS.to_owned()).into()),
             None => Ok((server, Repeat::Never)),
         }
