@@ -56,6 +56,17 @@ impl Discovery {
         vouched.min_by_key(|other| other.peer)
     }
 
+    /// Returns the first of `peers` that is running another release.
+    pub(crate) fn other_release_among(
+        &self,
+        mut peers: impl Iterator<Item = PeerId>,
+    ) -> Option<OtherRelease> {
+        let others = self.other_releases(REFUSAL_LIFETIME);
+        let (other, _) =
+            peers.find_map(|peer| others.iter().find(|(other, _)| other.peer == peer))?;
+        Some(*other)
+    }
+
     /// Returns the nodes that were refused for their release `within` this time, and whether the operator vouches for each.
     pub(crate) fn other_releases(&self, within: Duration) -> Vec<(OtherRelease, bool)> {
         let identify = |mut other| {

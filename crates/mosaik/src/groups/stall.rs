@@ -42,7 +42,7 @@ pub struct Stall {
     /// Whether this node fails its own [network-wide ticket requirement](crate::network::NetworkBuilder::require_ticket).
     /// The missing members may then be running, and refusing this node.
     pub lacks_ticket: bool,
-    /// Why credentials keep this node apart from the missing voters, with the remedy.
+    /// Why credentials or releases keep this node apart from the missing voters, with the remedy.
     pub(crate) refusal: Option<Box<str>>,
     /// Whether the group is in a trust zone, where only the owner can recover it.
     pub(crate) is_guarded: bool,

@@ -2,14 +2,14 @@
 
 use {
     crate::support::{
-        begins, isolated, lock_fixture, network_id, node,
+        begins, data_dirs, isolated, lock_fixture, network_id, node, nodes_on_disk,
         raw::{self, DISCOVERY, MOSAIK, VERSION},
         start_node, succeeds, unpacked, until, within,
     },
     futures::future::join_all,
     mosaik::{
-        Digest, Network,
-        collections::{Lock, Map},
+        Digest, Network, SecretKey,
+        collections::{CollectionConfig, Lock, Map},
         iroh::{
             Endpoint,
             endpoint::{ConnectionError, VarInt},
@@ -39,11 +39,16 @@ enum Refusal {
 }
 
 async fn other_release(refusal: Refusal) -> Endpoint {
+    other_release_with(refusal, SecretKey::generate()).await
+}
+
+async fn other_release_with(refusal: Refusal, key: SecretKey) -> Endpoint {
     let alpn: &[u8] = match refusal {
         Refusal::Alpn => b"/mosaik/1",
         Refusal::Header | Refusal::Connection => MOSAIK,
     };
-    let endpoint = raw::stranger_with(|builder| builder.alpns(vec![alpn.to_vec()])).await;
+    let endpoint =
+        raw::stranger_with(|builder| builder.secret_key(key).alpns(vec![alpn.to_vec()])).await;
     let serve = move |incoming: mosaik::iroh::endpoint::Incoming| async move {
         let connection = incoming.await.ok()?;
         loop {
@@ -100,9 +105,9 @@ async fn nothing_is_founded_beside_a_seed_of_another_release() {
             Map::<u8, u8>::writer(&node, "map"),
             Lock::new(&node, "lock"),
         );
-        let written = async { map.insert(1, 1).await.expect_err("refused").to_string() };
-        let locked = async { lock.try_acquire().await.expect_err("refused").to_string() };
-        let errors = within("the errors", async { tokio::join!(written, locked) }).await;
+        let opened = async { map.when().unusable().await.to_string() };
+        let locked = async { lock.acquire().await.expect_err("refused").to_string() };
+        let errors = within("the errors", async { tokio::join!(opened, locked) }).await;
         for error in <[_; 2]>::from(errors) {
             assert_names(&error, &other, release);
         }
@@ -136,6 +141,29 @@ async fn a_server_founds_no_cluster_beside_a_seed_of_another_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stall_names_the_voters_of_another_release_instead_of_advising_a_recovery() {
+    let (id, directories) = (network_id(), data_dirs::<3>());
+    let nodes = nodes_on_disk(id, &directories).await;
+    let config = CollectionConfig::default().with_voters(3, 3);
+    let open = |node: &Network| Map::<u8, u8>::writer_with_config(node, "map", config.clone());
+    let maps: Vec<_> = nodes.iter().map(open).collect();
+    until("three voters", || {
+        maps.iter().all(|map| map.status().can_lose == Some(1))
+    })
+    .await;
+    let key = nodes[1].local().secret_key().clone();
+    join_all(nodes.into_iter().map(Network::close)).await;
+
+    let other = other_release_with(Refusal::Header, key).await;
+    let upgraded = start_node(seeded(id, &other, true).with_data_dir(directories[0].path())).await;
+    let map = open(&upgraded);
+    let stall = within("a stall", map.when().stalled()).await.to_string();
+    assert_names(&stall, &other, EARLIER);
+    assert!(!stall.contains("mosaik group recover"), "{stall}");
+    other.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stranger_of_another_release_is_named_but_blocks_nothing() {
     let check = async |(version, release)| {
         let (id, stranger) = (network_id(), raw::stranger().await);
@@ -151,6 +179,7 @@ async fn a_stranger_of_another_release_is_named_but_blocks_nothing() {
         assert_eq!(&close.reason[..], b"DifferentVersion");
         assert!(!reported(&node, &stranger, release).await);
         let map = Map::<u8, u8>::writer(&node, "map");
+        within("online", map.when().online()).await;
         succeeds("a write", map.insert(1, 1)).await;
     };
     join_all([(VERSION - 1, EARLIER), (VERSION + 1, LATER)].map(check)).await;
@@ -168,7 +197,7 @@ async fn only_a_node_without_another_release_beside_it_raises_the_format() {
     let (directory, backup) = (copies.file("restored"), copies.file("backup"));
     // No two copies of the fixture's store may run at once.
     let _turn = lock_fixture();
-    DiskStore::restore(released.path(), &directory).expect("restored");
+    DiskStore::restore_with(released.path(), &directory, &["identity"]).expect("restored");
     drop(DiskStore::open(&directory).expect("opened"));
     assert!(has_earlier_format(&directory), "offline commands");
 

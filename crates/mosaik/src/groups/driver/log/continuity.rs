@@ -14,12 +14,24 @@ use {
             stall::Stall,
             status::peer_id,
         },
-        util::texts,
+        util::{PeerId, texts},
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Input, Lineage},
     std::{path::PathBuf, sync::Arc},
 };
+
+/// Returns why running members stay apart from this node, with the remedy. A recovery would then fork the group.
+fn refusal(stall: &consensus::Stall, io: &Io) -> Option<String> {
+    let missing = || stall.missing.iter().filter_map(peer_id);
+    let holder = stall
+        .silent_holder
+        .and_then(|key| PeerId::from_bytes(&key.0).ok());
+    match io.discovery.other_release_among(missing().chain(holder)) {
+        Some(other) => Some(format!("{other}.")),
+        None => Some(io.discovery.access()?.separation(missing())?.to_string()),
+    }
+}
 
 impl Member {
     pub(crate) fn on_stall(&mut self, stall: Option<&consensus::Stall>, io: &Io) {
@@ -47,11 +59,7 @@ impl Member {
                             .iter()
                             .any(|voter| peer_id(voter) == Some(it.address.id))
                 }),
-            refusal: io
-                .discovery
-                .access()
-                .and_then(|it| it.separation(stall.missing.iter().filter_map(peer_id)))
-                .map(|why| why.to_string().into()),
+            refusal: refusal(stall, io).map(Into::into),
             is_guarded: io.warden.is_some(),
             is_kept: self.shared.kept.is_some(),
             role: self.core.status().role.into(),
