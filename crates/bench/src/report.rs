@@ -173,8 +173,7 @@ impl Report {
                     _ => String::new(),
                 },
                 line.processor_ratio
-                    .map(|ratio| format!("{ratio:.2}"))
-                    .unwrap_or_default(),
+                    .map_or_default(|ratio| format!("{ratio:.2}")),
                 line.goal.clone().unwrap_or_default(),
                 match line.met {
                     Some(true) => "met".to_owned(),

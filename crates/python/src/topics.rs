@@ -86,7 +86,7 @@ impl FromPyObject<'_, '_> for Position {
         Ok(Self(start.map_err(|_| {
             Failure::invalid(format_args!(
                 "expected \"first\", \"now\", an offset or a datetime with a time zone, found {:?}",
-                &*object
+                *object
             ))
         })?))
     }

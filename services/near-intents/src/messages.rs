@@ -96,7 +96,7 @@ impl Open {
         let trades = intent.payload().trades().unwrap_or_default();
         let first = |sign: i128| trades.iter().find(|(_, delta)| delta.signum() == sign);
         let name = |side: Option<(&near_intents_core::TokenId, i128)>| {
-            side.map(|(token, _)| token.to_string()).unwrap_or_default()
+            side.map_or_default(|(token, _)| token.to_string())
         };
         Self {
             give: name(first(-1)),

@@ -87,7 +87,7 @@ impl Reading {
         let mut reading = Self {
             follower: Follower::new(version.handles.records(), &version.board),
             version,
-            chain: from.map(Chain::from_round).unwrap_or_default(),
+            chain: from.map_or_default(Chain::from_round),
             ready: VecDeque::new(),
         };
         for ending in skipped {

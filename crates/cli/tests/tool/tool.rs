@@ -7,7 +7,7 @@ use {
         path::{Path, PathBuf},
         process::Command,
     },
-    testkit::{Process, TempDir, piped, seconds, without_proxies},
+    testkit::{Process, TempDir, piped, without_proxies},
 };
 
 /// A temporary directory with a test's files and the runtime directory that its processes share.

@@ -36,8 +36,11 @@ fn every_number_is_stored_once_and_in_order_although_the_leader_is_killed() {
     });
     publisher.close_input();
     publisher.succeed(seconds(120));
-    assert!(shell.output("topic sub -n shop numbers --from first --until-end") == numbers);
-    assert!(live.wait_lines(numbers.len()) == numbers);
+    assert_eq!(
+        shell.output("topic sub -n shop numbers --from first --until-end"),
+        numbers
+    );
+    assert_eq!(live.wait_lines(numbers.len()), numbers);
     stop(live);
 }
 
@@ -178,7 +181,7 @@ fn the_only_keeper_can_be_replaced() {
     shell.output("keeper replace a b");
     wait_kept(&shell, &[], 3);
     old.kill();
-    assert!(shell.output("topic sub -n shop t --until-end") == lines);
+    assert_eq!(shell.output("topic sub -n shop t --until-end"), lines);
 }
 
 #[test]

@@ -2,11 +2,12 @@
 
 use {
     super::{Context, Machine, Position, wire},
-    crate::{Datum, network::keepers::positional::Message},
+    crate::network::keepers::positional::Message,
     bytes::Bytes,
     mosaik_machines::{
         Batch, Build, Encoded, Entry, Link, Order, Origin, Place, Replica, Timers, View,
     },
+    mosaik_primitives::Datum,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, io, sync::LazyLock},

@@ -53,7 +53,7 @@ async fn process() {
     let before = member.ledger().await;
     assert_eq!(before, Ledger::of(0..before.entries), "what is restored");
     say(&format!("holds {}", before.entries));
-    for value in before.entries.. {
+    for value in before.entries..u64::MAX {
         member.enter([value]).await;
         say(&format!("holds {}", value + 1));
     }

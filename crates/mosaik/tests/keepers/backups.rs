@@ -17,7 +17,7 @@ async fn no_backup_has_a_write_without_those_that_were_acknowledged_before_it() 
     let maps = NAMES.map(|name| Map::<u8, u64>::client(&client, name));
     let rounds = watch::Sender::new(0);
     let write = async {
-        for round in 1.. {
+        for round in 1..u64::MAX {
             for map in &maps {
                 while map.insert(0, round).await.is_err() {}
             }

@@ -221,7 +221,7 @@ async fn a_backup_of_many_servers_restores_onto_three_as_one_cut() {
 
     let rounds = watch::Sender::new(0);
     let write = async {
-        for round in 1.. {
+        for round in 1..u64::MAX {
             for object in &ring {
                 object.write(round).await;
             }

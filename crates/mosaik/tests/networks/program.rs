@@ -156,7 +156,7 @@ async fn run(node: Node, ended: impl Future<Output = ()>) {
 
 async fn write(map: &Map<u64, u64>) {
     map.when().online().await;
-    for number in 0.. {
+    for number in 0..u64::MAX {
         if map.insert(0, number).await.is_ok() {
             report(&Report::Written);
         }

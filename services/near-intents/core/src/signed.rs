@@ -129,8 +129,8 @@ impl Signed {
             Self::Erc191 { payload, .. }
             | Self::Tip191 { payload, .. }
             | Self::RawEd25519 { payload, .. }
-            | Self::Sep53 { payload, .. } => payload,
-            Self::WebAuthn(WebAuthn { payload, .. })
+            | Self::Sep53 { payload, .. }
+            | Self::WebAuthn(WebAuthn { payload, .. })
             | Self::TonConnect(TonConnect { payload, .. }) => payload,
         }
     }

@@ -358,5 +358,5 @@ impl Server {
 fn root_cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let chain = std::iter::successors(Some(&error as &dyn Error), |one| (*one).source());
-    chain.last().map(ToString::to_string).unwrap_or_default()
+    chain.last().map_or_default(ToString::to_string)
 }

@@ -170,7 +170,7 @@ impl Market {
 
 #[cfg(feature = "byzantine")]
 impl Market {
-    fn output(&self, arguments: &[&str]) -> String {
+    fn output(arguments: &[&str]) -> String {
         let output = std::process::Command::new(crate::nodes::PROGRAM)
             .args(arguments)
             .output()
@@ -187,13 +187,13 @@ impl Market {
     /// Creates a node's data directory, and returns its id.
     pub(crate) fn node_id(&self, name: &str) -> String {
         let data = format!("--data-dir={}", self.directory.file(name).display());
-        self.output(&["id", &self.network, &data])
+        Self::output(&["id", &self.network, &data])
     }
 
     pub(crate) fn write_charter(&self, auctioneers: [&str; 4], rpc: &str) {
         let ids = auctioneers.map(|name| self.node_id(name));
         let config = self.write_config("charter", rpc).unwrap();
-        let charter = self.output(&["charter", &config, &ids[0], &ids[1], &ids[2], &ids[3]]);
+        let charter = Self::output(&["charter", &config, &ids[0], &ids[1], &ids[2], &ids[3]]);
         fs::write(self.directory.file("charter"), charter).unwrap();
     }
 }

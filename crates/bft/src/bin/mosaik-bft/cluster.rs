@@ -135,7 +135,7 @@ impl Cluster {
                 command.args(is_corrupt.then_some("--corrupt"))
             },
             move |line| {
-                let report = line.as_deref().map(Report::parse).unwrap_or_default();
+                let report = line.as_deref().map_or_default(Report::parse);
                 reports.send_modify(|reports| reports[index] = report);
                 true
             },

@@ -80,7 +80,7 @@ async fn write_numbers(node: Network, written: watch::Sender<u64>) -> (Network, 
     while written.send(number).is_ok() {
         // Only a write that was in flight when its server stopped may fail.
         while let Err(error) = map.insert(number, number).await {
-            assert!(matches!(error, collections::Error::Unknown(_)), "{error}");
+            assert!(matches!(error, collections::Error::Unknown(())), "{error}");
         }
         assert_eq!(publisher.publish(number).send().await.unwrap(), number);
         number += 1;

@@ -25,7 +25,7 @@ fn maps_of(shell: &Shell, name: &str) -> Vec<GroupOverview> {
     let status = Runtime::new()
         .unwrap()
         .block_on(control::status(&shell.0.file(name)));
-    let mut groups = status.map(|node| node.groups).unwrap_or_default();
+    let mut groups = status.map_or_default(|node| node.groups);
     groups.retain(|group| MAPS.contains(&&*group.name));
     groups
 }

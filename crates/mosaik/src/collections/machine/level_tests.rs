@@ -18,7 +18,7 @@ use {
     },
     futures::future::join_all,
     mosaik_state::cluster::Level,
-    testkit::future::until,
+    testkit::future::{until, within},
 };
 
 const HALTED: Halted = Halted::FeatureLevel {
@@ -37,7 +37,7 @@ async fn compact<S: Served>(node: &Network, replica: &Replicated<S>) {
         .groups()
         .overview_of(&Scope::Only([*replica.id()].into()))
     {
-        group.compact().await;
+        within("a compaction", group.compact()).await;
     }
     assert!(replica.status().base_index > 0);
 }
@@ -50,15 +50,15 @@ async fn tick<S: Served>(writer: &Replicated<S>) {
 /// Opens a replica without the level, and checks that the replica stops at `version`.
 async fn stops<T: Typed>(node: &Network, version: u64) {
     let older = open::<T>(node, Role::Reader, 3);
-    older.ended().await;
+    within("the replica stops", older.ended()).await;
     assert_eq!(older.status().halted, Some(HALTED), "{older:?}");
     assert_eq!(older.store.read().version, version, "{older:?}");
-    let refreshed = older.refreshed().await;
+    let refreshed = within("a refresh", older.refreshed()).await;
     assert!(
         matches!(refreshed, Err(Error::Halted((), HALTED))),
         "{refreshed:?}"
     );
-    let unusable = older.when.unusable().await;
+    let unusable = within("the verdict", older.when.unusable()).await;
     assert!(matches!(unusable, Error::Halted((), HALTED)), "{unusable}");
     let report = node.inspect();
     assert!(!report.is_healthy());
@@ -70,18 +70,25 @@ async fn stops<T: Typed>(node: &Network, version: u64) {
 /// Opens a replica with the level, and checks that the replica reaches the writer's state.
 async fn follows<T: Typed>(node: &Network, writer: &Replicated<T::State>) -> Replicated<T::State> {
     let upgraded = open::<T>(node, Role::Reader, 4);
-    upgraded.when.online().await;
+    within("the upgraded replica is online", upgraded.when.online()).await;
     let digest = |replica: &Replicated<T::State>| replica.store.read().digest().unwrap();
     until("the states agree", || digest(&upgraded) == digest(writer)).await;
     assert_eq!(upgraded.store.read().level, 4);
     upgraded
 }
 
+/// Waits until the group has ended, because opening it again would otherwise share this replica.
+async fn close<S: Served>(replica: Replicated<S>) {
+    let ended = replica.ended();
+    drop(replica);
+    within("the replica is closed", ended).await;
+}
+
 async fn raise<T: Typed>(nodes: &[Network]) {
     let writer = open::<T>(&nodes[0], Role::Writer, 4);
-    writer.when.online().await;
+    within("the writer is online", writer.when.online()).await;
     let older = open::<T>(&nodes[1], Role::Reader, 3);
-    older.when.online().await;
+    within("the older replica is online", older.when.online()).await;
     tick(&writer).await;
     writer.raise_level(Level::NEWEST).await.unwrap();
     let refused = writer.raise_level(Level::PRETENDED).await;
@@ -90,7 +97,7 @@ async fn raise<T: Typed>(nodes: &[Network]) {
         "{refused:?}"
     );
 
-    drop(older);
+    close(older).await;
     until("the replica is away", || writer.group.bonds().is_empty()).await;
     let before = writer.store.read().version;
     writer.raise_level(Level::PRETENDED).await.unwrap();
@@ -98,7 +105,9 @@ async fn raise<T: Typed>(nodes: &[Network]) {
 
     // The level is in the log, in the node's own snapshot, and then in a peer's.
     stops::<T>(&nodes[1], before).await;
-    compact(&nodes[1], &follows::<T>(&nodes[1], &writer).await).await;
+    let upgraded = follows::<T>(&nodes[1], &writer).await;
+    compact(&nodes[1], &upgraded).await;
+    close(upgraded).await;
     stops::<T>(&nodes[1], 0).await;
     follows::<T>(&nodes[1], &writer).await;
     compact(&nodes[0], &writer).await;
@@ -132,8 +141,7 @@ async fn raise_every_kind(roles: [Option<keepers::Role>; 3]) {
         Box::pin(raise::<Locks>(&nodes)),
         Box::pin(raise::<PriorityQueue<u8, u8, u8>>(&nodes)),
     ];
-    let all = tokio::time::timeout(testkit::seconds(60), join_all(kinds));
-    all.await.expect("it ends");
+    join_all(kinds).await;
     join_all(nodes.into_iter().map(Network::close)).await;
 }
 

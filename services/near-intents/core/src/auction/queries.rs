@@ -93,9 +93,7 @@ impl Auction {
     /// Returns the quotes received for a request so far, best first.
     pub fn offers(&self, request: &Hash) -> Vec<Offer> {
         let asked = self.state.requests.get(request);
-        asked
-            .map(|asked| self.ranked_offers(asked))
-            .unwrap_or_default()
+        asked.map_or_default(|asked| self.ranked_offers(asked))
     }
 
     /// Returns up to `max` settlements in order, starting at index `from`.

@@ -151,8 +151,7 @@ impl Ledger {
     pub fn balances(&self, account: &AccountId) -> Amounts {
         self.accounts
             .get(account)
-            .map(|account| account.balances.clone())
-            .unwrap_or_default()
+            .map_or_default(|account| account.balances.clone())
     }
 
     /// Returns the total of each token across all accounts, including funds held for settlements.

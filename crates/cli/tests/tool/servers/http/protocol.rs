@@ -108,7 +108,7 @@ pub(super) fn a_call_passes_its_trace_context_on(Shared { api, server, .. }: &Sh
         handler
             .with_function_id("traced")
             .serve(|_, context| async move {
-                let trace = context.trace().map(ToString::to_string).unwrap_or_default();
+                let trace = context.trace().map_or_default(ToString::to_string);
                 let state = context.trace_state().unwrap_or_default();
                 Ok(format!("{trace:.7} {state}"))
             })
