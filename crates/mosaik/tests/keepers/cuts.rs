@@ -2,7 +2,7 @@
 #![cfg(unix)]
 
 use {
-    super::{Running, Site, launch, ready, steering::planned},
+    super::{Running, Site, launch, levels::Raw, ready, steering::planned},
     crate::{
         machines::shards::{KEYS, SHARDS},
         support::{succeeds, within},
@@ -369,35 +369,12 @@ async fn recovering_one_group_resets_only_the_clients_of_its_objects() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_cannot_take_a_backup() {
-    #[derive(Clone, Serialize, Deserialize)]
-    struct Request {
-        backup: Digest,
-        turn: u64,
-        step: Step,
-    }
-    #[derive(Clone, Serialize, Deserialize)]
-    enum Step {
-        Reserve(u64),
-    }
-    #[derive(Clone, Debug, Serialize, Deserialize)]
-    enum Reply {
-        Done,
-        Wait,
-        Offer(Offer),
-        Page(bytes::Bytes),
-    }
-    #[derive(Clone, Debug, Serialize, Deserialize)]
-    struct Offer {
-        records: bytes::Bytes,
-    }
     let (_site, _server, client) = super::topics::one_server().await;
-    let caller = client.functions().caller::<Request, Reply, String>();
+    let caller = client.functions().caller::<Raw, Raw, Raw>();
     let caller = caller.with_function_id("mosaik.servers.backups").build();
-    let request = Request {
-        backup: Digest::zero(),
-        turn: 1,
-        step: Step::Reserve(0),
-    };
+    // The level, the backup's id, the turn, and the step `Reserve(0)`.
+    let request = (3_u8, Digest::zero(), 1_u64, 0_u32, 0_u64);
+    let request = Raw(postcard::to_stdvec(&request).unwrap().into());
     let refusal = within("a refusal", caller.call(request)).await;
     assert!(
         format!("{refusal:?}").contains("only a server"),

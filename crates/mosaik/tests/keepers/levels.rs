@@ -40,7 +40,7 @@ async fn an_upgrade_has_nothing_to_do_and_the_next_level_stays_unknown() {
 
 /// A message as it travels.
 #[derive(Clone, Debug)]
-struct Raw(Bytes);
+pub(super) struct Raw(pub(super) Bytes);
 
 impl Datum for Raw {
     type DecodeError = Infallible;

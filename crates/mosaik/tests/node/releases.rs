@@ -160,6 +160,26 @@ async fn a_stall_names_the_voters_of_another_release_instead_of_advising_a_recov
     let stall = within("a stall", map.when().stalled()).await.to_string();
     assert_names(&stall, &other, EARLIER);
     assert!(!stall.contains("mosaik group recover"), "{stall}");
+    #[cfg(unix)]
+    {
+        let group = upgraded.inspect().groups[0].group.id;
+        let target = mosaik::network::control::Target::Directory(directories[0].path().into());
+        // At first, the node refuses a recovery because the voters have not been missing for long.
+        let refusal = within("the refusal", async {
+            loop {
+                let refusal = target
+                    .recover(group)
+                    .await
+                    .expect_err("refused")
+                    .to_string();
+                if refusal.contains(EARLIER) {
+                    break refusal;
+                }
+                tokio::time::sleep(core::time::Duration::from_millis(100)).await;
+            }
+        });
+        assert_names(&refusal.await, &other, EARLIER);
+    }
     other.close().await;
 }
 

@@ -4,8 +4,9 @@ use {
     super::{
         Cx, Declared, Entry, Item, KeyHasher, Keyed, KeyedOperation, List, ListOperation, MapKind,
         Notes, Pushed, Queue, QueueOperation, Queued, Raw, Schema, SetKind, State,
-        snapshot::{Command, Content, encode},
+        snapshot::{Command, Content, check_level, encode},
     },
+    crate::cluster::Level,
     core::ops::Bound,
     mosaik_primitives::{Datum, Digest},
     proptest::{collection::vec, prelude::*},
@@ -333,7 +334,9 @@ proptest! {
         let mut map = Content::new(Keyed::<MapKind>::new(key_hasher()));
         let mut list = Content::new(List::default());
         let mut queue = Content::new(Queue::<Crowded>::new(key_hasher(), 3));
-        for (command, index) in commands.iter().zip(1..) {
+        // A replica stops at a level that it lacks.
+        let is_applied = |command: &&Vec<u8>| check_level(command, Level::NEWEST).is_ok();
+        for (command, index) in commands.iter().take_while(is_applied).zip(1..) {
             map.apply(command, at(index), &mut Notes::default());
             list.apply(command, at(index), &mut Notes::default());
             queue.apply(command, at(index), &mut Notes::default());

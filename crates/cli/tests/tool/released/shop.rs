@@ -67,12 +67,17 @@ pub(crate) async fn serve(name: &str) {
     let node = builder.with_discovery(tagged).build().await.unwrap();
     let member = Member::<Greeter>::with_config(&node, "greeter", &sharded()).unwrap();
     let announce = async {
-        while Server::check_ready(&node).is_err() {
+        // A server that was restored alone stays unready, but serves once it has followed the order to recover.
+        let is_up = || match name {
+            "restored" => !std::path::Path::new("restored/recover").exists(),
+            _ => Server::check_ready(&node).is_ok(),
+        };
+        while !is_up() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let address = *node.local().addr().ip_addrs().next().unwrap();
         let id = node.local().id();
-        eprintln!("the server is ready; join with --peer {id}@{address}");
+        eprintln!("the data can be used; join with --peer {id}@{address}");
         member.stopped().await
     };
     tokio::select! {

@@ -55,10 +55,9 @@ impl Fixture {
     }
 
     fn ready_text(&self) -> &'static str {
-        if self.has_servers() {
-            "the server is ready"
-        } else {
-            "can be used"
+        match self.node {
+            Node::Tool(_) if self.has_servers() => "the server is ready",
+            Node::Tool(_) | Node::Program(_) => "can be used",
         }
     }
 

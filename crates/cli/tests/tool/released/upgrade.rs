@@ -240,6 +240,7 @@ fn no_cluster_is_founded_beside_old_servers(new: Tool<'_>) {
             "topic pub * log stray --timeout 15",
             "lock * turn --timeout 15 -- echo held",
             "ls * --timeout 15",
+            "keeper pause 1m -n shop --data-dir a",
         ],
     );
     let said = server.said();

@@ -15,7 +15,9 @@ use {
         stopped,
     },
     crate::{
+        network::inspect,
         primitives::{Datum, Digest},
+        transport::links::header::VERSION,
         util::{GroupId, inspection::report::Report},
     },
     core::time::Duration,
@@ -70,6 +72,9 @@ impl Target {
         retired: Option<Digest>,
     ) -> Result<super::KeepersOverview, Refused> {
         let mut asked = request(message::KEEPERS, None, None);
+        if added.or(retired).is_none() {
+            return self.exchange(asked).await;
+        }
         (asked.added, asked.member) = (added, retired);
         self.change(asked).await
     }
@@ -87,6 +92,24 @@ impl Target {
     }
 
     async fn change<D: Datum>(&self, asked: Request) -> Result<D, Refused> {
+        self.check_release().await?;
+        self.exchange(asked).await
+    }
+
+    /// Refuses a node of another release, which takes this release's nodes for lost.
+    async fn check_release(&self) -> Result<(), Refused> {
+        let question = request(message::WIRE_VERSION, None, None);
+        // A report is large, so only a node that does not confirm the version is asked for one.
+        if let Ok(None | Some(VERSION)) = ask(self, question, RESPONSE_TIMEOUT, &|| true).await {
+            return Ok(());
+        }
+        let question = request(message::INSPECT, None, None);
+        let report: Option<Report> = ask(self, question, RESPONSE_TIMEOUT, &|| true).await?;
+        let other = report.as_ref().and_then(inspect::other_release_of);
+        other.map_or(Ok(()), |other| Err(Refused::new(other)))
+    }
+
+    async fn exchange<D: Datum>(&self, asked: Request) -> Result<D, Refused> {
         let done = ask(self, asked, RESPONSE_TIMEOUT, &|| true).await?;
         done.ok_or_else(|| match self {
             Self::Directory(directory) => Refused::new(format_args!(

@@ -38,6 +38,7 @@ pub(super) struct Request {
 
 pub(super) const STATUS: &str = "status";
 pub(super) const INSPECT: &str = "inspect";
+pub(super) const WIRE_VERSION: &str = "wire-version";
 pub(super) const BACK_UP: &str = "backup";
 pub(super) const RECOVER: &str = "recover";
 pub(super) const KEEPERS: &str = "keepers";

@@ -87,8 +87,7 @@ pub(super) fn start(
         tasks.spawn(revival::run(
             disk.directory.clone(),
             groups.clone(),
-            links.local_id(),
-            tasks.clone(),
+            inspector.discovery.clone(),
         ));
         tasks.spawn(settings::report_other_settings(
             groups.clone(),

@@ -3,7 +3,9 @@
 use {
     super::OtherSettings,
     crate::{
+        discovery::Discovery,
         groups::{GroupMember, GroupStatus, Overview, Role, Standing, Stored},
+        transport::OtherRelease,
         util::{
             GroupId, NetworkId, PeerId,
             inspection::report::{GroupReport, LocksReport, Problem, QueueReport, Subject},
@@ -275,6 +277,12 @@ impl GroupOverview {
             is_self: Some(member.peer) == stored.node,
             ..MemberOverview::of(member)
         })
+    }
+
+    /// Returns a voter that is missing only because it runs another release. A recovery would fork the group.
+    pub(super) fn voter_of_other_release(&self, discovery: &Discovery) -> Option<OtherRelease> {
+        let peer = |voter: &MemberOverview| PeerId::from_bytes(voter.node.as_bytes()).ok();
+        discovery.other_release_among(self.voters().filter_map(peer))
     }
 
     /// The voters.

@@ -5,11 +5,7 @@
 
 use {
     super::{GroupOverview, Refused, blocking, names::replace, stopped},
-    crate::{
-        groups::Groups,
-        transport::tasks::Tasks,
-        util::{GroupId, PeerId},
-    },
+    crate::{discovery::Discovery, groups::Groups, util::GroupId},
     core::time::Duration,
     mosaik_storage::LogStore,
     std::{
@@ -40,18 +36,14 @@ fn write(path: &Path, groups: &[GroupId]) -> Result<(), Refused> {
     written.map_err(|error| Refused::new(format_args!("{}: {error}", path.display())))
 }
 
-pub(super) async fn run(directory: PathBuf, groups: Groups, local: PeerId, tasks: Tasks) {
-    if let Err(error) = obey(directory.join(FILE), &groups, &local, &tasks).await {
+pub(super) async fn run(directory: PathBuf, groups: Groups, discovery: Discovery) {
+    if let Err(error) = obey(directory.join(FILE), &groups, &discovery).await {
         tracing::error!(%error, "cannot follow the order to recover; delete the file `{FILE}`, and use `mosaik group recover`");
     }
 }
 
-async fn obey(
-    path: PathBuf,
-    groups: &Groups,
-    local: &PeerId,
-    tasks: &Tasks,
-) -> Result<(), Refused> {
+async fn obey(path: PathBuf, groups: &Groups, discovery: &Discovery) -> Result<(), Refused> {
+    let (local, tasks) = (&discovery.links().local_id(), discovery.tasks());
     let bytes = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         read => read.map_err(Refused::new)?,
@@ -72,7 +64,11 @@ async fn obey(
             let now = GroupOverview::joined_after(&group, local, absence);
             if now.leader.is_some() {
                 pending.retain(|id| *id != now.id);
-            } else if now.stall.is_some() && now.not_alone.is_none() && pending.contains(&now.id) {
+            } else if now.stall.is_some()
+                && now.not_alone.is_none()
+                && pending.contains(&now.id)
+                && now.voter_of_other_release(discovery).is_none()
+            {
                 group.recover();
                 absence = started.elapsed();
             }

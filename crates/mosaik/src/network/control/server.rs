@@ -22,6 +22,7 @@ use {
             store::Opened,
         },
         primitives::Datum,
+        transport::links::header::VERSION,
         transport::tasks::Tasks,
         util::{GroupId, NetworkId, PeerId, inspection::problem_kind},
     },
@@ -156,6 +157,7 @@ impl Control {
         match &*request.ask {
             message::STATUS => reply(&mut stream, self.overview(tasks)).await,
             message::INSPECT => reply(&mut stream, async { Ok(self.inspector.report()) }).await,
+            message::WIRE_VERSION => reply(&mut stream, async { Ok(VERSION) }).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
             message::REMOVE_MEMBER => reply(&mut stream, self.remove_member(&request)).await,
             message::KEEPERS | message::PAUSE | message::RESUME => {
@@ -255,6 +257,9 @@ impl Control {
         let is_erased = || group.shared.is_dropped() && group.shared.is_keeper();
         if let Some(why) = before.not_alone.clone().filter(|_| !is_erased()) {
             return Err(Refused(why));
+        }
+        if let Some(other) = before.voter_of_other_release(&self.inspector.discovery) {
+            return Err(Refused::new(other));
         }
         group.recover();
         let goes_on = async {

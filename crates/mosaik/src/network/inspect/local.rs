@@ -70,18 +70,20 @@ impl LocalNode {
     }
 }
 
-/// Adds an error if the node cannot work with the nodes of this release.
+/// Returns the reporting node, if it cannot work with the nodes of this release.
+pub(in crate::network) fn other_release_of(report: &Report) -> Option<OtherRelease> {
+    (report.wire_version != VERSION).then_some(OtherRelease {
+        peer: PeerId::from_bytes(report.node.id.as_bytes()).ok()?,
+        is_later: report.wire_version > VERSION,
+        process: Some(report.process),
+    })
+}
+
+/// Replaces the problems of a node of another release. That node takes this release's nodes for lost, and
+/// would advise a recovery.
 fn with_release_problem(mut report: Report) -> Report {
-    if report.wire_version != VERSION
-        && let Ok(peer) = PeerId::from_bytes(report.node.id.as_bytes())
-    {
-        let other = OtherRelease {
-            peer,
-            is_later: report.wire_version > VERSION,
-            process: Some(report.process),
-        };
-        let problem = problems::other_release(other, &report.network);
-        report.problems.insert(0, problem);
+    if let Some(other) = other_release_of(&report) {
+        report.problems = vec![problems::other_release(other, &report.network)];
     }
     report
 }

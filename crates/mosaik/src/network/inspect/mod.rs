@@ -25,6 +25,8 @@ mod problems;
 pub(super) mod remote;
 mod topics;
 
+pub(super) use local::other_release_of;
+
 #[doc(hidden)]
 pub use crate::util::inspection::problem_kind;
 pub(super) use inspector::Inspector;

@@ -135,7 +135,14 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
     let mut others = discovery.other_releases(Duration::from_millis(REFUSAL_MS));
     others.sort_by_key(|(other, is_vouched)| (!is_vouched, other.peer));
     for (other, _) in others.into_iter().take(MAX_OTHER_RELEASES) {
-        let problem = other_release(other, &report.network);
+        let mut problem = other_release(other, &report.network);
+        if discovery
+            .other_release_among([other.peer].into_iter())
+            .is_none()
+        {
+            problem.detail += ", but it has not been heard from lately";
+            "Make sure that the node has stopped.".clone_into(&mut problem.remedy);
+        }
         let is_cut_off = is_alone && discovery.other_release() == Some(other);
         report.problems.push(problem.error_if(is_cut_off));
     }

@@ -6,6 +6,7 @@ use {
         credentials::Refused,
         groups::{GroupStatus, Overview, Standing},
         tickets::Denial,
+        transport::OtherRelease,
         util::inspection::{node, problem_kind},
     },
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -288,6 +289,17 @@ impl Keeper {
                     "Check this node's data directory and disk.",
                 ),
             });
+        }
+        if status.leader.is_none()
+            && let Some(other) = self.node.discovery.other_release()
+        {
+            return Err(Refusal::unavailable(
+                format!(
+                    "the keepers' registry has no leader, and {}",
+                    other.detail()
+                ),
+                OtherRelease::REMEDY,
+            ));
         }
         if status.lineage.is_none()
             && let Some(refusal) = self.location_forbids_founding()
