@@ -210,7 +210,8 @@ pub(crate) async fn limit(args: LimitArgs) -> Result<(), Failure> {
                 .limits
                 .into_iter()
                 .find(|it| it.prefix == args.prefix);
-            let (objects, bytes) = before.map_or_default(|it| (it.max_objects, it.max_bytes));
+            let (objects, bytes) =
+                before.map_or_default(|limit| (limit.max_objects, limit.max_bytes));
             Ok(cluster
                 .limit(
                     &args.prefix,

@@ -181,8 +181,12 @@ impl Roster {
         };
         Node {
             name: name.map_or_else(|| seen.key(), clean_name),
-            id: seen.latest.map_or_default(|it| it.node.id.to_string()),
-            network: seen.latest.map_or_default(|it| self.subject(&it.network)),
+            id: seen
+                .latest
+                .map_or_default(|report| report.node.id.to_string()),
+            network: seen
+                .latest
+                .map_or_default(|report| self.subject(&report.network)),
             state: seen.state,
             note: seen.note.as_ref().map(|note| clean(note, MAX_TEXT_CHARS)),
             silence: seen.silence,

@@ -14,7 +14,7 @@ pub(crate) fn warn_if_unmarked(input: &str, fits: impl Fn(&Value) -> bool) {
     let is_uuid = |it: &&str| it.len() == 36 && it.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     let may_probe = |_: &&str| {
         PROBES_LEFT
-            .try_update(Relaxed, Relaxed, |it| it.checked_sub(1))
+            .try_update(Relaxed, Relaxed, |left| left.checked_sub(1))
             .is_ok()
     };
     let is_unmarked = |uuid: &&str| {

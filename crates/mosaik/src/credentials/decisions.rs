@@ -184,7 +184,7 @@ impl Access {
         let group = target
             .group
             .as_ref()
-            .map_or_default(|it| format!(" for the consumer group {it:?}"));
+            .map_or_default(|group| format!(" for the consumer group {group:?}"));
         let caution = if target.label().ends_with('*') {
             " The `*` makes that a grant for every name with this prefix."
         } else {

@@ -214,7 +214,7 @@ impl Discovery {
     #[cfg(feature = "zones")]
     pub(crate) fn admitted_peers(&self) -> Vec<PeerInfo> {
         let holders = self.0.holders.get().and_then(Weak::upgrade);
-        holders.map_or_default(|it| it.entries())
+        holders.map_or_default(|holders| holders.entries())
     }
 
     /// Returns whether peers could be on other machines, directly or through a relay.

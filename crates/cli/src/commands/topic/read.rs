@@ -71,14 +71,14 @@ impl ReadArgs {
                     json!(String::from_utf8_lossy(item.key())),
                 );
                 let exact_key = super::binary_key(item.key())
-                    .map_or_default(|it| format!(r#","key_hex":"{it}""#));
+                    .map_or_default(|hex| format!(r#","key_hex":"{hex}""#));
                 let origin = item
                     .dead_letter()
-                    .map_or_default(|it| format!(r#","dead_letter":{}"#, json!(it)));
+                    .map_or_default(|letter| format!(r#","dead_letter":{}"#, json!(letter)));
                 let headers = Item::headers(item).next().map(|_| super::headers(item));
-                let headers = headers.map_or_default(|it| format!(r#","headers":{it}"#));
+                let headers = headers.map_or_default(|headers| format!(r#","headers":{headers}"#));
                 let due =
-                    Item::due(item).map_or_default(|it| format!(r#","due":"{}""#, timestamp(it)));
+                    Item::due(item).map_or_default(|due| format!(r#","due":"{}""#, timestamp(due)));
                 escape_controls(&format!(
                     r#"{{"offset":{offset},"time":{time},"key":{key}{exact_key},"value":{}{headers}{due}{origin}}}"#,
                     value.to_json()

@@ -200,7 +200,9 @@ fn groups(overview: &Overview) -> Table {
         .text("GROUP", |g| subject(overview, &g.name))
         .text("NETWORK", |g| network(overview, &g.network))
         .text("KIND", |g| &g.kind)
-        .number("VERSION", |g| g.version.map_or_default(|it| it.to_string()))
+        .number("VERSION", |g| {
+            g.version.map_or_default(|version| version.to_string())
+        })
         .prose("UPGRADE", |g| upgrade(g).unwrap_or_default())
         .text("LEADER", |g| {
             g.leader.as_ref().map_or_else(|| "none".red(), Span::raw)
@@ -363,7 +365,7 @@ pub(crate) fn pending<'a>(
         table = table
             .text("GROUP", |(place, ..)| place.map_or("", |it| &it.0))
             .number("OFFSET", |(place, ..)| {
-                place.map_or_default(|it| it.1.to_string())
+                place.map_or_default(|place| place.1.to_string())
             });
     }
     table

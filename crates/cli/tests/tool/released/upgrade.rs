@@ -331,7 +331,7 @@ fn split(old: Tool<'_>) {
 fn end_split(new: Tool<'_>) {
     let sides = new.objects("stock");
     assert!(
-        sides.len() == 2 && sides.iter().all(|it| it["state"] == "split"),
+        sides.len() == 2 && sides.iter().all(|side| side["state"] == "split"),
         "{sides:?}"
     );
     // Any option that states a part of the id, without a type, chooses the untyped side.
@@ -344,7 +344,7 @@ fn end_split(new: Tool<'_>) {
 
     let untyped = sides
         .iter()
-        .find(|it| it["type"] == "text to anything")
+        .find(|side| side["type"] == "text to anything")
         .expect("an untyped side");
     new.run(&format!(
         "drop * stock --yes --id {}",

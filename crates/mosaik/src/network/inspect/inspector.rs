@@ -70,7 +70,9 @@ impl Inspector {
             process: std::process::id(),
             uptime_ms: millis(self.started.elapsed()),
             tags: tags.collect(),
-            location: me.location().map_or_default(|it| it.to_string()),
+            location: me
+                .location()
+                .map_or_default(|location| location.to_string()),
             addresses: status.addresses.iter().map(ToString::to_string).collect(),
             peers: peers.collect(),
             servers: servers

@@ -483,7 +483,7 @@ fn a_worker_and_its_error_are_kept_but_change_no_digest() {
         ),
     ] {
         plain.run(operation);
-        let trailer = remark.map_or_default(|it| it.encode());
+        let trailer = remark.map_or_default(|remark| remark.encode());
         remarked.commit([&plain.log.last().unwrap()[..], &trailer].concat().into());
         remarked.reload();
         let [ours, theirs] = [&remarked, &plain].map(|it| &it.copy.content);
