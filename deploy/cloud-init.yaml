@@ -19,6 +19,8 @@ write_files:
       MOSAIK_ROLE=server:3
       # s3://BUCKET/PREFIX. It also keeps empty servers from forming a new cluster.
       MOSAIK_BACKUP_TO=CHANGE-ME
+      # The output of `mosaik backup keygen backup.key`. Keep that file off the servers.
+      MOSAIK_BACKUP_PUBLIC_KEY=CHANGE-ME
       AWS_REGION=CHANGE-ME
       # To use the machine's role, replace both keys with MOSAIK_BACKUP_PLATFORM_CREDENTIALS=1.
       AWS_ACCESS_KEY_ID=CHANGE-ME

@@ -21,7 +21,7 @@ x-server: &server
     test: [CMD, wget, -q, -Y, "off", -O, "-", "http://127.0.0.1:8080/readyz"]
     interval: 5s
     start_period: 1m
-  # The backup location, which also keeps empty servers from forming a new cluster.
+  # The backups' public key and location. The location also keeps empty servers from forming a new cluster.
   env_file: [secrets/backup.env]
   environment:
     MOSAIK_PEERS: servers:4433

@@ -57,7 +57,7 @@ spec:
             - { name: MOSAIK_PORT, value: "4433" }
             - { name: MOSAIK_ROLE, value: "server:3" }
             - { name: MOSAIK_DATA_DIR, value: /data/node }
-          # The backup location, which also keeps empty servers from forming a new cluster.
+          # The backups' public key and location. The location also keeps empty servers from forming a new cluster.
           envFrom:
             - secretRef: { name: server-backup }
           ports:

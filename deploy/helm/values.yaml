@@ -13,7 +13,7 @@ servers:
   copies: 3
   # The Secret with the servers' credentials, under the key `creds`.
   credentialsSecret: server-credentials
-  # The Secret with MOSAIK_BACKUP_TO and the store's variables.
+  # The Secret with MOSAIK_BACKUP_TO, MOSAIK_BACKUP_PUBLIC_KEY and the store's variables.
   backupSecret: server-backup
   # Kubernetes lets no upgrade change these two. An empty class is the cluster's default.
   storage: 16Gi
@@ -27,8 +27,10 @@ gateways:
   count: 0
   # The Secret with a service's credentials, under the key `creds`.
   credentialsSecret: gateway-credentials
-  # A Secret of the type kubernetes.io/tls. Without one, callers' tokens travel unencrypted.
+  # A Secret of the type kubernetes.io/tls. Gateways need either this or `plainHttp`.
   tlsSecret: ""
+  # Serves HTTP without TLS, so callers' tokens travel unencrypted unless a service mesh encrypts them.
+  plainHttp: false
   # Further options of `mosaik gateway`, such as --http-origin=https://shop.example.
   args: []
   resources:

@@ -16,7 +16,7 @@ from string import Template
 from typing import Any
 
 from common import CHART, DEPLOY, attempt, passed, queries, refused, run, variables
-from hosts import BRIDGE, SCRATCH, TOOL, Host, answers, issue, network, start, until
+from hosts import BRIDGE, SCRATCH, TOOL, Host, answers, issue, issue_to, network, start, until
 
 #: The image's user.
 USER = "65532"
@@ -113,6 +113,8 @@ class Node:
             if "secret" in volume:
                 for key, value in read_secret(volume["secret"]["secretName"]).items():
                     host.write(f"{path}/{key}", value, volume["secret"]["defaultMode"])
+            if mount.get("readOnly"):
+                run("mount", "-o", "remount,bind,ro", host.file(path))
         host.file("/backups").mkdir(exist_ok=True)
         run("mount", "--bind", self.backups, host.file("/backups"))
         host.write("/usr/local/bin/mosaik", "")
@@ -199,7 +201,7 @@ def chart() -> None:
     run("kubectl", "create", "secret", "tls", "tls", "--cert=tls.crt", "--key=tls.key")
     run(*upgrade, "--set=gateways.count=1,gateways.tlsSecret=tls")
     (gateway,) = node.run_pods(gateways, 1)
-    Path("admin.creds").write_text(issue("--admin", "alice"))
+    issue_to("admin.creds", "--admin", "alice")
     token = run(TOOL, "credentials", "token", "admin.creds").strip()
     route = f"shop-gateway:443:{gateway.address}:8081"
     prices = "https://shop-gateway/maps/prices"

@@ -44,8 +44,13 @@ def unit(scratch: Path) -> None:
 
 
 def chart() -> None:
-    for values in ["gateways.count=0", "gateways.count=2,gateways.tlsSecret=tls"]:
+    for values, options in {
+        "gateways.count=0": [],
+        "gateways.count=2,gateways.tlsSecret=tls": ["--http-cert", "--http-key"],
+        "gateways.count=2,gateways.plainHttp=true": ["--http-plain"],
+    }.items():
         run("helm", "lint", "--strict", CHART, f"--set=network=shop,{values}")
+        assert re.findall(r"--http-\w+", run(*TEMPLATE, f"--set={values}")) == options, values
     refused("network", "helm", "template", "shop", CHART)
     refused("at most 45", "helm", "template", "s" * 46, CHART, "--set=network=shop")
     for values, reason in {
@@ -56,6 +61,8 @@ def chart() -> None:
         "servers.backupSecret=null": "backupSecret",
         "servers.storage=16GB": "storage",
         "gateways.count=1,gateways.credentialsSecret=server-credentials": "must differ",
+        "gateways.count=1": "unencrypted",
+        "gateways.count=1,gateways.tlsSecret=tls,gateways.plainHttp=true": "only one of",
     }.items():
         refused(reason, *TEMPLATE, f"--set={values}")
 

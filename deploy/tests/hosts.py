@@ -45,6 +45,11 @@ def issue(*holder: str) -> str:
     return run(TOOL, "credentials", "issue", "shop.root", *holder)
 
 
+def issue_to(file: str, *holder: str) -> None:
+    Path(file).touch(0o600)
+    Path(file).write_text(issue(*holder))
+
+
 def start(name: str, *command: Word) -> subprocess.Popen[bytes]:
     with (SCRATCH / f"{name}.log").open("a") as log:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)

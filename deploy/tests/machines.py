@@ -14,7 +14,7 @@ from pathlib import Path
 import yaml
 
 from common import DEPLOY, attempt, passed, refused, run
-from hosts import BRIDGE, TOOL, Host, answers, issue, network, start, until
+from hosts import BRIDGE, TOOL, Host, answers, issue, issue_to, network, start, until
 
 INSTALL = "/usr/local/sbin/mosaik-install"
 LOCATION = "s3://backups/shop"
@@ -106,14 +106,17 @@ def mistakes(settings: dict[str, str], credentials: str) -> None:
     write_files(host, settings, credentials)
     run(*install(host))
     refused("backup location", *service(host, MOSAIK_BACKUP_TO=""))
+    keyless = [word for word in service(host) if not word.startswith("MOSAIK_BACKUP_PUBLIC_KEY=")]
+    refused("--backup-unencrypted", *keyless)
     for text, reason in [
         ("CHANGE-ME\n", "server.creds"),
         ("", "server.creds"),
         (issue("--server", "--report-only"), "--open"),
     ]:
-        host.write("/etc/mosaik/server.creds", text)
+        # Unlike `Host.write`, this keeps the group and the mode that the installer has set.
+        host.file("/etc/mosaik/server.creds").write_text(text)
         refused(reason, *service(host))
-    passed("the unit's command needs a backup location and enforced credentials")
+    passed("the unit's command needs a backup location, its key, and enforced credentials")
 
 
 def three_servers(settings: dict[str, str], credentials: str) -> None:
@@ -131,7 +134,7 @@ def three_servers(settings: dict[str, str], credentials: str) -> None:
     operator = hosts[0].enter("mosaik", {"MOSAIK_RUNTIME_DIR": "/run/mosaik"})
     assert "steady" in run(*operator, "mosaik", "keeper", "list")
 
-    Path("admin.creds").write_text(issue("--admin", "alice"))
+    issue_to("admin.creds", "--admin", "alice")
     client = ["-n", "shop", "--preset=lan", f"--peer={hosts[1].address}:4433"]
     admin = [*client, "--credentials=admin.creds"]
     run(TOOL, "map", "set", *admin, "prices", "tea", "250")
@@ -162,6 +165,7 @@ def three_servers(settings: dict[str, str], credentials: str) -> None:
 if __name__ == "__main__":
     with network():
         edits = STORE | {"MOSAIK_PEERS": "servers.test:4433", "MOSAIK_BACKUP_TO": LOCATION}
+        edits["MOSAIK_BACKUP_PUBLIC_KEY"] = run(TOOL, "backup", "keygen", "backup.key").strip()
         edits |= serve_release()
         serve_bucket()
         mistakes(edits, issue("--server"))

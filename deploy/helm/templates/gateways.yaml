@@ -3,6 +3,12 @@
 {{- if $gateways.count }}
 {{- if eq $gateways.credentialsSecret .Values.servers.credentialsSecret }}
   {{- fail "gateways.credentialsSecret must differ from the servers', whose file has all rights" }}
+{{- end }}
+{{- if and $gateways.tlsSecret $gateways.plainHttp }}
+  {{- fail "set only one of gateways.tlsSecret and gateways.plainHttp" }}
+{{- end }}
+{{- if not (or $gateways.tlsSecret $gateways.plainHttp) }}
+  {{- fail "callers' tokens would travel unencrypted. Set gateways.tlsSecret, or accept that with gateways.plainHttp=true" }}
 {{- end -}}
 
 apiVersion: v1
@@ -43,6 +49,8 @@ spec:
             {{- if $gateways.tlsSecret }}
             - --http-cert=/tls/tls.crt
             - --http-key=/tls/tls.key
+            {{- else }}
+            - --http-plain
             {{- end }}
             {{- range $gateways.args }}
             - {{ quote . }}

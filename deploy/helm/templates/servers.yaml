@@ -62,7 +62,7 @@ spec:
             {{- include "mosaik.env" . | nindent 12 }}
             - { name: MOSAIK_ROLE, value: "server:{{ $servers.copies }}" }
             - { name: MOSAIK_DATA_DIR, value: /data/node }
-          # The backup location, which also keeps empty servers from forming a new cluster.
+          # The backups' public key and location. The location also keeps empty servers from forming a new cluster.
           envFrom:
             - secretRef: { name: {{ quote $servers.backupSecret }} }
           ports:
