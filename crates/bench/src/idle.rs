@@ -9,7 +9,7 @@ use {
         thread::sleep,
         time::{Duration, Instant},
     },
-    testkit::{ChildGuard, Namespace},
+    testkit::{ChildGuard, Namespace, without_key},
 };
 
 pub(crate) const COMMAND: &str = "idle";
@@ -52,7 +52,7 @@ fn measure(count: usize) -> Result<()> {
     let (host, directory) = (Namespace::hub()?, tempfile::tempdir()?);
     host.ip("link set lo up\n")?;
     let mut command = host.enter();
-    command
+    without_key(&mut command)
         .arg(env::current_exe()?)
         .args([COMMAND, NODE, &count.to_string()])
         .env("MOSAIK_RUNTIME_DIR", directory.path())

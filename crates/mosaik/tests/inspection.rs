@@ -296,8 +296,8 @@ async fn a_node_reports_what_it_waits_for_in_vain() {
     config.access = mosaik_relay::Access::Networks(vec![network_id()]);
     let relay = succeeds("a relay", mosaik_relay::Relay::start(config)).await;
     let url = format!("http://{}", relay.address()).parse().unwrap();
-    let refused =
-        start_node(isolated(network_id()).with_relay_mode(RelayMode::custom([url]))).await;
+    let keyed = isolated(network_id()).with_network_key(testkit::NETWORK_KEY);
+    let refused = start_node(keyed.with_relay_mode(RelayMode::custom([url]))).await;
     let (node, other) = two_nodes().await;
     let _waiting = (Readings::consumer(&node), Half::caller(&node));
     let groups = (

@@ -11,7 +11,7 @@ use {
             Refusal,
             snp::{
                 Admission, Firmware, KeyService, KeyServiceError, NetworkSnpError, NetworkSnpExt,
-                Product, Report, Snp,
+                Product, Report, Requirements, Snp,
             },
             testing::{self, snp::Vendor},
             tsm::Reader,
@@ -34,7 +34,9 @@ fn vendor(product: Product) -> Vendor {
 }
 
 fn policy(vendor: &Vendor) -> Snp {
-    Snp::any_genuine().with_authorities(vendor.authorities())
+    Snp::any_genuine()
+        .with_requirements(Requirements::DEFAULT.allow_any_firmware())
+        .with_authorities(vendor.authorities())
 }
 
 /// Starts a key service that sends `failures` before it works.
@@ -76,6 +78,7 @@ async fn a_guest_is_admitted_with_the_certificate_from_its_host() {
     let (vault, guest) = two_nodes().await;
     let policy = Snp::new()
         .allow_measurement(PROGRAM)
+        .with_requirements(Requirements::DEFAULT.allow_any_firmware())
         .with_authorities(vendor.authorities());
     let producer = vault.streams().producer::<u32>().with_stream_id("secrets");
     let mut producer = producer.require_ticket(policy.clone()).build().unwrap();

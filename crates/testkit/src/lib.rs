@@ -33,7 +33,7 @@ pub use {
     environment::{
         ALL_VARIATIONS, NO_SKIP, all_variations, load, log_filter, or_skip, released, seconds,
     },
-    namespace::Namespace,
+    namespace::{NETWORK_KEY, Namespace, without_key},
     process::Process,
     usage::children_time,
     wait::{poll, until, until_some},

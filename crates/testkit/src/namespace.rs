@@ -11,6 +11,17 @@ use {
     },
 };
 
+/// The network key that [`Namespace::enter`] gives to every process.
+pub const NETWORK_KEY: &str = "4f1c9a7e2b6d83f05e7a1c94d2b8603f7c5e19a4b0d6283fe1a97c4d5b2068e3";
+
+/// Keeps a command from getting a network key or `MOSAIK_OPEN`, from its namespace or from the caller's environment.
+pub fn without_key(command: &mut Command) -> &mut Command {
+    command
+        .env_remove("MOSAIK_NETWORK_KEY")
+        .env_remove("MOSAIK_NETWORK_KEY_FILE")
+        .env_remove("MOSAIK_OPEN")
+}
+
 /// A network namespace. The errors of its methods describe the command that failed.
 #[derive(Debug)]
 pub struct Namespace {
@@ -77,12 +88,16 @@ impl Namespace {
     }
 
     /// Returns a command prefix. Append a program and its arguments to run it in the namespace.
+    ///
+    /// Namespaces emulate machines, whose nodes need a key to meet, so the program gets [`NETWORK_KEY`]
+    /// in its environment. [`without_key`] takes the key away.
     pub fn enter(&self) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.holder.id().to_string(), "--net"]);
         if self.users {
             command.args(["--user", "--preserve-credentials"]);
         }
+        without_key(&mut command).env("MOSAIK_NETWORK_KEY", NETWORK_KEY);
         without_proxies(&mut command).arg("--");
         command
     }
