@@ -50,6 +50,8 @@ def world(api: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
     with tempfile.TemporaryDirectory() as runtime:
         monkeypatch.setenv("MOSAIK_RUNTIME_DIR", runtime)
         monkeypatch.setenv("MOSAIK_PRESET", "local")
+        for variable in ("MOSAIK_NETWORK_KEY", "MOSAIK_NETWORK_KEY_FILE", "MOSAIK_OPEN"):
+            monkeypatch.delenv(variable, raising=False)
         monkeypatch.setenv("PYTHONUNBUFFERED", "1")
         monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent))
         monkeypatch.setenv("PATH", sysconfig.get_path("scripts"), prepend=os.pathsep)

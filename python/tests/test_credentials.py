@@ -72,6 +72,7 @@ def issue(world: World, holder: str) -> Path:
     if not Path("root").exists():
         world.tool("credentials init root").finish()
     file = Path(holder.rsplit(maxsplit=1)[-1])
+    file.touch(0o600)
     file.write_text("\n".join(world.tool(f"credentials issue root --{holder}").finish()))
     return file
 

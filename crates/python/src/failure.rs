@@ -3,7 +3,7 @@
 use {
     crate::runtime,
     core::fmt::Display,
-    mosaik::{collections, keepers, machines, topics},
+    mosaik::{collections, keepers, machines, network, topics},
     pyo3::{exceptions::PySystemExit, prelude::*},
 };
 
@@ -127,6 +127,20 @@ impl From<Failure> for PyErr {
             return PySystemExit::new_err(());
         }
         Python::attach(|py| failure.exception(py).unwrap_or_else(|other| other))
+    }
+}
+
+impl From<network::Error> for Failure {
+    fn from(error: network::Error) -> Self {
+        use network::Error as E;
+        match error {
+            E::Credentials(why) => Self::invalid(why),
+            E::Exposed(_) => Self::invalid(format_args!(
+                "{error}\nIn Python, `Network` also takes `network_key_file=` or `open=True`"
+            )),
+            E::NetworkKey(_) | E::Environment { .. } => Self::invalid(error),
+            _ => Kind::Other.of(error),
+        }
     }
 }
 

@@ -40,6 +40,9 @@ settings! {
     struct Settings {
         node_name: String,
         from_env: bool,
+        network_key: Option<String>,
+        network_key_file: Option<PathBuf>,
+        open: bool,
         preset: Option<String>,
         role: Option<String>,
         cluster: Option<String>,
@@ -92,6 +95,15 @@ impl Settings {
             .credentials
             .iter()
             .fold(node, NetworkBuilder::with_credentials_file);
+        if let Some(key) = &self.network_key {
+            node = node.with_network_key(key);
+        }
+        if let Some(file) = &self.network_key_file {
+            node = node.with_network_key_file(file);
+        }
+        if self.open {
+            node = node.open();
+        }
         if let Some(preset) = &self.preset {
             node = node.with_preset(parse("preset", preset)?);
         }
@@ -102,7 +114,7 @@ impl Settings {
             node = node.with_location(parse("location", location)?);
         }
         if let Some(file) = &self.identity_file {
-            node = node.with_secret_key(tickets::read_file(file, |text| {
+            node = node.with_secret_key(tickets::read_secret_file(file, |text| {
                 let variable = environment::path(environment::DATA_DIR).filter(|_| self.from_env);
                 let directory = self.data_dir.as_deref().or(variable.as_deref());
                 let key = environment::parse_identity(text)?;
@@ -333,12 +345,7 @@ impl Node {
             "the node to start",
             Some(false),
             runtime::in_background(async move {
-                let network = Box::pin(settings.builder(&name)?.build())
-                    .await
-                    .map_err(|why| match why {
-                        mosaik::network::Error::Credentials(why) => Failure::invalid(why),
-                        why => Kind::Other.of(why),
-                    })?;
+                let network = Box::pin(settings.builder(&name)?.build()).await?;
                 Ok(Self(
                     Arc::new(Owned::new(Shared {
                         id: network.local().id(),

@@ -8,7 +8,7 @@ use {
     },
     mosaik::{
         discovery::PeerInfo,
-        network::environment::{bare_token, shown_path},
+        network::environment::{bare_token, check_private, shown_path},
         tickets::{ChronoDuration, Jwt, JwtTicketBuilder, SigningKey, Ticket, Unproven},
     },
     mosaik_cli::Rule,
@@ -47,11 +47,12 @@ pub(crate) fn ticket(token: &str) -> Result<Ticket> {
     Ok(Ticket::new(Jwt::CLASS, token.into()))
 }
 
-/// Parses a small text file, such as a key.
-pub(crate) fn read_file<T, E: ToString>(
+/// Parses a small text file that other users must not be able to read.
+pub(crate) fn read_secret_file<T, E: ToString>(
     path: &Path,
     parse: impl Fn(&str) -> core::result::Result<T, E>,
 ) -> Result<T> {
+    check_private(path).map_err(Failure::invalid)?;
     let text = File::open(path).and_then(|file| mosaik_toolkit::files::read_text(file, 1));
     let parsed = text
         .map_err(|why| why.to_string())
@@ -68,7 +69,7 @@ pub(crate) fn issue_ticket(
     claims: &str,
 ) -> Result<String> {
     let claims: serde_json::Map<_, _> = serde_json::from_str(claims).map_err(Failure::invalid)?;
-    let builder = JwtTicketBuilder::new(read_file(&key_file, SigningKey::from_text)?)
+    let builder = JwtTicketBuilder::new(read_secret_file(&key_file, SigningKey::from_text)?)
         .expires_in(ChronoDuration::from_std(lifetime.0).map_err(Failure::invalid)?);
     let builder = claims
         .into_iter()

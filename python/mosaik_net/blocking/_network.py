@@ -32,10 +32,18 @@ def _erasure(text: str) -> dict[str, list[str]]:
 class Network:
     """A node in the network with this name. It runs until it is closed or the interpreter exits.
 
-    `preset` says how far the node looks for peers, and `peers` adds addresses. With the role
-    "client", `mosaik server` creates and keeps its collections. `data_dir` stores the identity, and
-    the collections that are opened with `keep`. Unless `from_env` is false, the `MOSAIK_*`
-    variables supply the defaults. All times are in seconds.
+    By default, the node admits only this user's processes on this machine. With `network_key`, or
+    a `network_key_file` from `mosaik key create`, it admits the key's holders on any machine. The
+    file is reloaded when it changes. `open` admits everybody, unless there is a key or a rule.
+    Without these three, the node reads `MOSAIK_NETWORK_KEY`, `MOSAIK_NETWORK_KEY_FILE` and
+    `MOSAIK_OPEN`, even if `from_env` is false.
+
+    `preset` says how far the node looks for peers. The default is "internet" with a key or `open`,
+    "lan" with `credentials` or `require_ticket`, and otherwise "local". `peers` adds addresses.
+
+    With the role "client", `mosaik server` creates and keeps the node's collections. `data_dir`
+    stores the identity, and the collections that are opened with `keep`. Unless `from_env` is
+    false, the `MOSAIK_*` variables supply the defaults. All times are in seconds.
 
     With `cluster`, an id that `mosaik ls` prints, the node uses no other cluster's servers.
 
@@ -47,6 +55,9 @@ class Network:
         self,
         name: str,
         *,
+        network_key: str | None = None,
+        network_key_file: File | None = None,
+        open: bool = False,
         preset: Literal["local", "lan", "internet", "isolated"] | None = None,
         role: Literal["client"] | None = None,
         cluster: str | None = None,
@@ -66,6 +77,9 @@ class Network:
         from_env: bool = True,
     ) -> None:
         settings: dict[str, object] = {
+            "network_key": network_key,
+            "network_key_file": network_key_file,
+            "open": open,
             "preset": preset,
             "role": role,
             "cluster": cluster,
