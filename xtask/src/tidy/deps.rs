@@ -146,7 +146,8 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                     internal && !["mosaik", "mosaik-cli", "mosaik-toolkit"].contains(&to)
                 }
                 None if to == "mosaik-toolkit" => {
-                    !["mosaik-bft", "mosaik-cli", "near-intents", "zipnet"].contains(&name)
+                    let programs = ["mosaik-bft", "mosaik-cli", "near-intents", "zipnet"];
+                    name != "mosaik-http" && !programs.contains(&name)
                 }
                 // Only behind a feature, because it needs a newer compiler.
                 None if to == "mosaik-bft" => {
