@@ -39,7 +39,7 @@ class Signature:
         response: object,
         error: object,
         *rules: Rules,
-        services: object,
+        services: list[str],
     ) -> None:
         self.name = named(name)
         hints = (Raw if request == Raw and it is Any else it for it in (request, response, error))

@@ -85,7 +85,11 @@ def free_port() -> int:
 
 def test_unsafe_settings_are_refused_with_the_cause(world: World) -> None:
     # Below the test's own directory, no file is within other users' reach.
-    with tempfile.TemporaryDirectory(dir="/tmp") as public:
+    with (
+        tempfile.TemporaryDirectory(dir="/tmp") as public,
+        socket.create_server(("127.0.0.1", 0)) as listener,
+    ):
+        relay = f"http://127.0.0.1:{listener.getsockname()[1]}"
         Path(public).chmod(0o755)
         readable = write(f"{public}/readable", KEY, 0o644)
         for settings, cause in [
@@ -98,8 +102,7 @@ def test_unsafe_settings_are_refused_with_the_cause(world: World) -> None:
             ({"network_key_file": readable}, "chmod"),
             ({"identity_file": readable}, "chmod"),
             ({"open": "no"}, "invalid open"),
-            ({"preset": "lan"}, "(?s)mosaik key create.*network_key_file="),
-            ({"preset": "internet"}, "mosaik key create"),
+            ({"relays": relay}, "(?s)mosaik key create.*network_key_file="),
         ]:
             with pytest.raises(mosaik.InvalidValueError, match=cause) as refused:
                 world.node(**settings)

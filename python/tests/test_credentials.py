@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import mosaik_net as mosaik
-from support import TIMEOUT, World
+from support import TIMEOUT, World, eventually
 
 READ, WRITE, WORK = "read write manage", "write manage", "work manage"
 
@@ -68,12 +68,12 @@ ROWS: dict[str, tuple[str, Callable[[Any], object]]] = {
 }
 
 
-def issue(world: World, holder: str) -> Path:
+def issue(world: World, holder: str, options: str = "") -> Path:
     if not Path("root").exists():
         world.tool("credentials init root").finish()
     file = Path(holder.rsplit(maxsplit=1)[-1])
     file.touch(0o600)
-    file.write_text("\n".join(world.tool(f"credentials issue root --{holder}").finish()))
+    file.write_text("\n".join(world.tool(f"credentials issue root --{holder} {options}").finish()))
     return file
 
 
@@ -134,13 +134,38 @@ def test_every_operation_of_a_machine_takes_its_right(world: World) -> None:
                 run(node.machine("weather", timeout=TIMEOUT))
 
 
+def test_streams_and_functions_take_their_rights(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    world.tool(f"server {{n}} --data-dir data --credentials {issue(world, 'server')}")
+    issue(world, "admin")
+    world.tool("grant {n} --credentials admin shop --work answer --write news").finish()
+    shop, billing = (
+        world.node(credentials=issue(world, f"service {it}")) for it in ("shop", "billing")
+    )
+    shop.serve("answer", lambda: 42)
+    producer, consumer = shop.producer("news", int), billing.consumer("news", int)
+    caller = billing.caller("answer", timeout=TIMEOUT)
+    with pytest.raises(mosaik.NotAllowedError, match="mosaik grant billing --write answer"):
+        caller.call()
+    eventually(lambda: "mosaik grant billing --read news" in caplog.text)
+    assert producer.consumers == 0
+
+    world.tool("grant {n} --credentials admin billing --write answer --read news").finish()
+    producer.send(1, TIMEOUT)
+    assert consumer.recv(TIMEOUT) == 1
+    assert caller.call() == 42
+
+
 def test_files_come_from_the_environment_and_peers_can_be_required(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def double(number: int) -> int:
         return 2 * number
 
-    files = [issue(world, f"service {name}") for name in ("shop", "billing", "other")]
+    files = [
+        issue(world, f"service {name}", "--no-servers") for name in ("shop", "billing", "other")
+    ]
     with pytest.raises(mosaik.InvalidValueError, match="the root's secret"):
         world.node(credentials="root")
     with pytest.raises(mosaik.InvalidValueError, match="needs a network with credentials"):

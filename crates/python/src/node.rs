@@ -6,7 +6,7 @@ use {
         operation::{Operation, Output},
         runtime::{self, Owned},
         settings::settings,
-        tickets::{self, Services, Validator, require},
+        tickets::{self, Validator, require},
     },
     core::{fmt::Display, str::FromStr, time::Duration},
     mosaik::{
@@ -398,18 +398,14 @@ impl Node {
         })
     }
 
-    /// Returns `None` if no service is required.
-    fn services(&self, names: Vec<String>) -> Result<Option<Services>> {
-        if names.is_empty() {
-            return Ok(None);
-        }
-        if !self.0.has_credentials {
+    /// Returns the names of `require_service`, or fails if this node cannot check them.
+    fn services(&self, names: Vec<String>) -> Result<Vec<String>> {
+        if !names.is_empty() && !self.0.has_credentials {
             return Err(Failure::invalid(
                 "require_service needs a network with credentials",
             ));
         }
-        let names: Vec<_> = names.iter().map(String::as_str).collect();
-        self.with(|network| Ok(Some(Services(Arc::new(network.services(&names))))))
+        Ok(names)
     }
 
     fn remove_ticket(&self, token: &str) -> Result<()> {

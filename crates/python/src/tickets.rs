@@ -7,7 +7,6 @@ use {
         operation::Seconds,
     },
     mosaik::{
-        discovery::PeerInfo,
         network::environment::{bare_token, check_private, shown_path},
         tickets::{ChronoDuration, Jwt, JwtTicketBuilder, SigningKey, Ticket, Unproven},
     },
@@ -16,7 +15,6 @@ use {
     std::{
         fs::File,
         path::{Path, PathBuf},
-        sync::Arc,
     },
 };
 
@@ -75,16 +73,4 @@ pub(crate) fn issue_ticket(
         .into_iter()
         .fold(builder, |builder, (name, value)| builder.claim(name, value));
     Ok(String::from_utf8_lossy(builder.build(&parse("peer id", peer)?).data()).into_owned())
-}
-
-/// Admits the peers that have the credentials of certain services.
-#[pyclass(frozen, from_py_object)]
-#[derive(Clone)]
-pub(crate) struct Services(pub(crate) Arc<dyn Fn(&PeerInfo) -> bool + Send + Sync>);
-
-impl Services {
-    pub(crate) fn predicate(&self) -> impl Fn(&PeerInfo) -> bool + Send + Sync + use<> {
-        let admits = Arc::clone(&self.0);
-        move |peer| admits(peer)
-    }
 }

@@ -48,7 +48,8 @@ class Network:
     With `cluster`, an id that `mosaik ls` prints, the node uses no other cluster's servers.
 
     `credentials` is a file from `mosaik credentials issue`, which is reloaded when it changes, and
-    implies the role "client". Streams and functions can then name their peers in `require_service`.
+    implies the role "client". The peers of a stream or function then need a grant for it, unless
+    `require_service` or a ticket rule says who they are.
     """
 
     def __init__(

@@ -7,7 +7,7 @@ use {
     crate::{
         codec::Codec,
         failure::{Failure, Result},
-        tickets::{Services, Validator},
+        tickets::Validator,
     },
     mosaik::functions::Shapes,
     pyo3::prelude::*,
@@ -27,7 +27,7 @@ struct Signature {
     tickets: Vec<Validator>,
     caller_tickets: Vec<Validator>,
     handler_tickets: Vec<Validator>,
-    services: Option<Services>,
+    services: Vec<String>,
 }
 
 impl Signature {
@@ -53,8 +53,7 @@ macro_rules! identify {
         let builder = $signature
             .services
             .iter()
-            .map(super::Services::predicate)
-            .fold(builder, Builder::require);
+            .fold(builder, |builder, name| builder.require_service(name));
         let builder = require(builder, &$signature.tickets, Builder::require_ticket);
         let builder = require(
             builder,

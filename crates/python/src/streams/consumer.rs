@@ -8,7 +8,7 @@ use {
         node::{Node, parse},
         operation::{Operation, should_yield},
         settings::settings,
-        tickets::{Services, Validator, require},
+        tickets::{Validator, require},
     },
     core::time::Duration,
     futures::{FutureExt, StreamExt, future::OptionFuture},
@@ -39,7 +39,7 @@ settings! {
         share: Option<String>,
         until_end: bool,
         require_ticket: Vec<Validator>,
-        services: Option<Services>,
+        services: Vec<String>,
     }
 }
 
@@ -66,8 +66,7 @@ impl Settings {
         let builder = self
             .services
             .iter()
-            .map(Services::predicate)
-            .fold(builder, Builder::require);
+            .fold(builder, |builder, name| builder.require_service(name));
         let consumer = require(builder, &self.require_ticket, Builder::require_ticket)
             .with_stream_id(&*self.name)
             .with_criteria(criteria)

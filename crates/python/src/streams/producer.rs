@@ -8,7 +8,7 @@ use {
         operation::{Operation, should_yield},
         runtime::{self, Owned},
         settings::settings,
-        tickets::{Services, Validator, require},
+        tickets::{Validator, require},
     },
     futures::{FutureExt, SinkExt},
     mosaik::{
@@ -30,7 +30,7 @@ settings! {
         history: usize,
         buffer: Option<usize>,
         require_ticket: Vec<Validator>,
-        services: Option<Services>,
+        services: Vec<String>,
     }
 }
 
@@ -49,8 +49,7 @@ impl Settings {
         let builder = self
             .services
             .iter()
-            .map(Services::predicate)
-            .fold(builder, Builder::require);
+            .fold(builder, |builder, name| builder.require_service(name));
         let built = require(builder, &self.require_ticket, Builder::require_ticket).build();
         let producer = built.map_err(|_| {
             Failure::invalid(format_args!(
