@@ -20,9 +20,10 @@ use {
 
 pub(crate) const HELP: &str = "\
 Servers make these backups themselves:
-  mosaik server -n shop --role server:3 --data-dir data --backup-to s3://backups/shop
+  mosaik backup keygen backup.key
+  mosaik server -n shop --role server:3 --data-dir data --backup-to s3://backups/shop --backup-public-key KEY
 If all of them have lost their data, run this for one, and start all as usual:
-  mosaik backup restore s3://backups/shop data
+  mosaik backup restore s3://backups/shop data --key-file backup.key
 S3 takes AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
 For a single backup of any node, see `mosaik group backup`.";
 
@@ -216,7 +217,7 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         ));
     }
     say!(
-        "restored cluster {} from backup {backup} to {}. Later writes, grants and revocations are rolled back",
+        "restored cluster {} from backup {backup} to {}. Later writes and grants are rolled back",
         safe(&restored.manifest.cluster),
         args.directory.display()
     );

@@ -5,6 +5,7 @@
 //! EPOCH/writer                  the server that has last begun a backup
 //! EPOCH/chunks/HASH             a piece of a file
 //! EPOCH/manifests/NUMBER-TIME   a backup
+//! EPOCH/revocations/REVISION    what had been revoked at that revision of the grants
 //! ```
 
 use {
@@ -26,7 +27,7 @@ fn parse_time(text: &str) -> Option<DateTime<Utc>> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Epoch {
     pub(super) start: DateTime<Utc>,
-    id: u64,
+    pub(super) id: u64,
 }
 
 impl Epoch {
@@ -59,6 +60,10 @@ impl Epoch {
         format!("{self}/manifests")
     }
 
+    pub(super) fn revocations(self) -> String {
+        format!("{self}/revocations")
+    }
+
     pub(super) fn writer(self) -> String {
         format!("{self}/writer")
     }
@@ -76,7 +81,12 @@ impl Epoch {
 
     /// Deletes the manifests first, so that an interruption leaves no backup without its chunks.
     pub(crate) async fn delete(self, location: &Location) -> Result<(), Failure> {
-        for folder in [self.manifests(), self.chunks(), self.to_string()] {
+        for folder in [
+            self.manifests(),
+            self.chunks(),
+            self.revocations(),
+            self.to_string(),
+        ] {
             let names = location.list(&folder).await?.objects.into_keys();
             let deleted = stream::iter(names)
                 .map(async |name| location.delete(&format!("{folder}/{name}")).await);

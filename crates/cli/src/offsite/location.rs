@@ -95,6 +95,10 @@ impl Location {
         })
     }
 
+    pub(super) const fn is_bucket(&self) -> bool {
+        matches!(self.store, Store::Bucket(_))
+    }
+
     /// Refuses a directory that would put the backups on the server's own disk.
     pub(super) fn check_apart(&self, data_dir: &Path) -> Result<(), Failure> {
         let Store::Directory(root) = &self.store else {

@@ -1,6 +1,7 @@
 //! Backups that leave the machine (ADR 60). The library makes, verifies and restores the local copy.
 //!
 //! A server's `schedule` has each copy `upload`ed to a `location`, whose `catalog` lists the backups, and which `pin`s the cluster.
+//! The location also keeps the `revocations` that a restore would undo.
 
 pub(crate) mod catalog;
 mod directory;
@@ -8,6 +9,7 @@ pub(crate) mod location;
 pub(crate) mod manifest;
 mod pin;
 pub(crate) mod restore;
+mod revocations;
 mod s3;
 mod schedule;
 pub(crate) mod sealing;
@@ -51,6 +53,9 @@ pub(crate) struct OffsiteArgs {
     /// Encrypt backups to this key, which `mosaik backup keygen` prints [default: `MOSAIK_BACKUP_PUBLIC_KEY`]
     #[arg(long = "backup-public-key", value_name = "KEY")]
     public_key: Option<String>,
+    /// Send backups to a bucket without encryption. Whoever can read the bucket gets all data and a server's identity [default: if `MOSAIK_BACKUP_UNENCRYPTED` is 1]
+    #[arg(long = "backup-unencrypted", conflicts_with = "public_key")]
+    unencrypted: bool,
 }
 
 fn period(text: &str) -> Result<Duration, &'static str> {
@@ -80,7 +85,11 @@ impl OffsiteArgs {
             )
         });
         let Some(url) = url else {
-            if self.every.is_some() || self.keep.is_some() || self.public_key.is_some() {
+            if self.every.is_some()
+                || self.keep.is_some()
+                || self.public_key.is_some()
+                || self.unencrypted
+            {
                 return Err(Failure::usage(
                     "backups need --backup-to URL or MOSAIK_BACKUP_TO",
                 ));
@@ -103,6 +112,15 @@ impl OffsiteArgs {
         let key = key.as_deref().map(PublicKey::parse).transpose()?;
         let location = Location::open(&url)?;
         location.check_apart(data_dir)?;
+        let may_be_plain = self.unencrypted
+            || environment::variable("MOSAIK_BACKUP_UNENCRYPTED").is_some_and(|value| value == "1");
+        if location.is_bucket() && key.is_none() && !may_be_plain {
+            return Err(Failure::usage(format!(
+                "backups in {location} would hold all data and a server's identity in clear. Run `mosaik backup keygen backup.key`, \
+                 and pass the key that it prints as --backup-public-key (MOSAIK_BACKUP_PUBLIC_KEY). \
+                 If the bucket is as private as the servers' disks, pass --backup-unencrypted (MOSAIK_BACKUP_UNENCRYPTED=1)"
+            )));
+        }
         Ok(Some(Backups {
             shown: watch::Sender::new(Offsite {
                 location: location.to_string(),
@@ -110,6 +128,7 @@ impl OffsiteArgs {
                 is_tentative: true,
                 problem: None,
                 backups: vec![format!("the backups in {location}")],
+                stored_revision: 0,
             }),
             location,
             every: self.every.unwrap_or(Duration::from_hours(1)),
@@ -127,6 +146,7 @@ impl Backups {
             biased;
             restart = self.settle(network) => restart,
             never = self.follow_schedule(network) => match never {},
+            never = self.follow_revocations(network) => match never {},
         }
     }
 }

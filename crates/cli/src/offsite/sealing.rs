@@ -92,7 +92,7 @@ impl SecretKey {
                 "--key-file takes a file's path, not its secret content",
             ));
         }
-        decode(SECRET, &files::read(file)?)
+        decode(SECRET, &files::read_secret(file)?)
             .map(Self)
             .ok_or_else(|| {
                 files::in_file(

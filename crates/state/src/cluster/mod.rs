@@ -17,6 +17,7 @@ pub mod placement;
 pub mod planner;
 mod recoveries;
 pub mod registry;
+mod revocations;
 pub mod roster;
 mod shard;
 mod shares;
@@ -30,6 +31,7 @@ pub use {
     locator::{Input, Output, Rank, Search, Timing},
     machine::MachineDescription,
     registry::Fate,
+    revocations::Revocations,
     shard::{MAX_SHARDS, Shard},
     shares::Shares,
 };

@@ -123,7 +123,7 @@ pub enum Command {
         /// Whether the collection stops being tentative.
         confirms: bool,
     },
-    /// Like `Grants`, but the warning after a restore stays.
+    /// Like `Grants`, but does not confirm the grants after a restore.
     AmendGrants(Change),
     Roster(Amendment),
     /// Like `Describe` or `Sketch`, for a topic in a shared log.
@@ -287,6 +287,11 @@ impl Directory {
             epoch: self.epoch.id,
             index: self.index,
         }
+    }
+
+    /// Returns the id of the epoch that a restore or recovery has continued.
+    pub fn previous_epoch(&self) -> Option<u64> {
+        self.ends.front().map(|end| end.epoch)
     }
 
     /// Returns whether `keeper` has erased what was dropped or purged up to this index.

@@ -12,7 +12,7 @@ pub(crate) const UPGRADED: &[u8] = &[0xff; 10];
 pub(crate) const RAISED: &[u8] = &[0xfe; 10];
 
 impl Change {
-    /// Returns the change that only ends the warning after a restore. It lifts the limit of an id that no object has.
+    /// Returns the change that only confirms the grants after a restore. It lifts the limit of an id that no object has.
     pub fn confirmation() -> Self {
         Self::Limit(Digest::zero().to_string(), Amount::UNLIMITED)
     }

@@ -95,14 +95,19 @@ pub(super) async fn permit(
 ) -> Result<(), Error> {
     let cluster = &Target::nameless(&Digest::zero());
     match request {
+        Request::Hello | Request::Grants => {}
         // Listings leave out what the peer may not see, and a drop checks each object.
-        Request::Hello
-        | Request::List(None, _)
-        | Request::Grants
-        | Request::Erased(_)
-        | Request::Drop(_) => {}
+        Request::List(None, _) | Request::Erased(_) | Request::Drop(_) => {
+            // The cluster would otherwise look empty to an older file after a restore.
+            if let Some(access) = keeper.access() {
+                access.check_file_of(peer).map_err(Refusal::from)?;
+            }
+        }
         Request::List(Some(name), _) => permit_name(keeper, peer, name).await?,
-        Request::Purge => keeper.permit(peer, Need::Administer, cluster).await?,
+        Request::Purge => {
+            keeper.permit(peer, Need::Administer, cluster).await?;
+            keeper.check_operator(peer, "purge").await?;
+        }
         Request::Change(_) => {
             let access = access(keeper)?;
             access
@@ -129,6 +134,7 @@ pub(super) fn list(keeper: &Keeper, peer: &PeerInfo) -> Result<Grants, Error> {
     let (holder, _) = access.holder(peer).ok_or_else(|| {
         Error::NotAllowed("this node has no valid credentials (--credentials)".to_owned())
     })?;
+    access.check_file_of(peer).map_err(Refusal::from)?;
     let listed = Grants {
         are_enforced: access.enforces(),
         may_be_rolled_back: keeper.restored_grants().is_some(),
@@ -192,17 +198,14 @@ fn check_servers(keeper: &Keeper, peer: &PeerInfo, change: &Change) -> Result<()
     Ok(())
 }
 
-/// Returns the command for a change, if one is needed. `Command::Grants` clears the warning after a
-/// restore, so it is avoided when a deployment script merely repeats its grants.
+/// Returns the command for a change, if one is needed. Only an explicit confirmation becomes
+/// `Command::Grants`, which readmits the older files after a restore.
 fn command_for(keeper: &Keeper, change: Change) -> Option<Command> {
-    match change {
-        _ if keeper.restored_grants().is_none() || change == Change::confirmation() => {
-            Some(Command::Grants(change))
-        }
-        _ if keeper.state.borrow().grants.includes(&change) => None,
-        Change::Grant(_) | Change::Limit(..) => Some(Command::AmendGrants(change)),
-        _ => Some(Command::Grants(change)),
+    if change == Change::confirmation() {
+        return Some(Command::Grants(change));
     }
+    let is_needed = !keeper.state.borrow().grants.includes(&change);
+    is_needed.then_some(Command::AmendGrants(change))
 }
 
 pub(super) async fn change(keeper: &Keeper, peer: &PeerInfo, change: Change) -> Result<(), Error> {
@@ -247,5 +250,10 @@ pub(super) async fn change(keeper: &Keeper, peer: &PeerInfo, change: Change) -> 
         }
         Change::RevokeCredentials(id) => audit(format_args!("revoked the credentials {id}")),
     }
-    done.map_err(|refusal| unknown(&refusal))
+    done.map_err(|refusal| unknown(&refusal))?;
+    if matches!(change, Change::Revoke(_) | Change::RevokeCredentials(_)) {
+        let stored = keeper.await_stored_revocations().await;
+        stored.map_err(|refusal| Error::Unknown(refusal.to_string()))?;
+    }
+    Ok(())
 }

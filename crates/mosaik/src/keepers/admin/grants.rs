@@ -133,7 +133,8 @@ impl Cluster {
     /// States that no revocation is missing after a restore or recovery, which clears
     /// [`Grants::may_be_rolled_back`].
     ///
-    /// Revoking something clears it too.
+    /// Until then, the servers refuse the files of services and admins that were issued before the
+    /// restore. So this takes a server's file, or a newer admin's.
     pub async fn confirm_grants(&self) -> Result<(), Error> {
         self.change(Change::confirmation()).await
     }

@@ -73,7 +73,7 @@ pub(super) fn not_a_server() -> Refusal {
 impl<E> From<Refused> for request::Refusal<E> {
     fn from(why: Refused) -> Self {
         match why {
-            Refused::Unconfirmed => Self::temporary(why.to_string()),
+            Refused::Unconfirmed | Refused::Restored(_) => Self::temporary(why.to_string()),
             Refused::Denied { detail, remedy, .. } => {
                 Self::new(Kind::Denied, format!("{DENIED}{detail}"), &remedy)
             }

@@ -458,8 +458,8 @@ kinds! {
         }
         RESTORED_GRANTS = "restored grants" {
             severity: "warning",
-            meaning: "A restore or recovery may have brought back rights and credentials that were revoked.",
-            remedy: "Repeat the missing revocations, or run `mosaik grants --confirm`.",
+            meaning: "A restore or recovery may have undone revocations, so the servers refuse older files of services and admins.",
+            remedy: "With a server's file, repeat the missing revocations, and run `mosaik grants --confirm`.",
         }
         CONTESTED_FUNCTION = "contested function" {
             severity: "warning",

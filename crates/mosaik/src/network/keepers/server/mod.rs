@@ -8,7 +8,8 @@
 //! | placement | `holding`, `releasing` |
 //! | background tasks | `keeper`, `machines`, `erasing`, `logs`, `noting`, `recoveries`, `conflicts`, `spreading` |
 //! | backups of a spread cluster | `cut` |
-//! | reports | `problems`, `offsite` |
+//! | the backup location | `offsite`, `revocations` |
+//! | reports | `problems` |
 
 mod backoff;
 mod cluster;
@@ -35,6 +36,7 @@ mod readiness;
 mod recoveries;
 mod releasing;
 mod requests;
+pub(in crate::network) mod revocations;
 mod spreading;
 mod survey;
 

@@ -39,6 +39,8 @@ pub struct Offsite {
     pub problem: Option<String>,
     /// Describes the existing backups to those who drop or purge.
     pub backups: Vec<String>,
+    /// The latest revision of the grants whose revocations the location has.
+    pub stored_revision: u64,
 }
 
 /// A server's place in its cluster.

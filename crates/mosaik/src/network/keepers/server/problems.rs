@@ -153,21 +153,14 @@ impl Keeper {
         self.host()?.failure()
     }
 
-    /// Warns from a restore or recovery until an admin has dealt with it. Even a backup without any
-    /// grant may lack revocations.
+    /// Reports a restore or recovery until the grants are confirmed. Even a backup without any grant
+    /// may lack revocations.
     pub(crate) fn restored_grants(&self) -> Option<Refusal> {
-        self.access()?;
-        let identity = self
-            .identity()
-            .filter(|identity| self.is_confirmed(identity))?;
-        // The first epoch has the cluster's id.
-        let complete = [identity.cluster, self.state.borrow().grants.epoch];
-        (!complete.contains(&identity.epoch.id)).then(|| {
-            Refusal::rejected(
-                "the cluster has been restored or recovered, which may have rolled back grants and revocations",
-                "Check `mosaik grants`, and repeat the missing revocations. If none is missing, run `mosaik grants --confirm`.",
-            )
-        })
+        self.access()?.doubted_before()?;
+        Some(Refusal::rejected(
+            "the cluster has been restored or recovered, which may have rolled back grants and revocations, so services' and admins' files from before that are refused",
+            "With a server's file or a newly issued admin's, check `mosaik grants`, repeat the missing revocations, and then run `mosaik grants --confirm`.",
+        ))
     }
 
     pub(crate) fn full_prefixes(&self) -> Option<Refusal> {

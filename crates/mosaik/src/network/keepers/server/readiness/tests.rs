@@ -107,6 +107,7 @@ async fn a_server_that_has_not_loaded_its_data_does_not_report_itself_as_blank()
             is_tentative: false,
             problem: None,
             backups: Vec::new(),
+            stored_revision: 0,
         });
         server().with_offsite(offsite.1)
     };
