@@ -117,9 +117,14 @@ impl request::Request for Incoming<'_> {
         let (Some(keeper), Some(client)) = (&self.keeper, self.client) else {
             return Ok(());
         };
-        Ok(keeper
+        keeper
             .permit(client, self.need, &self.service.target)
-            .await?)
+            .await?;
+        if self.need == Need::Manage {
+            let action = "activate a machine's version or accept its loss";
+            keeper.check_operator(client, action).await?;
+        }
+        Ok(())
     }
 
     async fn check_tickets(&mut self) -> Result<(), Refusal> {

@@ -15,6 +15,27 @@ use {
 };
 
 impl Keeper {
+    /// Succeeds if `client` may give an order that no object's rules cover. Check its grants first:
+    /// without enforced ones, only the rule for keepers tells an operator from any other node. Without
+    /// that rule, every node could be a server anyway.
+    pub(crate) async fn check_operator(
+        &self,
+        client: &PeerInfo,
+        action: &str,
+    ) -> Result<(), Refusal> {
+        if !self.is_gated()
+            || self.access().is_some_and(|access| access.enforces())
+            || self.is_keeper(client).await
+        {
+            return Ok(());
+        }
+        Err(Refused::denied(
+            format_args!("only a node that meets the rule for keepers may {action}"),
+            "Use a server's own node, a keeper's ticket (--ticket), or an identity (--identity-file) that the servers list with --keeper-id.",
+        )
+        .into())
+    }
+
     pub(super) async fn execute_order(
         &self,
         order: Order,
@@ -23,17 +44,15 @@ impl Keeper {
         self.refresh().await?;
         self.permit(client, Need::Administer, &Target::nameless(&Digest::zero()))
             .await?;
-        // Without enforced grants, only the rule for keepers tells an operator from any other node.
-        if !matches!(order, Order::Show | Order::Raise | Order::Pretend)
-            && self.is_gated()
-            && self.access().is_none_or(|access| !access.enforces())
-            && !self.is_keeper(client).await
-        {
-            return Err(Refused::denied(
-                "only a node that meets the rule for keepers may change the servers",
-                "Use a server's own node, or run `mosaik keeper` on a server's machine.",
-            )
-            .into());
+        let action = match order {
+            Order::Show => None,
+            Order::Raise | Order::Pretend => Some("raise the feature level"),
+            Order::Change { .. } | Order::RequireTag { .. } | Order::Pause { .. } => {
+                Some("change the servers")
+            }
+        };
+        if let Some(action) = action {
+            self.check_operator(client, action).await?;
         }
         match order {
             Order::Show => {}
