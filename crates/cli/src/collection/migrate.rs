@@ -2,8 +2,8 @@
 
 use {
     super::{
-        CollectionArgs, Remote, TypeArgs, choice::Choice, keeper::fail_on_signal, read_secret,
-        shapes,
+        CollectionArgs, Remote, TypeArgs, args::config, choice::Choice, keeper::fail_on_signal,
+        read_secret, shapes,
     },
     crate::{
         admission::{CollectionTickets, Rule},
@@ -26,12 +26,13 @@ use {
 };
 
 pub(crate) const HELP: &str = "\
-The usual options describe the result. Types and the version stay unless you give them. Rules and the
-secret do not: give the present ones with the --old options, and repeat those that are to stay.
+The usual options describe the result. Types, the version, rules and the secret stay unless you give
+others. Give the present rules and secret with the --old options.
   mosaik map migrate -n shop --role client prices --type u64
   mosaik queue migrate -n shop --role client jobs --collection-secret-file jobs.secret
 Every entry must fit as it is, or else the content stays where it is. Keys and values of the type text
 may hold JSON. To convert entries, use `migrating_from` in Rust or Python.
+A new secret or --require-ticket erases the old entries, which would stay readable without it.
 
 If the command is interrupted, writes may fail until you repeat it.";
 
@@ -52,6 +53,12 @@ pub(crate) struct MigrateArgs {
     /// The present --collection-secret-file.
     #[arg(long, value_name = "FILE", help_heading = HEADING, value_hint = ValueHint::FilePath)]
     old_collection_secret_file: Option<PathBuf>,
+    /// Remove the present secret.
+    #[arg(long, help_heading = HEADING, requires = "old_collection_secret_file")]
+    without_secret: bool,
+    /// Remove the present rules that you do not repeat.
+    #[arg(long, help_heading = HEADING)]
+    without_tickets: bool,
     /// The present type of the keys. Needed only if the command says that it is unknown.
     #[arg(long, value_name = "TYPE", help_heading = HEADING)]
     old_key_type: Option<Shape>,
@@ -75,6 +82,10 @@ struct Migration<'a, C: Remote> {
     change: &'a MigrateArgs,
     old_config: CollectionConfig,
     new_config: CollectionConfig,
+    /// What protects the result.
+    protection: String,
+    /// Whether the result needs a secret or a ticket that the old collection does not.
+    erases: bool,
 }
 
 pub(crate) async fn run<C: Remote>(
@@ -87,18 +98,35 @@ pub(crate) async fn run<C: Remote>(
             "this command needs `mosaik server` and --role client; without servers, use `migrating_from` in Rust or Python",
         ));
     }
-    let mut old_config = change.old_tickets().apply(CollectionConfig::default());
-    if let Some(file) = &change.old_collection_secret_file
-        && let Some(secret) = read_secret(Some(file.clone()))?
-    {
-        old_config = old_config.with_secret(secret.as_str());
-    }
+    let old_file = change.old_collection_secret_file.clone();
+    let old_secret = old_file.map_or(Ok(None), |file| read_secret(Some(file)))?;
+    let secret = match args.read_secret()? {
+        Some(_) if change.without_secret => {
+            return Err(Failure::usage(
+                "--without-secret contradicts --collection-secret-file (MOSAIK_COLLECTION_SECRET_FILE)",
+            ));
+        }
+        None if !change.without_secret => old_secret.clone(),
+        secret => secret,
+    };
+    let old_tickets = change.old_tickets();
+    let tickets = args.tickets.or(&if change.without_tickets {
+        CollectionTickets::new(&[], &[])
+    } else {
+        change.old_tickets()
+    });
+    let (old_config, new_config) = (
+        config(&old_tickets, old_secret.as_deref()),
+        config(&tickets, secret.as_deref()),
+    );
     let migration = Migration {
         args,
         types,
         change,
+        erases: new_config.excludes_readers_of(&old_config),
         old_config,
-        new_config: args.read_config()?,
+        new_config,
+        protection: tickets.protection(secret.is_some()),
     };
     let builder = args.role.apply(args.network.builder(Vec::new())?)?;
     let network = start(builder).await?;
@@ -183,10 +211,13 @@ impl<C: Remote> Migration<'_, C> {
             .protection(change.old_collection_secret_file.is_some());
         let plan = format!(
             "{name:?} is a {old}, with {before}. It becomes a {new}, with {}",
-            self.args.protection()
+            self.protection
         );
         say!("{}", safe(&plan));
         say!("programs with the old types or settings will get errors");
+        if self.erases {
+            say!("the old entries will be erased once they are copied");
+        }
         if C::KIND == Kind::Queue {
             say!("running jobs will run again");
         }
@@ -233,9 +264,11 @@ impl<C: Remote> Migration<'_, C> {
             error => Failure::new(safe(&error.to_string()).into_owned()),
         })?;
         say!("migrated {name:?}");
-        say!(
-            "the old entries stay readable under the old rules, until you drop the `migrated` object in `mosaik ls` with --id"
-        );
+        if !self.erases {
+            say!(
+                "the old entries stay until you drop the `migrated` object in `mosaik ls` with --id"
+            );
+        }
         Ok(())
     }
 

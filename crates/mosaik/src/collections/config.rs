@@ -122,6 +122,9 @@ impl CollectionConfig {
     /// panics, or gives two entries one key, the old collection stays in use, and
     /// [`When::unusable`](super::When::unusable) names the entry. `convert` runs at least twice for each
     /// entry, on a thread that may block, and must give the same result each time.
+    ///
+    /// If the new collection has a secret or a [ticket rule](Self::require_ticket) that the old one lacks,
+    /// the old content is erased once it has been copied. Otherwise it stays.
     #[must_use]
     pub fn migrating_from<Old: Migratable, New: Migratable>(
         mut self,

@@ -5,12 +5,18 @@ use {
     crate::{
         discovery::Discovery,
         functions::Functions,
-        groups::Groups,
+        groups::{Groups, sweep::Scope},
         network::{Network, Preset, keepers},
+        util::GroupId,
     },
+    core::time::Duration,
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
+    tokio::time::timeout,
 };
+
+/// How long an empty collection may take to save its state.
+const COMPACT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Site {
     pub(crate) discovery: Discovery,
@@ -28,6 +34,16 @@ pub(crate) struct Site {
 }
 
 impl Site {
+    /// Replaces the log of a collection whose content has been discarded with a snapshot, so that neither
+    /// the disk nor a new member has the old commands. Returns whether that has ended in time.
+    pub(super) async fn forget_commands(&self, collection: GroupId) -> bool {
+        let scope = Scope::Only([collection].into());
+        let Some(group) = self.groups.overview_of(&scope).pop() else {
+            return true;
+        };
+        timeout(COMPACT_TIMEOUT, group.compact()).await.is_ok()
+    }
+
     /// Returns the text by which claims name this node.
     pub(crate) fn worker(&self) -> String {
         let links = self.discovery.links();

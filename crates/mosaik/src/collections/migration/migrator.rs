@@ -52,6 +52,8 @@ impl From<Error<()>> for Setback {
 struct Migrator<Old: Migratable, New: Migratable> {
     converter: Arc<Converter<Old::State>>,
     changes_meaning: bool,
+    /// Whether the new collection shuts out nodes that can read the old one.
+    excludes_readers: bool,
     site: Arc<Site>,
     new: Replicated<New::State>,
     blueprint: Blueprint<Old::State>,
@@ -95,7 +97,9 @@ pub(in crate::collections) async fn run<Old: Migratable, New: Migratable>(
         opening.config.is_without_vote || !may_vote && old.config.migration.is_none();
     old.config.may_lack_predecessor |= may_lack;
     (old.is_internal, old.name) = (true, opening.name);
+    let excludes_readers = opening.config.excludes_readers_of(&old.config);
     let mut migrator = Migrator::<Old, New> {
+        excludes_readers,
         converter: Arc::new(converter),
         changes_meaning: opening.config.changes_meaning,
         site,
@@ -183,6 +187,8 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             match step {
                 Step::Seal(after, phase) => self.seal(old, after, phase).await?,
                 Step::Copy(attempt, offset) => self.copy(old, attempt, offset).await?,
+                // No migrator opens the old collection after the confirmation.
+                Step::Confirm if self.excludes_readers => self.discard(old.succession.seal).await?,
                 _ => {}
             }
             step
@@ -229,6 +235,15 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             phase,
         };
         Ok(old.transition(Transition::Seal { after, seal }).await?)
+    }
+
+    /// Removes the old content, unless it has writes that the new collection may lack.
+    async fn discard(&mut self, seal: Option<Seal>) -> Result<(), Error<()>> {
+        if seal.is_some_and(|seal| seal.phase == Phase::Complete) {
+            self.old().transition(Transition::Discard).await?;
+            self.site.forget_commands(self.from).await;
+        }
+        Ok(())
     }
 
     async fn abort(&mut self, attempt: Attempt, why: String) -> Result<(), Error<()>> {

@@ -1,12 +1,13 @@
 //! Moves a collection's content to a successor with other types or settings (ADR 33).
 //!
 //! `plan` decides each step from the replicated state of the two collections, `migrator` commits it,
-//! and `entries` converts each kind's content.
+//! and `entries` converts each kind's content. `readers` decides whether the old content may stay.
 
 mod entries;
 pub(super) mod export;
 mod migrator;
 mod plan;
+mod readers;
 #[cfg(test)]
 mod simulation;
 

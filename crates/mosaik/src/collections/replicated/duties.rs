@@ -138,6 +138,7 @@ impl<S: Served> Steward<S> {
         let (mut standing, mut since) = (self.access.store.standing.subscribe(), Instant::now());
         // A replica that replays its log passes through problems that are over.
         let _ = tokio::time::timeout(GRACE, when.online()).await;
+        let mut has_forgotten = false;
         loop {
             let succession = self.access.store.read().succession.clone();
             if succession.has_arrived() {
@@ -159,6 +160,11 @@ impl<S: Served> Steward<S> {
                 self.finding(since.elapsed()),
                 succession.is_closed() || is_superseded,
             );
+            let is_replaced =
+                succession.migration().map(|seal| seal.phase) == Some(Phase::Complete);
+            if is_replaced && !has_forgotten && self.access.store.read().state.len() == 0 {
+                has_forgotten = self.site.forget_commands(self.subject.id).await;
+            }
             let is_overdue = self.access.store.is_job_overdue();
             self.show_unreadable(is_overdue == Some(true));
             let may_change = is_overdue.is_some()

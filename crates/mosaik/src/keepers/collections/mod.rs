@@ -3,6 +3,7 @@
 mod admin;
 mod learning;
 mod names;
+mod predecessors;
 mod replica;
 mod review;
 

@@ -268,7 +268,7 @@ impl CollectionServer {
 
     async fn review_one(
         &self,
-        (id, description, replica): &Open,
+        one @ (id, description, replica): &Open,
         same_name: &[Open],
     ) -> Result<(), Refusal> {
         let (own, all): (_, Vec<_>) = (
@@ -285,6 +285,7 @@ impl CollectionServer {
             if let Err(refusal) = self.settle(&own, description, &all).await {
                 tracing::debug!(%refusal, "cannot settle a name");
             }
+            self.erase_predecessors(one, same_name).await?;
         }
         let mut split = None;
         for (other, theirs, sibling) in same_name {
