@@ -5,7 +5,7 @@ use {
     crate::{
         args::parse_time,
         failure::Failure,
-        files::{create_secret_file, in_file, read},
+        files::{create_secret_file, in_file, make_stdout_private, read, read_secret},
         names::parse_service,
         session::say,
     },
@@ -28,7 +28,6 @@ use {
 };
 
 pub(crate) const HELP: &str = "\
-umask 077
 mosaik credentials init shop.root
 mosaik credentials issue shop.root --server > server.creds
 mosaik credentials issue shop.root --admin alice > admin.creds
@@ -54,7 +53,7 @@ Step 3 cannot be undone. A node that has missed step 2 takes a later file only w
 pub(crate) enum CredentialsCommand {
     /// Create a network's root. No node needs this file, so keep it offline.
     Init(RootFile),
-    /// Write credentials with a new key to standard output.
+    /// Write credentials with a new key to standard output. If that is a file, it becomes private.
     Issue(IssueArgs),
     /// Print whom a file or token is for, its id and its expiry, but no secret. Fails if it has expired.
     Inspect {
@@ -117,10 +116,17 @@ pub(crate) struct IssueArgs {
     /// Add the line `report-only`, with which nodes refuse nothing, and report what they would refuse.
     #[arg(long)]
     report_only: bool,
+    /// Only report missing grants for streams and functions.
+    #[arg(long)]
+    report_streams_and_functions: bool,
+    /// The network has no servers, so do not wait for their revocations.
+    #[arg(long, conflicts_with = "server")]
+    no_servers: bool,
 }
 
+/// Reads a file whose key is to be used. A file that has leaked can still be inspected and revoked.
 fn parsed<T: FromStr<Err = Error>>(path: &Path) -> Result<T, Failure> {
-    read(path)?.parse().map_err(|why| in_file(path, why))
+    read_secret(path)?.parse().map_err(|why| in_file(path, why))
 }
 
 fn expiry(credentials: &Credentials) -> DateTime<Utc> {
@@ -136,7 +142,10 @@ fn issue(args: IssueArgs) -> Result<(), Failure> {
     let issued = parsed::<Root>(&args.root.path)?
         .issue(&holder, args.expires_in)
         .map_err(|why| Failure::usage(why.to_string()))?
-        .with_report_only(args.report_only);
+        .with_report_only(args.report_only)
+        .with_report_streams_and_functions(args.report_streams_and_functions)
+        .with_no_servers(args.no_servers);
+    make_stdout_private()?;
     io::stdout().write_all(issued.to_text().as_bytes())?;
     say!(
         "issued the credentials {} of {holder}, which expire at {}",
@@ -181,12 +190,19 @@ fn inspect(path: &Path) -> Result<(), Failure> {
     let file: Credentials = text.parse().map_err(|why| in_file(path, why))?;
     let mode = if file.is_report_only() {
         "report-only"
+    } else if file.reports_streams_and_functions() {
+        "enforced, but report-streams-and-functions"
     } else {
         "enforced"
     };
+    let servers = if file.has_no_servers() {
+        ", no-servers"
+    } else {
+        ""
+    };
     writeln!(
         out,
-        "holder   {}\nid       {}\nroot     {}\nexpires  {}\nmode     {mode}",
+        "holder   {}\nid       {}\nroot     {}\nexpires  {}\nmode     {mode}{servers}",
         file.holder(),
         file.id(),
         ids(file.roots()),
@@ -232,6 +248,7 @@ fn token(file: &Path, lifetime: Duration) -> Result<(), Failure> {
     let (token, id) = credentials
         .token(lifetime)
         .map_err(|why| in_file(file, why))?;
+    make_stdout_private()?;
     say!(
         "the token of {} has the id {id}. It expires at {}, or when the credentials {} are revoked or their root is rotated. `mosaik credentials revoke` also ends it alone",
         credentials.holder(),

@@ -1,7 +1,9 @@
 //! [`CredentialsFile`]: reloads a node's credentials, renews its ticket, and reports their problems.
 
 use {
-    super::{Network, NetworkId, keepers::Role, ticket_file::read_text},
+    super::{
+        Network, NetworkId, environment::check_private, keepers::Role, ticket_file::read_text,
+    },
     crate::{
         credentials::{Access, Credentials, Error, Holder, Refused},
         discovery::Discovery,
@@ -38,7 +40,9 @@ pub(super) struct CredentialsFile {
 }
 
 fn read(path: &Path) -> Result<Credentials, Error> {
-    read_text(path).map_err(Error)?.parse()
+    let text = read_text(path).map_err(Error)?;
+    check_private(path).map_err(Error)?;
+    text.parse()
 }
 
 fn check_start(own: &Credentials, role: Role) -> Result<(), Error> {
@@ -205,10 +209,16 @@ impl Probe for CredentialsFile {
                 "this node's credentials refuse nothing".to_owned(),
                 "Once nothing would be refused, remove the line `report-only` from the file.",
             );
-            for finding in self.access.findings() {
-                if let Refused::Denied { detail, remedy, .. } = finding {
-                    warn(problem_kind::WOULD_REFUSE, detail, &remedy);
-                }
+        } else if self.access.own().reports_streams_and_functions() {
+            warn(
+                problem_kind::CREDENTIALS_NOT_ENFORCED,
+                "this node only reports missing grants for streams and functions".to_owned(),
+                "Once nothing would be refused, remove the line `report-streams-and-functions` from the file.",
+            );
+        }
+        for finding in self.access.findings() {
+            if let Refused::Denied { detail, remedy, .. } = finding {
+                warn(problem_kind::WOULD_REFUSE, detail, &remedy);
             }
         }
         report.tickets.push(ticket);
@@ -223,7 +233,8 @@ impl Network {
 
     /// Returns a predicate for the `require` of a producer, consumer, handler or caller, which admits only the services with these names.
     ///
-    /// It admits no peer if this node has no [credentials](crate::credentials). The other side needs no setting.
+    /// It admits no peer if this node has no [credentials](crate::credentials). Grants apply in addition, whereas a
+    /// builder's `require_service` replaces them.
     ///
     /// ```
     /// # fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {

@@ -4,6 +4,7 @@
 //! identity is never replaced if a store exists, because the group logs belong to that identity.
 
 use {
+    super::environment::check_private,
     crate::util::{IDENTITY_FILE, PeerId},
     iroh::SecretKey,
     mosaik_storage::create_private,
@@ -22,7 +23,13 @@ pub(super) const STORE_FILE: &str = "groups.redb";
 pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     let path = directory.join(IDENTITY_FILE);
     match File::open(&path) {
-        Ok(file) => return read(file).map_err(|error| unusable(&path, &error)),
+        Ok(file) => {
+            check_private(&path).map_err(|why| {
+                let why = format!("{}: {why}", path.display());
+                io::Error::new(io::ErrorKind::PermissionDenied, why)
+            })?;
+            return read(file).map_err(|error| unusable(&path, &error));
+        }
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             return Err(permission_error(&path, &error));
         }
