@@ -172,6 +172,24 @@ pub enum Refusal {
     /// The policy does not require any measurement, so it would admit every program.
     #[error("the policy names no measurement; use any_genuine() to admit every program")]
     NoCriteria,
+    /// An SEV-SNP or CCA policy neither has a rule for the firmware nor allows any. Holds the
+    /// firmware that the evidence reports.
+    #[error(
+        "the policy has no rule for the firmware, which is {0}; add one with require_firmware \
+         (SEV-SNP) or allow_firmware (CCA), or call allow_any_firmware, which keeps the policy's id"
+    )]
+    NoFirmwareRule(String),
+    /// A TDX policy, or one of its variants, leaves out a stage of the boot.
+    #[error(
+        "the policy or one of its variants does not name {missing}, so any {stage} could pose as \
+         the intended guest; name {missing}, or call allow_unnamed_stages, which keeps the policy's id"
+    )]
+    UnnamedStage {
+        /// The first stage that is left out: `firmware`, `kernel` or `program`.
+        stage: &'static str,
+        /// The registers that the policy lacks.
+        missing: String,
+    },
     /// A measurement does not match the policy. Holds the register's name and its actual value.
     #[error("{0} is {1}, which the policy does not allow")]
     Measurement(&'static str, String),
@@ -233,6 +251,8 @@ impl Refusal {
             Self::HiddenProcessor => "hidden_processor",
             Self::Attributes(_) => "attributes",
             Self::NoCriteria => "no_criteria",
+            Self::NoFirmwareRule(_) => "no_firmware_rule",
+            Self::UnnamedStage { .. } => "unnamed_stage",
             Self::Measurement(..) => "measurement",
             Self::DeniedProcessor(_) => "denied_processor",
             Self::Other(_) => "other",

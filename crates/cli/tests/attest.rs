@@ -146,7 +146,8 @@ mod snp {
             &[report, "--certificate", saved],
             &[report, "--server", &url],
         ] {
-            let verdict = json(&[&["verify", "--at", super::VALID_AT], source].concat());
+            let verify = ["verify", "--at", super::VALID_AT, "--any-firmware"];
+            let verdict = json(&[&verify, source].concat());
             assert_eq!(verdict["genuine"], true);
             assert_eq!(verdict["product"], "Milan");
             for field in ["measurement", "processor", "microcode"] {
@@ -157,6 +158,16 @@ mod snp {
             }
         }
         assert_eq!(server.requests().len(), 3);
+        let verify = |option| ["verify", whole, "--at", super::VALID_AT, option];
+        assert_eq!(json(&verify("--min-firmware=3.0.8.115"))["genuine"], true);
+        for (option, cause) in [
+            ("--json", "pass --min-firmware or --any-firmware"),
+            ("--min-firmware=3.0.8.116", "lacks security updates"),
+            ("--min-firmware=0.0.0.0", "pass --any-firmware"),
+            ("--min-firmware=3.0.8", "four numbers"),
+        ] {
+            fails(&verify(option), cause);
+        }
         fails(&["verify", report], "MOSAIK_KDS_URL");
         fails(&["verify", report, "--certificate", report], "PEM or DER");
         fails(

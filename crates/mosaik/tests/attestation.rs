@@ -60,6 +60,7 @@ impl Vault {
         let store = CollateralStore::new(vendor.anchor());
         let policy = Tdx::new()
             .require_rtmr2(PROGRAM)
+            .allow_unnamed_stages()
             .with_collateral(store.clone());
         let network = node(network_id()).await;
         let secrets = network.streams().producer::<u32>().with_stream_id(STREAM);
@@ -260,6 +261,7 @@ async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     let mut vault = Vault::open().await;
     let policy = Tdx::new()
         .require_rtmr2(PROGRAM)
+        .allow_unnamed_stages()
         .with_collateral(vault.store.clone());
     let challenged = vault.network.tdx().challenge(policy);
     let streams = vault.network.streams();
@@ -347,6 +349,7 @@ async fn an_impostor_with_a_relayed_quote_is_refused_and_the_guest_stays() {
     let policy = || {
         Tdx::new()
             .require_rtmr2(PROGRAM)
+            .allow_unnamed_stages()
             .with_collateral(vault.store.clone())
     };
     let streams = vault.network.streams();

@@ -20,7 +20,8 @@ async fn a_realm_is_admitted_until_its_platform_is_revoked() {
     let device = Device::new().with_measurement([7; 32]);
     let policy = Cca::new()
         .allow_platforms([device.platform_key()])
-        .allow_measurement([7; 32]);
+        .allow_measurement([7; 32])
+        .allow_any_firmware();
     let producer = vault.streams().producer::<u32>().with_stream_id("secrets");
     let mut producer = producer
         .require_ticket(Revocable::new(policy, list.clone()))

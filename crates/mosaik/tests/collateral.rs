@@ -69,6 +69,7 @@ impl World {
 fn policy(store: &CollateralStore) -> Tdx {
     Tdx::new()
         .require_rtmr2(PROGRAM)
+        .allow_unnamed_stages()
         .with_collateral(store.clone())
 }
 

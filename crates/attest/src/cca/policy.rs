@@ -15,7 +15,8 @@ use {
 /// Admits peers that run in a realm with allowed measurements, on a trusted platform.
 ///
 /// Arm platforms have no common root, so a policy without [platform keys](Self::allow_platforms)
-/// rejects every peer.
+/// rejects every peer. So does a policy that calls neither [`allow_firmware`](Self::allow_firmware)
+/// nor [`allow_any_firmware`](Self::allow_any_firmware).
 #[derive(Clone, Debug, Default)]
 pub struct Cca {
     identity: Option<Identity<Self>>,
@@ -23,6 +24,7 @@ pub struct Cca {
     /// Each realm's initial measurement, followed by its first extensible ones.
     realms: BTreeSet<Vec<Vec<u8>>>,
     firmware: BTreeSet<BTreeSet<Vec<u8>>>,
+    allows_any_firmware: bool,
     is_anything_admitted: bool,
     validity: Validity,
 }
@@ -43,12 +45,12 @@ impl Cca {
     /// The class id of tickets that carry a CCA token.
     pub const CLASS: UniqueId = Digest::from_bytes(*b"mosaik ticket: Arm CCA token, v1");
 
-    /// Creates a policy that rejects every peer until a platform and a measurement are allowed.
+    /// Creates a policy that rejects every peer until a platform, a measurement and firmware are allowed.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Admits every realm on the allowed platforms, **whatever program it runs**.
+    /// Admits every realm on the allowed platforms and firmware, **whatever program it runs**.
     pub fn any_genuine() -> Self {
         Self {
             is_anything_admitted: true,
@@ -87,8 +89,7 @@ impl Cca {
         self
     }
 
-    /// Allows the firmware that consists of exactly these components, in any order. Without this call,
-    /// any firmware is allowed.
+    /// Allows the firmware that consists of exactly these components, in any order.
     #[must_use]
     pub fn allow_firmware(
         mut self,
@@ -96,6 +97,14 @@ impl Cca {
     ) -> Self {
         self.firmware
             .insert(components.into_iter().map(|one| one.into().0).collect());
+        self
+    }
+
+    /// Admits realms although no firmware is named, **also on firmware with known flaws**. Firmware
+    /// that is named still applies. This call does not change the [signature](Self::signature).
+    #[must_use]
+    pub const fn allow_any_firmware(mut self) -> Self {
+        self.allows_any_firmware = true;
         self
     }
 
@@ -145,18 +154,17 @@ impl Cca {
     }
 
     fn check_measurements(&self, claims: &Claims) -> Result<(), Refusal> {
-        let refuse = |what, all: &[Vec<u8>]| {
-            Err(Refusal::Measurement(
-                what,
-                all.iter().map(hex::encode).collect::<Vec<_>>().join(" "),
-            ))
-        };
+        let list = |all: &[Vec<u8>]| all.iter().map(hex::encode).collect::<Vec<_>>().join(" ");
+        let refuse = |what, all: &[Vec<u8>]| Err(Refusal::Measurement(what, list(all)));
         if self.realms.is_empty() && !self.is_anything_admitted {
             return Err(Refusal::NoCriteria);
         }
         let realm = [core::slice::from_ref(&claims.initial), &claims.extensible].concat();
         if !self.realms.is_empty() && !self.realms.iter().any(|it| realm.starts_with(it)) {
             return refuse("the realm's measurement", &realm);
+        }
+        if self.firmware.is_empty() && !self.allows_any_firmware {
+            return Err(Refusal::NoFirmwareRule(list(&claims.firmware)));
         }
         if !self.firmware.is_empty()
             && !self

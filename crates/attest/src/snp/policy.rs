@@ -18,6 +18,8 @@ use {
 /// The measurement covers the firmware. If the host enables `kernel-hashes`, it also covers the
 /// kernel, its command line and the initramfs. A policy without measurements rejects every peer;
 /// use [`Snp::any_genuine`] to admit every guest on genuine hardware.
+///
+/// Every policy also needs [`Requirements`] with a rule for the firmware, or else it rejects every peer.
 #[derive(Clone, Debug, Default)]
 pub struct Snp {
     identity: Option<Identity<Self>>,
@@ -50,7 +52,7 @@ impl Snp {
         0x16, 0x1e,
     ]);
 
-    /// Creates a policy that rejects every peer until a measurement is allowed.
+    /// Creates a policy that rejects every peer until it has a measurement and a rule for the firmware.
     pub const fn new() -> Self {
         Self {
             identity: None,
@@ -64,7 +66,8 @@ impl Snp {
         }
     }
 
-    /// Admits every guest on genuine hardware, **whatever program it runs**.
+    /// Admits every guest on genuine hardware, **whatever program it runs**. The [`Requirements`]
+    /// still apply.
     pub const fn any_genuine() -> Self {
         let mut policy = Self::new();
         policy.is_anything_admitted = true;

@@ -13,15 +13,19 @@ const DEBUG: u64 = 1 << 19;
 ///
 /// Debugging and migration must be disabled. By default, the report must come from the guest's most
 /// privileged level (VMPL 0).
+///
+/// AMD publishes no list of current firmware, so **every report is refused** until you call
+/// [`require_firmware`](Self::require_firmware) or [`allow_any_firmware`](Self::allow_any_firmware).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requirements {
     firmware: Firmware,
+    allows_any_firmware: bool,
     fmc: u8,
     privilege_level: u32,
 }
 
 impl Requirements {
-    /// The default requirements, which accept any firmware version.
+    /// The default requirements, which lack a rule for the firmware.
     pub const DEFAULT: Self = Self {
         firmware: Firmware {
             bootloader: 0,
@@ -29,14 +33,23 @@ impl Requirements {
             snp: 0,
             microcode: 0,
         },
+        allows_any_firmware: false,
         fmc: 0,
         privilege_level: 0,
     };
 
-    /// Sets the minimum firmware versions.
+    /// Sets the minimum firmware versions. A minimum of all zeros counts as no rule.
     #[must_use]
     pub const fn require_firmware(mut self, firmware: Firmware) -> Self {
         self.firmware = firmware;
+        self
+    }
+
+    /// Accepts reports although no minimum is set, **also from firmware with known flaws**. A minimum
+    /// that is set still applies. This call does not change the [signature](Self::signature).
+    #[must_use]
+    pub const fn allow_any_firmware(mut self) -> Self {
+        self.allows_any_firmware = true;
         self
     }
 
@@ -94,6 +107,9 @@ impl Requirements {
         }
         if let Some(fmc) = fmc.filter(|fmc| *fmc < self.fmc) {
             return Err(Refusal::OutOfDate(vec![format!("FMC {fmc}")]));
+        }
+        if self.firmware == Firmware::default() && !self.allows_any_firmware {
+            return Err(Refusal::NoFirmwareRule(format!("{firmware:?}")));
         }
         Ok(())
     }

@@ -30,8 +30,8 @@ use {
 /// ```
 ///
 /// Name all three: the firmware (MRTD) measures the kernel (RTMR1), which measures the program
-/// (RTMR2). A policy that leaves one out, in any variant, logs a warning. One without measurements
-/// rejects every peer; use [`Tdx::any_genuine`] to admit every guest on genuine hardware.
+/// (RTMR2). A policy that leaves one out, in any variant, rejects every peer, unless it calls
+/// [`Tdx::allow_unnamed_stages`]. Use [`Tdx::any_genuine`] to admit every guest on genuine hardware.
 ///
 /// Collateral comes from the process-wide store, unless [`Tdx::with_collateral`] sets another one.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +39,7 @@ pub struct Tdx {
     baseline: MeasurementsCriteria,
     variants: Vec<MeasurementsCriteria>,
     is_anything_admitted: bool,
+    allows_unnamed_stages: bool,
     must_generate_key: bool,
     requirements: Requirements,
     denied: BTreeSet<String>,
@@ -78,7 +79,7 @@ impl Tdx {
         0x5c, 0xc7,
     ]);
 
-    /// Creates an empty policy, which rejects every peer until you add a required measurement.
+    /// Creates an empty policy, which rejects every peer until you require MRTD, RTMR1 and RTMR2.
     pub const fn new() -> Self {
         Self::baseline(MeasurementsCriteria::new())
     }
@@ -94,6 +95,7 @@ impl Tdx {
             baseline,
             variants: Vec::new(),
             is_anything_admitted: false,
+            allows_unnamed_stages: false,
             must_generate_key: false,
             requirements: Requirements::DEFAULT,
             denied: BTreeSet::new(),
@@ -190,6 +192,15 @@ impl Tdx {
     #[must_use]
     pub fn allow_variant(mut self, criteria: MeasurementsCriteria) -> Self {
         self.variants.push(criteria);
+        self
+    }
+
+    /// Admits guests although the policy leaves out MRTD, RTMR1 or RTMR2. **Any code in a stage that is
+    /// left out can then pose as the intended guest.** This call does not change the
+    /// [signature](Self::signature).
+    #[must_use]
+    pub const fn allow_unnamed_stages(mut self) -> Self {
+        self.allows_unnamed_stages = true;
         self
     }
 
@@ -319,7 +330,9 @@ impl Tdx {
             let admitted = self.is_anything_admitted.then_some(());
             return admitted.ok_or(Refusal::NoCriteria);
         }
-        gaps::warn(&self.baseline, &self.variants);
+        if !self.allows_unnamed_stages && !self.is_anything_admitted {
+            gaps::check(&self.baseline, &self.variants)?;
+        }
         let refused = |(register, have): (&'static str, super::Measurement)| {
             Refusal::Measurement(register, have.to_string())
         };

@@ -54,7 +54,22 @@ fn a_policy_admits_only_what_it_names() {
     };
     let typed: Measurement = format!(" 0x{}\r\n", hex::encode(a)).parse().unwrap();
     for (policy, cause) in [
-        (known().allow_measurement(typed), None),
+        (known().allow_measurement(typed).allow_any_firmware(), None),
+        (
+            known().allow_measurement(a),
+            Some("no rule for the firmware"),
+        ),
+        (
+            Cca::any_genuine().allow_platforms([device.platform_key()]),
+            Some("no rule for the firmware"),
+        ),
+        (
+            known()
+                .allow_measurement(a)
+                .allow_firmware([b])
+                .allow_any_firmware(),
+            Some("the firmware's measurement"),
+        ),
         (
             known()
                 .allow_measurement(c)
@@ -92,7 +107,9 @@ fn a_policy_admits_only_what_it_names() {
             }
         }
     }
-    let policy = known().allow_measurement(a);
+    let unwaived = known().allow_measurement(a);
+    let policy = unwaived.clone().allow_any_firmware();
+    assert_eq!(policy.signature(), unwaived.signature());
     assert_eq!(
         check(&policy, |_| device.token(&[0; 64])),
         Err(Refusal::ReportData)

@@ -15,8 +15,12 @@ fn vendor(product: Product) -> Vendor {
     Vendor::new(product, Utc::now())
 }
 
+const ANY_FIRMWARE: Requirements = Requirements::DEFAULT.allow_any_firmware();
+
 fn trusting(authorities: Authorities) -> Snp {
-    Snp::any_genuine().with_authorities(authorities)
+    Snp::any_genuine()
+        .with_authorities(authorities)
+        .with_requirements(ANY_FIRMWARE)
 }
 
 fn with_vlek(vendor: &Vendor) -> Authorities {
@@ -95,9 +99,40 @@ fn a_vlek_needs_its_configured_authority() {
 }
 
 #[test]
+fn firmware_needs_a_rule_or_a_waiver_which_keeps_the_id() {
+    let (vendor, default) = (vendor(Product::Milan), || Requirements::DEFAULT);
+    let version = |snp| Firmware {
+        snp,
+        ..Firmware::default()
+    };
+    let device = vendor.device();
+    device.update_firmware(version(5), 0);
+    for (requirements, refusal) in [
+        (default(), Some("no_firmware_rule")),
+        (default().require_fmc(1), Some("no_firmware_rule")),
+        (
+            default().require_firmware(version(0)),
+            Some("no_firmware_rule"),
+        ),
+        (default().require_firmware(version(5)), None),
+        (default().require_firmware(version(6)), Some("out_of_date")),
+        (ANY_FIRMWARE, None),
+        (
+            ANY_FIRMWARE.require_firmware(version(6)),
+            Some("out_of_date"),
+        ),
+    ] {
+        let policy = trusting(vendor.authorities()).with_requirements(requirements);
+        let found = check(&policy, &device).err();
+        assert_eq!(found.as_ref().map(Refusal::label), refusal, "{policy:?}");
+    }
+    assert_eq!(ANY_FIRMWARE.signature(), default().signature());
+}
+
+#[test]
 fn the_first_mutable_code_can_be_required() {
     let requiring = |vendor: &Vendor, fmc| {
-        trusting(vendor.authorities()).with_requirements(Requirements::DEFAULT.require_fmc(fmc))
+        trusting(vendor.authorities()).with_requirements(ANY_FIRMWARE.require_fmc(fmc))
     };
     let (turin, milan) = (vendor(Product::Turin), vendor(Product::Milan));
     let device = turin.device();

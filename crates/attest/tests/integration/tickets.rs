@@ -61,6 +61,7 @@ fn check(policy: &Tdx, ticket: &[u8]) -> Result<Admission, Refusal> {
 fn a_ticket_admits_its_peer_until_it_expires() {
     let (device, store) = world();
     let policy = Tdx::new()
+        .require_mrtd([0; 48])
         .require_rtmr1(KERNEL)
         .require_rtmr2(FILES)
         .with_collateral(store);
@@ -145,7 +146,10 @@ fn malformed_and_oversized_tickets_are_refused() {
 fn only_allowed_measurements_are_admitted() {
     let (device, store) = world();
     let ticket = ticket(&device, statement(PEER));
-    let validate = |policy: Tdx| check(&policy.with_collateral(store.clone()), &ticket).err();
+    let validate = |policy: Tdx| {
+        let policy = policy.allow_unnamed_stages().with_collateral(store.clone());
+        check(&policy, &ticket).err()
+    };
     let other = [0x33; 48];
     let refused = |register, have: [u8; 48]| {
         Some(Refusal::Measurement(
@@ -180,6 +184,50 @@ fn only_allowed_measurements_are_admitted() {
         .allow_variant(kernel(other))
         .allow_variant(MeasurementsCriteria::new());
     assert_eq!(validate(open), Some(Refusal::NoCriteria));
+}
+
+#[test]
+fn a_policy_that_leaves_out_a_stage_needs_a_waiver_which_keeps_its_id() {
+    let (device, store) = world();
+    let ticket = ticket(&device, statement(PEER));
+    let validate = |policy: Tdx| check(&policy.with_collateral(store.clone()), &ticket).err();
+    let firmware = [0; 48];
+    let ends = Tdx::new().require_mrtd(firmware).require_rtmr2(FILES);
+    let kernel = MeasurementsCriteria::new().require_rtmr1(KERNEL.into());
+    assert_eq!(validate(ends.clone().require_rtmr1(KERNEL)), None);
+    assert_eq!(validate(ends.clone().allow_variant(kernel.clone())), None);
+    assert_eq!(validate(Tdx::any_genuine().require_mrtd(firmware)), None);
+    let no_firmware = kernel.clone().require_rtmr2(FILES.into());
+    let whole = no_firmware.clone().require_mrtd(firmware.into());
+    // The guest matches the first variant, and the gap is in the second.
+    let second = |variant| {
+        Tdx::new()
+            .allow_variant(whole.clone())
+            .allow_variant(variant)
+    };
+    for (policy, stage, missing) in [
+        (ends, "kernel", "RTMR1"),
+        (
+            Tdx::new().require_mrtd(firmware),
+            "kernel",
+            "RTMR1 and RTMR2",
+        ),
+        (
+            Tdx::new().require_rtmr3([0; 48]),
+            "firmware",
+            "MRTD and RTMR1 and RTMR2",
+        ),
+        (second(no_firmware), "firmware", "MRTD"),
+        (second(kernel).require_mrtd(firmware), "program", "RTMR2"),
+    ] {
+        let (waived, missing) = (policy.clone().allow_unnamed_stages(), missing.to_owned());
+        assert_eq!(waived.signature(), policy.signature());
+        assert_eq!(
+            validate(policy),
+            Some(Refusal::UnnamedStage { stage, missing })
+        );
+        assert_eq!(validate(waived), None);
+    }
 }
 
 #[test]

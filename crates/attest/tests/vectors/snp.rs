@@ -13,7 +13,8 @@ const REPORT_BYTES: usize = 1184;
 
 fn judge_at(evidence: &[u8], now: &str) -> Result<Claims, Refusal> {
     let now: DateTime<Utc> = now.parse().unwrap();
-    verify(&Report::parse(evidence)?, now, &Requirements::DEFAULT)
+    let requirements = Requirements::DEFAULT.allow_any_firmware();
+    verify(&Report::parse(evidence)?, now, &requirements)
 }
 
 fn validate(evidence: &[u8]) -> Result<Claims, Refusal> {

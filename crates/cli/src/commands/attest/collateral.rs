@@ -1,7 +1,7 @@
 //! `mosaik attest collateral`: fetches Intel's collateral for machines without internet access.
 
 use {
-    super::{FormArgs, Shown, read, refused, show, tdx::quote_in},
+    super::{FormArgs, Shown, preset, read, refused, show, tdx::quote_in},
     crate::failure::Failure,
     clap::Args,
     mosaik::{
@@ -100,8 +100,7 @@ fn service(args: &CollateralArgs) -> Result<CollateralService, Failure> {
         let service = service.map_err(|why| Failure::usage(format!("--server: {why}")))?;
         service.with_env_certificates().map_err(|why| usage(&why))?
     } else {
-        let preset = Preset::from_env().map_err(|why| usage(&why))?;
-        let is_default = preset == Preset::Internet && args.test_root.is_none();
+        let is_default = preset()? == Preset::Internet && args.test_root.is_none();
         let service = CollateralService::from_env(is_default.then(CollateralService::intel));
         service.map_err(|why| usage(&why))?.ok_or_else(|| {
             usage(&"name a server with --server; Intel's is the default only under the preset `internet`")

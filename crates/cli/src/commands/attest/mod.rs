@@ -12,7 +12,7 @@ use {
     clap::{Args, Subcommand},
     collateral::{COLLATERAL_HELP, CollateralArgs, collateral},
     measure::{MEASURE_HELP, MeasureArgs, measure},
-    mosaik::{PeerId, tdx::TrustAnchor, tee::snp::Statement, tickets::Expiration},
+    mosaik::{PeerId, network::Preset, tdx::TrustAnchor, tee::snp::Statement, tickets::Expiration},
     serde_json::{Value, json},
     std::{
         fmt::Write as _,
@@ -32,8 +32,8 @@ pub(crate) enum AttestCommand {
         #[command(flatten)]
         form: FormArgs,
     },
-    /// Verify that a quote or report comes from a genuine processor, and for TDX that it is up to
-    /// date.
+    /// Verify that a quote or report comes from a genuine processor, and for TDX and SEV-SNP that
+    /// its firmware is up to date.
     Verify {
         /// A TDX quote, an SEV-SNP report, a CCA token, or a ticket that contains one.
         file: PathBuf,
@@ -46,7 +46,7 @@ pub(crate) enum AttestCommand {
         #[command(flatten)]
         snp: snp::VerifyArgs,
         /// CCA: the keys of the trusted platforms, in JSON.
-        #[arg(long, value_name = "FILE", conflicts_with_all = ["collateral", "certificate", "vlek_authority", "server", "server_ca"])]
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["collateral", "certificate", "vlek_authority", "min_firmware", "any_firmware", "server", "server_ca"])]
         platform_keys: Option<PathBuf>,
         /// Verify as of this Unix time instead of now.
         #[arg(long, value_name = "SECONDS")]
@@ -150,7 +150,8 @@ async fn verify(
         (true, None) => snp::verify(bytes, snp, at).await,
         (true, Some(_)) => Err(Failure::usage("--collateral applies only to TDX quotes")),
         (false, _) if snp.is_used() => Err(Failure::usage(
-            "--certificate, --vlek-authority, --server and --server-ca apply only to SEV-SNP reports",
+            "--certificate, --vlek-authority, --min-firmware, --any-firmware, --server and \
+             --server-ca apply only to SEV-SNP reports",
         )),
         (false, Some(collateral)) => tdx::verify_quote(
             bytes,
@@ -164,6 +165,13 @@ async fn verify(
             Err(Failure::usage("a TDX quote needs --collateral"))
         }
     }
+}
+
+/// Returns the preset that decides whether a vendor's server may be asked. These commands start no
+/// node, so no rule of admission limits the default.
+fn preset() -> Result<Preset, Failure> {
+    let chosen = mosaik_toolkit::network::preset(None).map_err(Failure::usage)?;
+    Ok(chosen.unwrap_or(Preset::Internet))
 }
 
 fn anchor(test_root: Option<&Path>) -> Result<TrustAnchor, Failure> {

@@ -1,17 +1,14 @@
 //! Inspects and verifies SEV-SNP reports, and fetches their certificates.
 
 use {
-    super::{FormArgs, Shown, hex, read, refused, show, show_statement},
+    super::{FormArgs, Shown, hex, preset, read, refused, show, show_statement},
     crate::{failure::Failure, files::in_file},
     clap::Args,
-    mosaik::{
-        network::Preset,
-        tee::{
-            Platform, Refusal,
-            snp::{
-                Authorities, KeyService, KeyServiceError, Product, Report, Requirements,
-                SigningKey, Statement, Ticket,
-            },
+    mosaik::tee::{
+        Platform, Refusal,
+        snp::{
+            Authorities, Firmware, KeyService, KeyServiceError, Product, Report, Requirements,
+            SigningKey, Statement, Ticket,
         },
     },
     serde_json::json,
@@ -28,6 +25,13 @@ pub(crate) struct VerifyArgs {
     /// `vlek/v1/PRODUCT/cert_chain` of AMD's key service.
     #[arg(long, value_name = "FILE")]
     vlek_authority: Option<PathBuf>,
+    /// SEV-SNP: the oldest acceptable firmware, in the versions that `inspect` shows. Required
+    /// without --any-firmware.
+    #[arg(long, value_name = "BOOTLOADER.TEE.SNP.MICROCODE", value_parser = parse_firmware)]
+    min_firmware: Option<Firmware>,
+    /// SEV-SNP: accept any firmware, also one with known flaws.
+    #[arg(long, conflicts_with = "min_firmware")]
+    any_firmware: bool,
     #[command(flatten)]
     service: KeyServiceArgs,
 }
@@ -55,12 +59,36 @@ struct KeyServiceArgs {
     server_ca: Option<PathBuf>,
 }
 
+fn parse_firmware(text: &str) -> Result<Firmware, &'static str> {
+    let versions: Result<Vec<u8>, _> = text.trim().split('.').map(str::parse).collect();
+    match versions.as_deref() {
+        Ok([0, 0, 0, 0]) => Err("every firmware meets this; pass --any-firmware instead"),
+        Ok(&[bootloader, tee, snp, microcode]) => Ok(Firmware {
+            bootloader,
+            tee,
+            snp,
+            microcode,
+        }),
+        _ => Err("expected four numbers up to 255, such as 3.0.8.115"),
+    }
+}
+
 impl VerifyArgs {
+    fn requirements(&self) -> Requirements {
+        match self.min_firmware {
+            Some(firmware) => Requirements::DEFAULT.require_firmware(firmware),
+            None if self.any_firmware => Requirements::DEFAULT.allow_any_firmware(),
+            None => Requirements::DEFAULT,
+        }
+    }
+
     /// Returns whether any option was given, which would be a mistake for a TDX quote.
     pub(super) const fn is_used(&self) -> bool {
         let KeyServiceArgs { server, server_ca } = &self.service;
         self.certificate.is_some()
             || self.vlek_authority.is_some()
+            || self.min_firmware.is_some()
+            || self.any_firmware
             || server.is_some()
             || server_ca.is_some()
     }
@@ -74,9 +102,7 @@ impl KeyServiceArgs {
                 KeyService::at(url).map_err(|why| Failure::usage(format!("--server: {why}")))?;
             service.with_env_certificates().map_err(usage)?
         } else {
-            let preset = Preset::from_env()
-                .map_err(|why| Failure::usage(format!("{}: {why}", Preset::ENV)))?;
-            KeyService::from_env(preset).map_err(usage)?
+            KeyService::from_env(preset()?).map_err(usage)?
         };
         if let Some(roots) = &self.server_ca {
             service = service
@@ -195,8 +221,13 @@ pub(super) async fn verify(
         report = args.service.certify(&report).await?;
     }
     let at = at.unwrap_or_else(SystemTime::now).into();
-    let claims = authorities.verify(&report, at, &Requirements::DEFAULT);
-    let claims = claims.map_err(|why| refused(&why))?;
+    let claims = authorities.verify(&report, at, &args.requirements());
+    let claims = claims.map_err(|why| match why {
+        Refusal::NoFirmwareRule(firmware) => Failure::usage(format!(
+            "old firmware can forge reports, so pass --min-firmware or --any-firmware; this report has {firmware}"
+        )),
+        other => refused(&other),
+    })?;
     let mut shown = Shown::new();
     show(&mut shown, "genuine", json!(true));
     show_guest(&mut shown, &report);

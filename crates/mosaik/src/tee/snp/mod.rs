@@ -4,15 +4,16 @@
 //! [`install_own_ticket`](NetworkSnpOps::install_own_ticket):
 //!
 //! ```no_run
-//! use mosaik::{Network, tee::snp::{NetworkSnpExt, Snp}};
+//! use mosaik::{Network, tee::snp::{Firmware, NetworkSnpExt, Requirements, Snp}};
 //!
-//! # async fn example(vault: &Network, measurement: &str) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(vault: &Network, measurement: &str, oldest: Firmware) -> Result<(), Box<dyn std::error::Error>> {
 //! // On the admitting node:
-//! let policy = Snp::new().allow_measurement(measurement);
+//! let requirements = Requirements::DEFAULT.require_firmware(oldest);
+//! let policy = Snp::new().allow_measurement(measurement).with_requirements(requirements);
 //! let secrets = vault.streams().producer::<String>().require_ticket(policy).build()?;
 //!
 //! // In the guest:
-//! let network = Network::new("vault").await?;
+//! let network = Network::builder("vault").open().build().await?;
 //! network.snp().install_own_ticket()?;
 //! # Ok(())
 //! # }

@@ -12,7 +12,7 @@
 //! let secrets = vault.streams().producer::<String>().require_ticket(policy).build()?;
 //!
 //! // In the guest:
-//! let network = Network::new("vault").await?;
+//! let network = Network::builder("vault").open().build().await?;
 //! network.tdx().install_own_ticket()?;
 //! # Ok(())
 //! # }
