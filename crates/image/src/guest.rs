@@ -121,7 +121,9 @@ mod tests {
         let peers = "ab12@10.0.2.2:4433,cd@[::1]:1,ef@my-host_1.example:2";
         assert_eq!(exported("peers", peers), format!("MOSAIK_PEERS={peers}"));
         assert_eq!(exported("port", "4433"), "MOSAIK_PORT=4433");
-        assert_eq!(exported("LD_PRELOAD", "x"), "");
+        for name in ["LD_PRELOAD", "MOSAIK_OPEN", "MOSAIK_NETWORK_KEY", "open"] {
+            assert_eq!(exported(name, "1"), "");
+        }
         assert_eq!(exported("port", "a"), "");
         for value in [
             "",

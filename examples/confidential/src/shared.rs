@@ -21,7 +21,9 @@ pub(crate) fn network<'s>(seeds: impl IntoIterator<Item = &'s str>) -> Result<Ne
     } else {
         Preset::Internet
     };
-    let mut builder = Network::builder("confidential").with_preset(preset);
+    // The host can read an image, so a guest has no place for a network key. The policy protects the
+    // map and the function instead.
+    let mut builder = Network::builder("confidential").open().with_preset(preset);
     for seed in seeds.into_iter().filter(|seed| !seed.is_empty()) {
         builder = builder.with_seed(seed.parse()?);
     }

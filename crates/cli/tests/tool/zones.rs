@@ -45,7 +45,7 @@ fn save_rules(place: &Place, rules: &Value) {
 
 fn image() -> Value {
     let zeros = "00".repeat(48);
-    json!({ "name": "1.0\u{1b}[2J", "mrtd": zeros, "rtmr1": format!("0x{zeros}"), "rtmr2": zeros })
+    json!({ "name": "1.0\u{1b}[2J", "mrtd": zeros, "rtmr0": "any", "rtmr1": format!("0x{zeros}"), "rtmr2": zeros })
 }
 
 #[test]
@@ -113,14 +113,16 @@ fn mistakes_in_the_owners_files_are_named() {
 }
 
 #[test]
-fn signing_warns_unless_an_image_pins_rtmr0_or_opts_out() {
+fn signing_fails_unless_an_image_pins_rtmr0_or_opts_out() {
     let place = Place::new();
     let run = |command, options: &[&str]| Process::start(&mut zone(&place, command, options));
     assert_ends(run("create", &["--name", "vault"]), 0, "owner");
-    save_rules(&place, &json!({ "images": [image()] }));
-    assert!(!assert_ends(run("sign", &[]), 0, "has no `rtmr0`").contains('\u{1b}'));
+    let mut omitted = image();
+    omitted.as_object_mut().expect("an object").remove("rtmr0");
+    save_rules(&place, &json!({ "images": [omitted] }));
+    assert!(!assert_ends(run("sign", &[]), 1, "has no `rtmr0`").contains('\u{1b}'));
     for (rtmr0, code, text) in [
-        ("any", 0, "version   2"),
+        ("any", 0, "version   1"),
         (&*"ab".repeat(48), 0, "rtmr0   abab"),
         ("all", 1, "96 hexadecimal digits or \"any\""),
     ] {
@@ -134,7 +136,7 @@ fn signing_warns_unless_an_image_pins_rtmr0_or_opts_out() {
 #[test]
 fn the_owner_founds_updates_and_recovers_a_zone() {
     let (place, vendor, runtime) = (
-        Place::new(),
+        Place::keyed(),
         Vendor::new(),
         Runtime::new().expect("a runtime"),
     );
@@ -165,6 +167,7 @@ fn the_owner_founds_updates_and_recovers_a_zone() {
         .supply(&collateral);
     let vault = Zone::new("vault", owner.parse().expect("a key")).with_collateral(collateral);
     let parent = Network::builder("exchange")
+        .with_network_key(testkit::NETWORK_KEY)
         .with_preset(Preset::Isolated)
         .build();
     let parent = std::sync::Arc::new(runtime.block_on(parent).expect("started"));

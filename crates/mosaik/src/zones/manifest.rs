@@ -121,7 +121,7 @@ impl Image {
     /// Admits any machine, like `"rtmr0": "any"` in JSON. **This is safe only if the guest's kernel
     /// refuses or confines the code in the host's ACPI tables.**
     ///
-    /// The choice silences the warning of [`Manifest::sign`]. It is neither
+    /// Without this call or a pin, [`Manifest::sign`] refuses the image. The choice is neither
     /// serialized nor compared, so the signed manifest just has no `rtmr0`.
     #[must_use]
     pub const fn with_any_rtmr0(mut self) -> Self {
@@ -293,7 +293,8 @@ fn malformed(why: impl Display) -> ManifestError {
 impl Manifest {
     /// Signs a manifest. Give each new manifest of a zone a higher `version`.
     ///
-    /// Logs a warning for each [`Image`] that neither pins RTMR0 nor allows any.
+    /// Fails if an [`Image`] neither pins RTMR0 nor allows any. A signed manifest does not record the
+    /// latter, so call [`Image::with_any_rtmr0`] again on images taken from [`Manifest::rules`].
     pub fn sign(
         zone: &Zone,
         secret: &OwnerSecret,
@@ -308,12 +309,12 @@ impl Manifest {
                 "the corridor {name:?} does not contain this zone, {id}"
             )));
         }
-        for image in rules.images.iter().filter(|it| it.omits_rtmr0()) {
-            tracing::warn!(
-                "the image {:?} has no `rtmr0`, so a host can supply code to its kernel and read the \
+        if let Some(image) = rules.images.iter().find(|it| it.omits_rtmr0()) {
+            return Err(malformed(format_args!(
+                "the image {:?} has no `rtmr0`, so a host could supply code to its kernel and read the \
                  zone's data; pin it, or opt out with `\"rtmr0\": \"any\"` or `Image::with_any_rtmr0`",
                 image.name
-            );
+            )));
         }
         let manifest = Content {
             name: zone.name().to_owned(),

@@ -18,7 +18,7 @@
 //! const VAULT: Zone = Zone::new("vault", OWNER);
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let network = Network::new("exchange").await?;
+//! let network = Network::builder("exchange").open().build().await?;
 //! let corridor = Corridor::new("orders", [GATEWAY, VAULT]);
 //!
 //! // In a guest of the vault:

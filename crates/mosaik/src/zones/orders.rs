@@ -202,6 +202,8 @@ pub(super) fn serve(
         .handler()
         .with_function_id(guest.trust.id().derive("orders"))
         .require_handler_ticket(guest.trust.clone())
+        // The owner's signature authorizes an order.
+        .without_grants()
         .run_to_completion(true)
         .serve(move |request: Request, context| {
             let (guest, nonce, caller) = (

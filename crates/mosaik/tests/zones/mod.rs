@@ -32,12 +32,8 @@ type Notes = Map<u32, String>;
 fn images(programs: &[u8]) -> Rules {
     programs.iter().fold(Rules::default(), |rules, program| {
         let measurement = Measurement::new([*program; 48]);
-        rules.allow(Image::new(
-            program.to_string(),
-            FIRMWARE,
-            KERNEL,
-            measurement,
-        ))
+        let image = Image::new(program.to_string(), FIRMWARE, KERNEL, measurement);
+        rules.allow(image.with_any_rtmr0())
     })
 }
 

@@ -4,7 +4,7 @@ use {
     super::CreateArgs,
     crate::{
         failure::Failure,
-        files::{create_secret_file, in_file, read},
+        files::{self, create_secret_file, in_file, read},
         session::{say, warn_odd_names},
     },
     core::time::Duration,
@@ -64,7 +64,8 @@ impl Owned {
 }
 
 fn read_secret(path: &Path) -> Result<OwnerSecret, Failure> {
-    read(path)?.parse().map_err(|why| in_file(path, why))
+    let text = files::read_secret(path)?;
+    text.parse().map_err(|why| in_file(path, why))
 }
 
 /// Reads a manifest from a file, or from an owner's directory.
