@@ -128,10 +128,15 @@ fn the_commands_create_run_and_change_a_group() {
     assert_eq!(run("verify charter s"), opened);
     let file = |name| tool.directory.file(name);
     std::fs::rename(file("s.key"), file("moved")).unwrap();
-    assert!(run("verify charter s").unwrap().contains("cannot tell"));
+    assert!(run("verify charter s").unwrap_err().contains("cannot tell"));
     assert_eq!(run("verify charter s --opening-key moved"), opened);
-    std::fs::write(file("wrong"), "0".repeat(64)).unwrap();
+    mosaik_toolkit::files::create(&file("wrong"), &"0".repeat(64), true).unwrap();
     assert!(run("verify charter s --opening-key wrong").is_err());
+    let refused = tool
+        .command("update NET charter")
+        .env("MOSAIK_NETWORK_KEY", "short")
+        .output();
+    assert_eq!(refused.unwrap().status.code(), Some(2));
 
     let charter = Charter::read(file("charter")).unwrap();
     let query = tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -30,11 +30,12 @@ fn unpack(archive: &str, network: &str) -> Tool {
 #[test]
 fn released_folders_continue_and_released_receipts_verify() {
     let tool = unpack("group-95a27974.tgz", "bft-released");
-    for (receipt, entry, text) in [
-        ("one", "entry 1,", "notarised: \"one\""),
-        ("two", "entry 2,", "cannot tell"),
+    let verify = |receipt| tool.run(&format!("verify charter {receipt}"));
+    for (verified, entry, text) in [
+        (verify("one").unwrap(), "entry 1,", "notarised: \"one\""),
+        // That release kept no opening key.
+        (verify("two").unwrap_err(), "entry 2,", "cannot tell"),
     ] {
-        let verified = tool.run(&format!("verify charter {receipt}")).unwrap();
         assert!(
             verified.starts_with(entry) && verified.contains(text),
             "{verified}"

@@ -65,7 +65,10 @@ async fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             mosaik_toolkit::eprintln!("mosaik-bft: {error}");
-            ExitCode::FAILURE
+            let is_usage = error
+                .downcast_ref()
+                .is_some_and(mosaik_toolkit::network::is_usage);
+            ExitCode::from(if is_usage { 2 } else { 1 })
         }
     }
 }

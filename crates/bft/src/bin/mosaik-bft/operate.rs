@@ -13,7 +13,10 @@ use {
         network::{NetworkBuilder, Preset},
     },
     mosaik_bft::{Charter, Client, Group, Problem, Seal},
-    mosaik_toolkit::{eprintln, network::parse_peer_id},
+    mosaik_toolkit::{
+        eprintln,
+        network::{Access, parse_peer_id},
+    },
     std::{
         fs,
         mem::discriminant,
@@ -38,6 +41,8 @@ pub(crate) struct Target {
     network: String,
     /// The file with the group's charter
     charter: PathBuf,
+    #[command(flatten)]
+    access: Access,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -85,7 +90,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "FILE")]
         receipt: Option<PathBuf>,
     },
-    /// Checks a ledger's receipt, without a network
+    /// Checks a ledger's receipt, without a network. Fails for a sealed receipt without its opening key
     Verify {
         /// A charter to which `update` has added the group's key
         charter: PathBuf,
@@ -124,7 +129,8 @@ fn ledger_charter(path: &Path) -> Result<Charter, Failure> {
 
 impl Target {
     fn builder(&self) -> Result<NetworkBuilder, Failure> {
-        Ok(NetworkBuilder::from_env(self.network.as_str())?)
+        let builder = NetworkBuilder::from_env(self.network.as_str())?;
+        Ok(self.access.apply(builder))
     }
 
     async fn client(&self, charter: &Charter) -> Result<(Network, Client<Ledger>), Failure> {

@@ -5,7 +5,7 @@ use {
         Failure,
         output::{at, say},
     },
-    mosaik::{Bytes, Digest},
+    mosaik::{Bytes, Digest, network::environment::check_private},
     mosaik_bft::{Charter, CommandsError},
     mosaik_toolkit::files,
     std::{
@@ -53,6 +53,7 @@ pub(crate) fn describe(receipt: &Receipt) -> Result<String, Failure> {
 }
 
 fn read_opening_key(path: &Path) -> Result<[u8; 32], Failure> {
+    check_private(path)?;
     let text = File::open(path).and_then(|file| files::read_text(file, 1));
     let key = Digest::from_hex(text.map_err(at(path))?.trim());
     let malformed = || {
@@ -64,7 +65,7 @@ fn read_opening_key(path: &Path) -> Result<[u8; 32], Failure> {
     Ok(*key.ok_or_else(malformed)?.as_bytes())
 }
 
-/// Prints the entry that a receipt proves, and its text.
+/// Prints the entry that a receipt proves, and its text. Fails if the text stays sealed.
 pub(crate) fn verify(
     charter: &Charter,
     path: &Path,
@@ -91,11 +92,9 @@ pub(crate) fn verify(
         entries => Some(entries?),
     };
     say(describe(&receipt)?)?;
-    let Some(entries) = entries else {
-        return say(
-            "sealed: cannot tell what was notarised, or whether this is only a query; pass --opening-key",
-        );
-    };
+    let entries = entries.ok_or(
+        "sealed: cannot tell what was notarised, or whether this is only a query; pass --opening-key",
+    )?;
     entries
         .iter()
         .try_for_each(|entry| match str::from_utf8(entry) {
