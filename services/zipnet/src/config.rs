@@ -1,6 +1,7 @@
 //! [`Config`]: the settings that identify a deployment.
 
 use {
+    crate::Error,
     core::{mem, time::Duration},
     mosaik::{
         PeerId, SecretKey,
@@ -112,9 +113,9 @@ impl Role {
 
 /// The settings of a deployment. All parties must use equal ones, or they do not meet.
 ///
-/// A configuration that pins neither the [servers' keys](Config::with_servers) nor their
-/// [attestation](Config::require_ticket) is fit only for trials: anybody could pose as its
-/// committee, and clients log a warning that says so.
+/// Clients and readers refuse a configuration that pins neither the
+/// [servers' keys](Config::with_servers) nor their [attestation](Config::require_ticket), because
+/// anybody could pose as its committee. A demo can [opt out](Config::allow_unpinned_servers).
 #[derive(Clone, Debug, Configuration)]
 #[must_use]
 pub struct Config {
@@ -131,7 +132,11 @@ pub struct Config {
     #[access(5)]
     reader_tickets: Access,
     #[not_consensus("other parties cannot tell how often a client tries")]
-    pub(crate) max_attempts: u32,
+    max_attempts: u32,
+    #[not_consensus("other parties cannot tell how often a client tries")]
+    allows_unsafe_resends: bool,
+    #[not_consensus("decides only whether this process uses the deployment")]
+    allows_unpinned_servers: bool,
     #[not_consensus("decides only where this process goes after the deployment has ended")]
     pub(crate) follows_successors: bool,
     #[not_consensus("decides only where this process goes after the deployment has ended")]
@@ -221,6 +226,8 @@ impl Config {
             client_tickets: Access::OPEN,
             reader_tickets: Access::OPEN,
             max_attempts: 32,
+            allows_unsafe_resends: false,
+            allows_unpinned_servers: false,
             follows_successors: true,
             successors: Vec::new(),
             revocations: Vec::new(),
@@ -237,7 +244,7 @@ impl Config {
     /// Makes clients send a message again only if all servers of its round have signed that nobody can
     /// have read it. Otherwise the message ends as [`Outcome::Lost`](crate::Outcome::Lost).
     ///
-    /// **Without this, an attacker that destroys a message can identify its sender.** It is part of the
+    /// Without this, clients send each message only once. The setting is part of the
     /// id, so a running deployment gets it through a successor.
     pub const fn with_safe_resends(mut self) -> Self {
         self.settings.safe_resends = SafeResends(true);
@@ -248,14 +255,36 @@ impl Config {
         self.settings.safe_resends.0
     }
 
-    pub(crate) fn warn_of_unsafe_resends(&self) {
-        if !self.has_safe_resends() && self.max_attempts > 1 {
-            tracing::warn!(
-                name = self.name(),
-                "the deployment lacks `safe_resends`, so an attacker that destroys a message can identify \
-                 its sender; move to a successor with that setting, or send each message only once"
-            );
+    /// Lets this process send a message again although the deployment lacks
+    /// [safe resends](Config::with_safe_resends). **An attacker that destroys a message can then identify
+    /// its sender**, by watching when the message is sent again. This is not part of the id.
+    pub const fn allow_unsafe_resends(mut self) -> Self {
+        self.allows_unsafe_resends = true;
+        self
+    }
+
+    /// Returns in how many rounds this process sends a message.
+    pub(crate) const fn attempts(&self) -> u32 {
+        if self.has_safe_resends() || self.allows_unsafe_resends {
+            self.max_attempts
+        } else {
+            1
         }
+    }
+
+    /// Lets this process submit and read although the servers are not pinned, for a demo. **Anybody can
+    /// then pose as the committee, identify senders and forge records.** This is not part of the id.
+    pub const fn allow_unpinned_servers(mut self) -> Self {
+        self.allows_unpinned_servers = true;
+        self
+    }
+
+    /// Fails if a client or reader could not tell the committee from an impostor.
+    pub(crate) fn check_servers_are_pinned(&self) -> Result<(), Error> {
+        if self.access(Role::Server).is_open() && !self.allows_unpinned_servers {
+            return Err(Error::UnpinnedServers);
+        }
+        Ok(())
     }
 
     /// Sets a public salt, which separates otherwise equal deployments. Default: zeros.
@@ -367,8 +396,8 @@ impl Config {
 
     /// Sets in how many rounds this process sends a message before it gives up. Default: 32.
     ///
-    /// **With more than 1 and without [safe resends](Config::with_safe_resends), an attacker that destroys a
-    /// message can identify its sender** by watching when it is sent again. With 1, a crash or a late envelope can make a message fail.
+    /// Without [safe resends](Config::with_safe_resends), the limit is 1 unless this process
+    /// [allows unsafe ones](Config::allow_unsafe_resends). A crash or a late envelope can then make a message fail.
     pub const fn with_max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = attempts;
         self

@@ -38,6 +38,13 @@ pub enum Error {
     /// The configuration pins keys for this role, and the node has none of them.
     #[error("this key is not among the configuration's {} keys", .0.name())]
     NotPinned(Role),
+    /// The configuration pins neither the servers' keys nor their attestation.
+    #[error(
+        "the configuration pins neither the servers' keys nor their attestation, so anybody could \
+         pose as the committee, identify senders and forge records; list the keys in `servers`, or \
+         for a demo use --allow-unpinned-servers or `Config::allow_unpinned_servers`"
+    )]
+    UnpinnedServers,
     /// This node already serves the deployment in this role.
     #[error("this node already serves the deployment in this role")]
     AlreadyServing(#[from] BuilderError),

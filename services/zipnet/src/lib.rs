@@ -25,8 +25,9 @@
 //!     }
 //! }
 //!
-//! // In production, also pin the servers with `with_servers`.
+//! # const SERVERS: &[zipnet::PublicKey] = &[];
 //! const ACME: zipnet::Config = zipnet::Config::new("acme.mainnet")
+//!     .with_servers(SERVERS)
 //!     .with_safe_resends()
 //!     .with_window(zipnet::ShuffleWindow::interactive())
 //!     .with_init([0u8; 32]);

@@ -82,6 +82,7 @@ impl Version {
         let (mut deployment, mut skipped) = (deployment.clone(), Vec::new());
         loop {
             let params = deployment.params()?;
+            deployment.config.check_servers_are_pinned()?;
             let options = BindOptions::default().allow_superseded(wants_history);
             match Service::bind_with(network, &deployment, options).await {
                 Ok(handles) => {
@@ -106,13 +107,6 @@ impl Version {
         handles: ServiceHandles,
         board: Board,
     ) -> Self {
-        if deployment.config.access(Role::Server).is_open() {
-            tracing::warn!(
-                name = deployment.config.name(),
-                "the configuration pins neither the servers' keys nor their attestation, so \
-                 anybody could pose as the committee, identify senders and forge records"
-            );
-        }
         Self {
             deployment,
             params,
@@ -205,6 +199,7 @@ impl Version {
         }
         let ending = self.deployment.ending(&handover);
         let next = self.deployment.next(&successor, handover.settings)?;
+        next.config.check_servers_are_pinned()?;
         let handles = binding.follow_now(&successor, &next)?;
         tracing::info!(epoch = successor.epoch(), "moving to the successor");
         let params = next.params()?;

@@ -100,6 +100,11 @@ impl Client {
         self.speaker.has_safe_resends = is_on;
     }
 
+    /// Sets in how many rounds each message is sent at most, which a successor can change.
+    pub const fn set_max_attempts(&mut self, attempts: u32) {
+        self.speaker.max_attempts = attempts;
+    }
+
     /// Returns whether the servers' statements could still save a message, if this client had sent one.
     pub fn awaits_statements(&self) -> bool {
         let is_open = |it: &Exposed| !it.awaited.is_empty();

@@ -16,7 +16,7 @@ use {
 /// A queue of messages. It writes one reservation in every round, and at most one slot.
 #[derive(Default)]
 pub(crate) struct Speaker {
-    max_attempts: u32,
+    pub(crate) max_attempts: u32,
     /// Whether a message is sent again only if nobody can have read it.
     pub(crate) has_safe_resends: bool,
     pub(crate) queue: VecDeque<(u64, Bytes)>,

@@ -65,6 +65,8 @@ impl Outbox {
 
 /// Returns the node's client of this deployment, and starts it if necessary.
 pub(super) async fn join(network: &Network, deployment: &Untyped) -> Result<Arc<Outbox>, Error> {
+    // Binding checks this too, but a running client is not bound again.
+    deployment.config.check_servers_are_pinned()?;
     let node = (*network.network_id(), network.local().id());
     let find = |running: &[Arc<Outbox>], id| {
         let found = running.iter().find(|outbox| outbox.leads_to(node, id));
@@ -94,7 +96,7 @@ pub(super) async fn join(network: &Network, deployment: &Untyped) -> Result<Arc<
     });
     running.push(Arc::clone(&outbox));
     drop(running);
-    let (params, attempts) = (Arc::clone(&version.params), deployment.config.max_attempts);
+    let (params, attempts) = (Arc::clone(&version.params), deployment.config.attempts());
     let mut engine = Engine {
         problem: version.board.problem(Kind::PAUSED_ROUNDS),
         exclusion: version.board.problem(Kind::MISSED_ROUNDS),
@@ -158,7 +160,7 @@ impl Engine {
 
     fn configure(&mut self) {
         let config = &self.version.deployment.config;
-        config.warn_of_unsafe_resends();
+        self.client.set_max_attempts(config.attempts());
         self.client.set_safe_resends(config.has_safe_resends());
     }
 

@@ -105,8 +105,9 @@ impl ConfigFile {
     }
 
     /// Returns a builder with the settings of `[network]`, to which a program can add its key and ticket.
+    /// The file is public, so the network key comes from the environment or from the program.
     pub fn network(&self) -> Result<NetworkBuilder, Error> {
-        self.network_with(None, &[], &[], &[], None)
+        self.network_with(None, &network::Access::default(), &[], &[], &[], None)
     }
 
     /// Like [`network`](Self::network), with the tool's options.
@@ -114,6 +115,7 @@ impl ConfigFile {
     pub fn network_with(
         &self,
         preset: Option<Preset>,
+        access: &network::Access,
         peers: &[Seed],
         bind: &[SocketAddr],
         external: &[SocketAddr],
@@ -121,7 +123,7 @@ impl ConfigFile {
     ) -> Result<NetworkBuilder, Error> {
         let section = &self.network;
         let in_file = section.preset.as_ref().map(|preset| preset.0);
-        let preset = network::preset(preset.or(in_file), Preset::Local).map_err(Error::File)?;
+        let preset = network::preset(preset.or(in_file)).map_err(Error::File)?;
         let peers = section.peers.iter().map(|peer| &peer.0).chain(peers);
         // All servers can share one file, which lists each of them.
         let peers = peers
@@ -133,7 +135,9 @@ impl ConfigFile {
             .as_ref()
             .map_or(UNIVERSE, |name| name.0.0.as_str().into());
         let relays = section.relays.iter().map(|url| url.0.clone()).collect();
-        Ok(network::builder(id, preset, peers, bind, external, relays))
+        Ok(network::builder(
+            id, preset, access, peers, bind, external, relays,
+        ))
     }
 
     /// Starts a node that follows the revocations if it needs them. If `role` is attested, the node gets a

@@ -58,8 +58,8 @@ message_type = \"{message_type}\"
 message_size = {size}
 # The number of rounds whose records the servers keep.
 retention = {retention}
-# Clients send a message again only if nobody can have read it. Without this, an attacker that
-# destroys a message can identify its sender.
+# Clients send a message again only if nobody can have read it. Without this, they send each
+# message only once.
 {unless_safe}safe_resends = true
 
 servers = [
@@ -84,7 +84,8 @@ round_deadline_ms = {deadline}
 [network]
 name = {network}
 # How far nodes look for each other: \"local\" (this machine), \"lan\", \"internet\", or \"isolated\"
-# (only through peers). The default is MOSAIK_PRESET, or \"local\".
+# (only through peers). The default is MOSAIK_PRESET, or else \"local\", or \"internet\" with a key.
+# To reach other machines, every node needs --network-key-file or --open.
 # preset = \"lan\"
 # Nodes through which to join, as ID@HOST:PORT. A server prints its own when it starts.
 peers = []

@@ -107,7 +107,6 @@ impl Untyped {
             crate::entropy(),
         );
         secrets.set_safe_resends(self.config.has_safe_resends());
-        self.config.warn_of_unsafe_resends();
         let shared = Arc::new(Shared {
             board: Board::new(network, self),
             id: Mutex::new(secrets.id()),

@@ -5,17 +5,15 @@ use {
     core::time::Duration,
     futures::{StreamExt, future::join_all},
     mosaik::{UniqueId, deployments::BindError},
-    std::{
-        collections::BTreeSet,
-        io::{Read, Seek},
-        sync::Arc,
-    },
+    std::collections::BTreeSet,
     zipnet::{Config, DatumType, Entry, Error, Outcome, ShuffleWindow, Untyped, Zipnet},
 };
 
 const ACME: zipnet::Config = zipnet::Config::new("acme.mainnet")
     .with_window(zipnet::ShuffleWindow::interactive())
-    .with_init([0u8; 32]);
+    .with_init([0u8; 32])
+    .allow_unpinned_servers()
+    .allow_unsafe_resends();
 
 #[test]
 fn ids_have_their_golden_values() {
@@ -91,20 +89,23 @@ async fn a_constant_configuration_works_on_the_universe_and_silent_clients_cover
     let _running = cluster.serve(&ACME, &[1, 2, 3]).await;
     let network = &cluster.nodes[3];
 
-    let mut log = Arc::new(tempfile::tempfile().unwrap());
-    let logging = tracing::subscriber::set_default(
-        tracing_subscriber::fmt().with_writer(log.clone()).finish(),
-    );
-    let mut submit = Zipnet::<Note>::submit(network, &ACME).await.unwrap();
-    drop(logging);
-    let mut logged = String::new();
-    log.rewind().unwrap();
-    log.read_to_string(&mut logged).unwrap();
-    assert!(
-        logged.contains("anybody could pose as the committee"),
-        "{logged}"
-    );
+    let strict = Config::new("acme.mainnet");
+    assert_eq!(Notes::deployment_id(&strict), Notes::deployment_id(&ACME));
+    for refused in [
+        Notes::submit(network, &strict).await.err(),
+        Notes::receipts(network, &strict).await.err(),
+        Notes::read(network, &strict).await.err(),
+    ] {
+        assert!(
+            matches!(refused, Some(Error::UnpinnedServers)),
+            "{refused:?}"
+        );
+    }
 
+    let mut submit = Zipnet::<Note>::submit(network, &ACME).await.unwrap();
+    // The node's running client does not lend its waiver to another handle.
+    let refused = Notes::submit(network, &strict).await;
+    assert!(matches!(refused, Err(Error::UnpinnedServers)));
     let mut receipts = Zipnet::<Note>::receipts(network, &ACME).await.unwrap();
     let mut read = Zipnet::<Note>::read(network, &ACME)
         .await

@@ -53,6 +53,7 @@ pub(crate) fn public(numbers: &[u8]) -> Vec<[u8; 32]> {
 pub(crate) fn config(servers: &[u8]) -> Config {
     let config = Config::new("test")
         .with_window(FAST)
+        .allow_unsafe_resends()
         .with_max_attempts(u32::MAX);
     config.with_keys(Role::Server, public(servers))
 }

@@ -45,7 +45,7 @@ fn killing_any_role_at_any_moment_loses_nothing_acknowledged() {
         "aggregator --key aggregator.key",
     ];
     let mut roles = commands.map(|command| tool.start(command));
-    let start_client = || Client(tool.start("submit"), Vec::new());
+    let start_client = || Client(tool.start("submit --allow-unsafe-resends"), Vec::new());
     let mut clients = [(); 4].map(|()| start_client());
     let reader = tool.start("read --from 0");
     let (mut sent, mut acknowledged) = (0, Vec::new());

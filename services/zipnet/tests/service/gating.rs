@@ -108,11 +108,13 @@ async fn attestation_pins_servers_and_clients_to_their_images() {
     let policy = |image| {
         Tdx::new()
             .require_rtmr2(image)
+            .allow_unnamed_stages()
             .with_collateral(collateral.clone())
     };
     let config = Config::new("attested")
         .with_window(FAST)
         .with_committee_size(1)
+        .allow_unsafe_resends()
         .require_tdx(Role::Server, policy(SERVER))
         .require_tdx(Role::Client, policy(CLIENT));
     let cluster = Cluster::new(5).await;

@@ -27,7 +27,7 @@ fn continues(commit: &str, id: &str, records: [&str; 2]) {
     ]
     .map(|command| tool.start(command));
     running[0].wait_said("its id", |line| line.contains(id).then_some(()));
-    tool.run("submit three");
+    tool.run("submit --allow-unsafe-resends three");
     let read = tool.run("read --from 0 --count 3 --meta");
     assert_eq!(read[..2], records);
     assert!(read[2].ends_with("\tthree"), "{read:?}");

@@ -4,13 +4,13 @@
 
 use {
     crate::{
-        cluster::{Cluster, Note, Notes, config, key, public, take, within},
+        cluster::{Cluster, FAST, Note, Notes, config, key, public, take, within},
         tool::Tool,
     },
     futures::{StreamExt, future::join_all},
     std::collections::BTreeSet,
-    testkit::{Process, seconds},
-    zipnet::{Outcome, Server},
+    testkit::seconds,
+    zipnet::{Config, Outcome, Role, Server},
 };
 
 // Guarantees: Z1
@@ -158,29 +158,35 @@ fn timed_after_a_crash_each_message_is_read_once_or_reported_as_lost() {
     });
 }
 
-#[test]
-fn init_and_the_roles_warn_of_weak_settings() {
-    let said = |process: &Process, text| process.said().concat().contains(text);
-    for (option, warns) in [("", true), ("--open", false), ("--gated", false)] {
-        let tool = Tool::new();
-        let mut init = tool.start(&format!("init test {option}"));
-        init.succeed(seconds(60));
-        assert_eq!(said(&init, "admits everybody"), warns, "{option}");
-        assert!(tool.read("zipnet.toml").contains("\nsafe_resends = true\n"));
+// Guarantees: Z1
+#[tokio::test(flavor = "multi_thread")]
+async fn without_safe_resends_a_destroyed_message_is_not_sent_again() {
+    let cluster = Cluster::new(3).await;
+    let config = Config::new("once")
+        .with_window(FAST)
+        .with_max_attempts(u32::MAX)
+        .with_keys(Role::Server, public(&[1]));
+    let (mut servers, _aggregator) = cluster.serve(&config, &[1]).await;
+    let mut outcomes = futures::stream::SelectAll::new();
+    for node in &cluster.nodes {
+        let mut client = zipnet::bind::<Note>(node, &config).await.unwrap();
+        for note in 0..1000 {
+            client.submitter.send(Note(note)).await.unwrap();
+        }
+        outcomes.push(client.receipts.map(|receipt| receipt.outcome).boxed());
     }
-    for (tool, warns) in [
-        (Tool::init(""), false),
-        (Tool::init_without_safe_resends(), true),
-    ] {
-        let servers = [1, 2].map(|number| tool.start(&format!("server --key server-{number}.key")));
-        let client = tool.start("cover");
-        client.wait_said("its start", |line| {
-            line.starts_with("covering").then_some(())
-        });
-        servers[0].wait_said("its start", |line| (line == "ready").then_some(()));
-        assert_eq!(
-            [&servers[0], &client].map(|it| said(it, "lacks `safe_resends`")),
-            [warns; 2]
-        );
-    }
+    // A restart destroys the messages that are on their way, if there are any.
+    within("a message that fails", async {
+        loop {
+            for _ in 0..6 {
+                if outcomes.next().await.unwrap() == Outcome::Dropped {
+                    return;
+                }
+            }
+            join_all(servers.drain(..).map(Server::close)).await;
+            let server = Notes::serve(&cluster.nodes[0], &config, cluster.settings(1));
+            servers.push(server.await.unwrap());
+        }
+    })
+    .await;
 }

@@ -17,11 +17,16 @@ impl Tool {
         Self(TempDir::new("zipnet"))
     }
 
-    /// Runs `zipnet init` with a network of its own, and shortens the rounds.
+    /// Runs `zipnet init` with a network of its own, and shortens the rounds. The deployment is open unless `options` gate it.
     pub(crate) fn init(options: &str) -> Self {
         let (tool, network) = (Self::new(), mosaik::Digest::random());
         let network = hex::encode(&network.as_bytes()[..8]);
-        tool.run(&format!("init test --network {network} {options}"));
+        let open = if options.contains("--gated") {
+            ""
+        } else {
+            "--open"
+        };
+        tool.run(&format!("init test --network {network} {open} {options}"));
         let config = tool
             .read("zipnet.toml")
             .replace("round_period_ms = 1000", "round_period_ms = 150")

@@ -63,9 +63,9 @@ fn a_configuration_error_names_its_line() {
         ("server --key zipnet.toml", "not a key file"),
         ("server --key other.key", "other.key: this key is not among"),
         ("aggregator", "pass --key"),
-        ("init again", "exists; nothing was written"),
+        ("init again --open", "exists; nothing was written"),
         (
-            "init large --dir large --message-size 100000",
+            "init large --open --dir large --message-size 100000",
             "message_size",
         ),
         ("keygen other.key", "cannot create"),
@@ -83,6 +83,39 @@ fn a_configuration_error_names_its_line() {
         let metadata = tool.path(secret).metadata().unwrap();
         assert_eq!(std::os::unix::fs::MetadataExt::mode(&metadata) & 0o077, 0);
     }
+}
+
+#[test]
+fn unsafe_settings_are_refused_with_their_remedy() {
+    let tool = Tool::init("--servers 1");
+    let config = tool.read("zipnet.toml");
+    assert!(config.contains("\nsafe_resends = true\n"));
+    let unpinned = config.lines().filter(|it| !it.contains("# server-1.key"));
+    tool.write("unpinned.toml", unpinned.collect::<Vec<_>>().join("\n"));
+    let mut cases = vec![
+        ("init other --dir other", 2, "--gated|--open"),
+        ("cover -c unpinned.toml", 1, "--allow-unpinned-servers"),
+        ("read -c unpinned.toml", 1, "--allow-unpinned-servers"),
+        ("submit -c unpinned.toml a", 1, "--allow-unpinned-servers"),
+        ("cover --metrics 192.0.2.1:0", 1, "--allow-remote-metrics"),
+        ("cover --bind 192.0.2.1:0", 2, "mosaik key create"),
+    ];
+    #[cfg(unix)]
+    for (path, mode) in [("", 0o755), ("server-1.key", 0o644)] {
+        let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
+        std::fs::set_permissions(tool.path(path), mode).unwrap();
+    }
+    cases.extend(cfg!(unix).then_some(("server --key server-1.key", 1, "chmod")));
+    for (command, code, remedy) in cases {
+        let mut process = tool.start(command);
+        let (found, said) = (process.wait(seconds(60)).code(), process.said().concat());
+        assert!(
+            found == Some(code) && said.contains(remedy),
+            "{command}: {found:?}: {said}"
+        );
+    }
+    let demo = tool.start("read -c unpinned.toml --allow-unpinned-servers");
+    demo.wait_said("its search", |line| line.contains("waiting").then_some(()));
 }
 
 #[test]

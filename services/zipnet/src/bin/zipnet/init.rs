@@ -23,6 +23,7 @@ pub(crate) enum Window {
 }
 
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("clients").args(["gated", "open"]).required(true))]
 pub(crate) struct Init {
     /// The deployment's name, such as acme.mainnet
     pub(crate) name: Name,
@@ -41,8 +42,9 @@ pub(crate) struct Init {
     /// Admit only clients with a ticket from `issuer.key`
     #[arg(long)]
     pub(crate) gated: bool,
-    /// Admit everybody as a client, without a warning
-    #[arg(long, conflicts_with = "gated")]
+    /// Admit every node of the network as a client. Any of them can then jam rounds, or fill them
+    /// until a sender is hidden among nobody
+    #[arg(long)]
     pub(crate) open: bool,
     /// The network that the deployment runs on
     #[arg(long, value_name = "NAME", default_value = "mosaik.universe")]
@@ -69,12 +71,6 @@ impl Init {
         }
         eprintln!("  zipnet aggregator --key aggregator.key");
         eprintln!("Rounds start once three clients run `zipnet submit` or `zipnet cover`.");
-        if !self.gated && !self.open {
-            eprintln!(
-                "warning: this deployment admits everybody as a client, so anybody can jam rounds, or fill \
-                 them until a sender is hidden among nobody. Pass --gated to require tickets, or --open to accept that"
-            );
-        }
         Ok(())
     }
 

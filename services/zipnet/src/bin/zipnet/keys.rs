@@ -4,6 +4,7 @@ use {
     crate::{Failure, text},
     mosaik::{
         SecretKey,
+        network::environment::check_private,
         tickets::{ChronoDuration, Expiration},
     },
     std::{
@@ -19,6 +20,7 @@ use {
 pub(crate) fn read(path: &Path) -> Result<SecretKey, Failure> {
     let secret = text::read_file(path)?.parse::<Hex>();
     let secret = secret.map_err(|why| format!("{} is not a key file: {why}", path.display()))?;
+    check_private(path)?;
     Ok(SecretKey::from_bytes(&secret.0))
 }
 

@@ -93,7 +93,11 @@ async fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("zipnet: {}", text::printable(&why.to_string()));
-            ExitCode::FAILURE
+            let is_usage = matches!(
+                why.downcast_ref(),
+                Some(zipnet::Error::Network(error)) if mosaik_toolkit::network::is_usage(error)
+            );
+            ExitCode::from(if is_usage { 2 } else { 1 })
         }
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct Node {
     /// How far the network reaches: isolated, local, lan or internet. Overrides the file
     #[arg(long)]
     preset: Option<Preset>,
+    #[command(flatten)]
+    access: network::Access,
     /// A node through which to join, besides those in the file. Repeatable
     #[arg(long = "peer", value_name = "[ID@]HOST:PORT")]
     peers: Vec<Seed>,
@@ -51,6 +53,7 @@ impl Node {
         let own = key.as_ref().map(SecretKey::public);
         let builder = file.network_with(
             self.preset,
+            &self.access,
             &self.peers,
             &self.bind,
             &self.external_address,
@@ -75,6 +78,12 @@ pub(crate) struct User {
     /// The file with this node's ticket, if the deployment requires one
     #[arg(long, value_name = "FILE", requires = "key")]
     ticket: Option<PathBuf>,
+    /// For demos: use a configuration that pins no servers, although anybody could pose as them
+    #[arg(long)]
+    allow_unpinned_servers: bool,
+    /// Let a client serve --metrics beyond this machine, although they show when the client talks
+    #[arg(long, requires = "metrics")]
+    allow_remote_metrics: bool,
 }
 
 impl User {
@@ -82,7 +91,24 @@ impl User {
         Ok(ConfigFile::read(&self.node.config)?)
     }
 
+    /// Returns the file's deployment, with the options that apply only to this process.
+    pub(crate) fn deployment(&self, file: &ConfigFile) -> Untyped {
+        let mut config = file.config().clone();
+        if self.allow_unpinned_servers {
+            config = config.allow_unpinned_servers();
+        }
+        Untyped::new(config, file.deployment().datum())
+    }
+
     pub(crate) async fn join(&self, file: &ConfigFile, role: Role) -> Result<Network, Failure> {
+        let is_remote = self.node.metrics.is_some_and(|it| !it.ip().is_loopback());
+        if role == Role::Client && is_remote && !self.allow_remote_metrics {
+            return Err(
+                "a client's metrics show when it talks: give --metrics a loopback address, \
+                 or pass --allow-remote-metrics"
+                    .into(),
+            );
+        }
         if self.key.is_some() && file.is_attested(role) {
             return Err("an attested node makes its own key: leave out --key".into());
         }

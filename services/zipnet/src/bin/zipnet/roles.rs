@@ -144,9 +144,10 @@ impl Read {
     pub(crate) async fn run(self, attended: bool) -> Result<(), Failure> {
         let file = self.user.file()?;
         let network = self.user.join(&file, Role::Reader).await?;
+        let deployment = self.user.deployment(&file);
         let ended = tokio::select! {
             () = stopped(attended) => Ok(()),
-            ended = self.print(file.deployment(), &network) => ended,
+            ended = self.print(&deployment, &network) => ended,
         };
         network.close().await;
         ended

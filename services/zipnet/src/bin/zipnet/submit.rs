@@ -27,10 +27,14 @@ pub(crate) struct Submit {
     /// appeared is easy to identify, and the others may be too few without it
     #[arg(long)]
     stay: bool,
-    /// Send each message in at most this many rounds. With more than 1 and without `safe_resends` in
-    /// the configuration, an attacker that destroys a message can identify its sender by watching when it is sent again [default: 32]
+    /// Send each message in at most this many rounds. Without `safe_resends` in the configuration, the
+    /// limit is 1 [default: 32]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: Option<u32>,
+    /// Send messages again although the configuration lacks `safe_resends`. An attacker that destroys a
+    /// message can then identify its sender
+    #[arg(long)]
+    allow_unsafe_resends: bool,
 }
 
 #[derive(Default)]
@@ -43,15 +47,14 @@ struct Tally {
 impl Submit {
     pub(crate) async fn run(self, attended: bool) -> Result<(), Failure> {
         let file = self.user.file()?;
-        let mut deployment = file.deployment().clone();
+        let mut config = self.user.deployment(&file).config().clone();
         if let Some(attempts) = self.max_attempts {
-            let config = file
-                .deployment()
-                .config()
-                .clone()
-                .with_max_attempts(attempts);
-            deployment = Untyped::new(config, file.deployment().datum());
+            config = config.with_max_attempts(attempts);
         }
+        if self.allow_unsafe_resends {
+            config = config.allow_unsafe_resends();
+        }
+        let deployment = Untyped::new(config, file.deployment().datum());
         let lines = self.lines(Format::of(file.deployment()))?;
         let network = self.user.join(&file, Role::Client).await?;
         let mut tally = Tally::default();
@@ -152,8 +155,9 @@ impl Submit {
 pub(crate) async fn cover(user: &User, attended: bool) -> Result<(), Failure> {
     let file = user.file()?;
     let network = user.join(&file, Role::Client).await?;
+    let deployment = user.deployment(&file);
     let take_part = async {
-        let mut receipts = when_served(async || file.deployment().receipts(&network).await).await?;
+        let mut receipts = when_served(async || deployment.receipts(&network).await).await?;
         eprintln!("covering {}", file.deployment().config().name());
         // Without submissions, the stream yields nothing until the client stops.
         receipts.next().await;
