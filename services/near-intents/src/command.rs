@@ -150,7 +150,10 @@ pub async fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("{why}");
-            ExitCode::FAILURE
+            let is_usage = why
+                .downcast_ref()
+                .is_some_and(mosaik_toolkit::network::is_usage);
+            ExitCode::from(if is_usage { 2 } else { 1 })
         }
     }
 }

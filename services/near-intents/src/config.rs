@@ -38,6 +38,9 @@ struct File {
     gas_tgas: Option<u64>,
     client_tgas_per_hour: Option<u64>,
     auctioneer_key: Option<AuctioneerKey>,
+    /// Waives `auctioneer_key`, on a simulated chain.
+    #[serde(default)]
+    demo: bool,
     max_in_flight: Option<u64>,
     window_ms: Option<u64>,
     margin_ms: Option<u64>,
@@ -69,6 +72,9 @@ const MAX_NAME_BYTES: usize = 64;
 /// A request and its quotes each need a block, and the group's clock lags by several.
 const MIN_SEALED_MS: u64 = 1000;
 const DAY_MS: u64 = 86_400_000;
+const NO_KEY: &str = "there is no `auctioneer_key`, so any node on the network could read signed orders and \
+                      quotes; `near-intents auctioneer-key` prints the line to add, which keeps the market's \
+                      id. On a simulated chain, `demo = true` runs the market without the key";
 
 pub(crate) fn read(path: &Path) -> Result<Market, Failure> {
     let text = file::read("the configuration", path)?;
@@ -131,6 +137,12 @@ pub(crate) fn parse(text: &str) -> Result<Market, String> {
         make_byzantine(&mut market)?;
     } else if market.tickets.gateways.is_some() {
         return Err("`tickets.gateways` applies only to a market with a `charter`".into());
+    }
+    if file.demo && !market.is_simulated {
+        return Err("`demo` applies only to a market on a simulated chain".into());
+    }
+    if market.auctioneer_key.is_none() && market.charter.is_none() && !file.demo {
+        return Err(NO_KEY.into());
     }
     Ok(market)
 }
@@ -210,6 +222,35 @@ mod tests {
     use super::*;
 
     const LEAST: &str = "name = 'main'\nchain_id = 'mainnet'\ncontract = 'intents.near'\n";
+
+    /// Parses `text` with an `auctioneer_key`, unless the text has one or a charter.
+    fn parse(text: &str) -> Result<Market, String> {
+        if text.contains("auctioneer_key") || text.contains("charter") {
+            return super::parse(text);
+        }
+        let key = AuctioneerKey::of(&mosaik::GroupKey::from_secret("test"));
+        super::parse(&format!("{key}\n{text}"))
+    }
+
+    #[test]
+    fn only_a_demo_on_a_simulated_chain_may_lack_the_auctioneer_key() {
+        let simulated = LEAST.replace("mainnet", "simulated");
+        for (text, more, cause) in [
+            (LEAST, "", "no `auctioneer_key`"),
+            (&simulated, "", "no `auctioneer_key`"),
+            (&simulated, "demo = false", "no `auctioneer_key`"),
+            (
+                LEAST,
+                "demo = true",
+                "only to a market on a simulated chain",
+            ),
+        ] {
+            let why = super::parse(&format!("{text}{more}")).unwrap_err();
+            assert!(why.contains(cause), "{why}");
+        }
+        let demo = super::parse(&format!("{simulated}demo = true")).unwrap();
+        assert_eq!(demo.signature(), parse(&simulated).unwrap().signature());
+    }
 
     #[test]
     fn only_the_rules_of_the_auction_change_a_markets_identity() {
@@ -308,7 +349,7 @@ mod tests {
             ("rpc = ['http://a.example/SECRET", "line 4"),
             ("[[tokens]]\nsymbol = 'A'\nid = 'a'", "unknown token id"),
         ] {
-            let why = parse(&format!("{LEAST}{more}")).err().unwrap();
+            let why = super::parse(&format!("{LEAST}{more}")).err().unwrap();
             assert!(why.contains(cause) && !why.contains("SECRET"), "{why}");
         }
         assert!(parse("").err().unwrap().contains("missing field `name`"));

@@ -26,7 +26,7 @@ impl Credentials {
     ///
     /// Errors never quote the file, because the secret could be in any field.
     pub(crate) fn load(path: &Path, account: Option<&AccountId>) -> Result<Self, Failure> {
-        let text = file::read("the credentials", path)?;
+        let text = file::read_secret("the credentials", path)?;
         Self::parse(&text, path, account).map_err(|why| describe(path, &why))
     }
 
@@ -134,6 +134,7 @@ mod tests {
             fields.to_string()
         };
         let secp256k1 = secret.replace("ed25519", "secp256k1");
+        mosaik_toolkit::files::create(&path, "", true).unwrap();
         for (text, cause) in [
             (secret.clone(), "not JSON"),
             (json!(secret).to_string(), "no `private_key`"),

@@ -33,10 +33,8 @@ pub(crate) fn run(stay: bool) -> Result<(), Failure> {
     };
     let (mut nodes, output) = Nodes::new();
     let url = start_chain(&mut nodes, &output, &credentials)?;
-    std::fs::write(
-        &secret,
-        data_encoding::HEXLOWER.encode(UniqueId::random().as_bytes()),
-    )?;
+    let random = data_encoding::HEXLOWER.encode(UniqueId::random().as_bytes());
+    mosaik_toolkit::files::create(secret.as_ref(), &random, true)?;
     let key = AuctioneerKey::of(&node::read_secret(secret.as_ref())?);
     let text = format!(
         "name = 'demo'\nchain_id = 'simulated'\ncontract = 'intents.near'\n\
@@ -50,7 +48,10 @@ pub(crate) fn run(stay: bool) -> Result<(), Failure> {
     for solver in ["north", "south"] {
         nodes.start(&format!("solver {solver}"), &["solver", solver])?;
     }
-    nodes.start("gateway", &["gateway", "--listen", "127.0.0.1:0"])?;
+    let mut gateway = vec!["gateway", "--listen", "127.0.0.1:0"];
+    // Only Linux tells which user connects, and the demo's funds are simulated.
+    gateway.extend(cfg!(not(target_os = "linux")).then_some("--http-open"));
+    nodes.start("gateway", &gateway)?;
     let settlements = (!stay).then(|| SWAPS.len().to_string());
     let user: &[&str] = if stay {
         &["user", "--again"]

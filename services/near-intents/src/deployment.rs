@@ -21,8 +21,6 @@ use {
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-pub(crate) const NO_KEY: &str = "the configuration has no `auctioneer_key`, so any node on the network can \
-                      read signed orders and quotes; `near-intents auctioneer-key` prints the line to add";
 
 /// The settings that all nodes of a market must share.
 #[derive(Clone, Configuration)]
@@ -110,9 +108,6 @@ pub(crate) fn serve(
     let server = Identity::of(market)
         .map(|identity| Service::serve(network, &identity))
         .transpose()?;
-    if server.is_some() && market.auctioneer_key.is_none() {
-        eprintln!("warning: {NO_KEY}");
-    }
     let bound = Bound {
         streams: network.streams().clone(),
         binding: server.as_ref().map(|it| it.0.binding().clone()),

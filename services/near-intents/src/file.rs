@@ -2,6 +2,7 @@
 
 use {
     crate::Failure,
+    mosaik::network::environment::check_private,
     mosaik_toolkit::files::read_text,
     std::{fs::File, path::Path},
 };
@@ -11,4 +12,11 @@ const MAX_FILE_MIB: u64 = 16;
 pub(crate) fn read(what: &str, path: &Path) -> Result<String, Failure> {
     let text = File::open(path).and_then(|file| read_text(file, MAX_FILE_MIB));
     Ok(text.map_err(|why| format!("{what} in {}: {why}", path.display()))?)
+}
+
+/// Like [`read`], but refuses a file that every user of the machine can reach.
+pub(crate) fn read_secret(what: &str, path: &Path) -> Result<String, Failure> {
+    let text = read(what, path)?;
+    check_private(path).map_err(|why| format!("{what}: {why}"))?;
+    Ok(text)
 }

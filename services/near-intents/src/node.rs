@@ -39,9 +39,11 @@ pub(crate) struct Node {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// How far the network reaches: isolated, local, lan or internet [default: `MOSAIK_PRESET` if
-    /// set, otherwise local]
+    /// set; otherwise local, or internet with a network key or --open]
     #[arg(long)]
     preset: Option<Preset>,
+    #[command(flatten)]
+    access: network::Access,
     /// A node through which to join. Repeatable.
     #[arg(long = "peer", value_name = "[ID@]HOST:PORT")]
     peers: Vec<Seed>,
@@ -57,8 +59,8 @@ pub(crate) struct Node {
     /// The directory for this node's identity and log. Without it, both are lost on exit.
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// A file containing the secret of the auction's group. Without it, anybody who knows the
-    /// network's name can join the group. A market with a `charter` has none.
+    /// A file containing the secret of the auction's group. Without it, which only a simulated
+    /// chain allows, every node of the network can join the group. A market with a `charter` has none.
     #[arg(long, value_name = "FILE")]
     group_secret: Option<PathBuf>,
     /// Serve Prometheus metrics at this address.
@@ -113,13 +115,14 @@ impl Node {
         role: &str,
         ticket: Option<&Path>,
     ) -> Result<Network, Failure> {
-        let preset = network::preset(self.preset, Preset::Local)
+        let preset = network::preset(self.preset)
             .unwrap_or_else(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n").exit());
         let peers = self.peers.clone();
         let id = self.network.as_str().into();
         let mut builder = network::builder(
             id,
             preset,
+            &self.access,
             peers,
             &self.bind,
             &self.external_address,
@@ -247,7 +250,7 @@ pub(crate) fn auction_id(market: &Arc<Market>, key: GroupKey) -> GroupId {
 }
 
 pub(crate) fn read_secret(path: &Path) -> Result<GroupKey, Failure> {
-    let secret = file::read("the group secret", path)?;
+    let secret = file::read_secret("the group secret", path)?;
     let secret = secret.trim();
     if secret.len() < MIN_SECRET_BYTES {
         let why = format!(

@@ -72,7 +72,7 @@ impl Connection {
         let parts = market.parts();
         let links: Vec<_> = match market.charter {
             None => {
-                let bound = Remote::bind(network, market).await?;
+                let bound = super::remote::bind(network, market).await?;
                 let remote = |part: &Arc<Market>| Remote::new(network, part, bound.clone());
                 parts
                     .iter()

@@ -5,7 +5,7 @@ use {
     crate::{
         auctioneer_key::AuctioneerKey,
         calls::{self, Answer, Call, Fault},
-        deployment::{self, Bound, NO_KEY},
+        deployment::{self, Bound},
         market::Market,
     },
     mosaik::{
@@ -43,7 +43,7 @@ pub(super) struct Remote {
     discovery: Discovery,
 }
 
-async fn bind(network: &Network, market: &Market) -> Result<Bound, BindError> {
+pub(super) async fn bind(network: &Network, market: &Market) -> Result<Bound, BindError> {
     for _ in 1..BIND_ATTEMPTS {
         match deployment::bind(network, market).await {
             Err(BindError::Unreachable | BindError::NotServed) => {}
@@ -70,15 +70,6 @@ fn caller_of<Req: Datum, Res: Datum>(
 }
 
 impl Remote {
-    pub(super) async fn bind(network: &Network, market: &Market) -> Result<Bound, Error> {
-        match market.auctioneer_key {
-            None if !market.is_simulated => return Err(Error::config(NO_KEY)),
-            None if market.name.is_some() => tracing::warn!("{NO_KEY}"),
-            _ => {}
-        }
-        Ok(bind(network, market).await?)
-    }
-
     pub(super) fn new(network: &Network, market: &Market, bound: Bound) -> Self {
         let validator = market.auctioneer_key.map(AuctioneerKey::validator);
         let function = calls::function(market);

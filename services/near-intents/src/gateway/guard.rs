@@ -32,7 +32,7 @@ const BURST_SECONDS: f64 = 2.0;
 /// Reads API keys from a file, one per line, skipping blank lines and `#` comments.
 pub(super) fn read_keys(path: &Path) -> Result<Vec<String>, Failure> {
     let describe = |why: &str| format!("the API keys in {}: {why}", path.display());
-    let text = file::read("the API keys", path)?;
+    let text = file::read_secret("the API keys", path)?;
     let keys = text.lines().map(str::trim);
     let keys: Vec<_> = keys
         .filter(|line| !line.is_empty() && !line.starts_with('#'))

@@ -28,6 +28,7 @@ use {
     },
     hyper_util::rt::{TokioIo, TokioTimer},
     mosaik::futures::future::join_all,
+    mosaik_toolkit::loopback,
     near_intents_core::relay::{
         Basis, Call, Shapes,
         rpc::{self, Incoming, Problem},
@@ -45,7 +46,7 @@ use {
 };
 
 const MAX_CONNECTIONS: usize = 1000;
-/// How many connections beyond `MAX_CONNECTIONS` get a 503 response. Any more are just closed.
+/// How many connections that are refused get a response at once. Any more are just closed.
 const MAX_REFUSALS: usize = 100;
 /// The maximum size of a request body, in bytes.
 const MAX_BODY: usize = 512 * 1024;
@@ -59,6 +60,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay after `accept` fails, for example because the process has too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+const OTHER_USER: &str =
+    "this gateway serves only the user who runs it: start it with --api-keys or --http-open";
 
 type Answer = Response<Full<Bytes>>;
 
@@ -76,7 +79,8 @@ impl Server {
         Self(Arc::new(Inner { desk, guard, page }))
     }
 
-    pub(super) async fn serve(self, listener: TcpListener) {
+    /// With `is_for_own_user`, refuses the connections of this machine's other users.
+    pub(super) async fn serve(self, listener: TcpListener, is_for_own_user: bool) {
         let mut connections = Connections::new(MAX_CONNECTIONS, &self.0.guard.clients());
         let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
         loop {
@@ -88,10 +92,16 @@ impl Server {
                     continue;
                 }
             };
-            if let Some(slot) = connections.reserve().await {
+            let answer: fn() -> Answer = if is_for_own_user && !is_own_user(&stream) {
+                || refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, OTHER_USER)
+            } else if let Some(slot) = connections.reserve().await {
                 connections.spawn(slot, |slot| self.clone().connection(stream, slot));
-            } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
-                tokio::spawn(refuse(stream, permit));
+                continue;
+            } else {
+                || unavailable("too many clients are connected")
+            };
+            if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
+                tokio::spawn(refuse(stream, permit, answer));
             }
         }
     }
@@ -341,9 +351,9 @@ async fn read(mut body: Body) -> Result<Option<Vec<u8>>, hyper::Error> {
 }
 
 /// Responds with 503 to a client that exceeds the connection limit.
-async fn refuse(stream: TcpStream, permit: OwnedSemaphorePermit) {
-    let service = service_fn(|_: Request<Body>| async {
-        let mut answer = unavailable("too many clients are connected");
+async fn refuse(stream: TcpStream, permit: OwnedSemaphorePermit, answer: fn() -> Answer) {
+    let service = service_fn(move |_: Request<Body>| async move {
+        let mut answer = answer();
         answer
             .headers_mut()
             .insert(header::CONNECTION, value("close"));
@@ -353,6 +363,12 @@ async fn refuse(stream: TcpStream, permit: OwnedSemaphorePermit) {
     // The response is best effort; the connection is closed regardless.
     let _ = tokio::time::timeout(BODY_TIMEOUT, connection).await;
     drop(permit);
+}
+
+/// A connection whose owner cannot be found, such as one that has ended, counts as another user's.
+fn is_own_user(stream: &TcpStream) -> bool {
+    let ends = stream.local_addr().ok().zip(stream.peer_addr().ok());
+    ends.is_some_and(|(local, peer)| loopback::is_own_user(local, peer).unwrap_or(false))
 }
 
 /// Returns the API key from `x-api-key`, which the central relay uses, or from a bearer token.

@@ -26,6 +26,7 @@ use {
     crate::{Failure, node::Node, shards::Councils},
     desk::Desk,
     guard::Guard,
+    mosaik_toolkit::loopback,
     std::{net::SocketAddr, path::PathBuf},
     tokio::net::TcpListener,
 };
@@ -39,6 +40,12 @@ pub(crate) struct Settings {
     /// A file of accepted API keys, one per line. Required unless listening on loopback
     #[arg(long, value_name = "FILE")]
     api_keys: Option<PathBuf>,
+    /// Listen beyond loopback although the gateway has no TLS, so that API keys cross the network in clear
+    #[arg(long)]
+    http_plain: bool,
+    /// Without API keys, serve every user of this machine instead of only the gateway's own
+    #[arg(long, conflicts_with = "api_keys")]
+    http_open: bool,
     /// Let web pages of this origin use the gateway, such as `https://wallet.example`
     #[arg(long, value_name = "ORIGIN")]
     allow_origin: Vec<String>,
@@ -69,10 +76,23 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         );
         return Err(why.into());
     }
+    if !settings.listen.ip().is_loopback() && !settings.http_plain {
+        let why = format!(
+            "API keys would reach {} in clear; listen on loopback behind a proxy with TLS, or pass --http-plain",
+            settings.listen
+        );
+        return Err(why.into());
+    }
     let market = node.market()?;
     let listener = TcpListener::bind(settings.listen)
         .await
         .map_err(|why| format!("{}: {why}", settings.listen))?;
+    let is_for_own_user = !guard.has_keys() && !settings.http_open;
+    if is_for_own_user {
+        loopback::check_support(listener.local_addr()?).map_err(|why| {
+            format!("cannot tell this machine's users apart: {why}; pass --api-keys or --http-open")
+        })?;
+    }
     let ticket = settings.ticket.as_deref();
     let network = node.join_with(&market, "gateway", ticket).await?;
     let (councils, notices) = Councils::join(node, &network, &market).await?;
@@ -85,7 +105,7 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         page::Page::new(network.discovery().clone(), councils.clone()),
     );
     tokio::select! {
-        () = server.serve(listener) => Ok(()),
+        () = server.serve(listener, is_for_own_user) => Ok(()),
         why = councils.ended() => Err(why),
     }
 }

@@ -51,7 +51,8 @@ fn open(real: &Chain, fake: &Chain) -> (Market, Client) {
         market.start(name, "auctioneer", &chain.address, &options);
     }
     let ticket = format!("--ticket={}", root.join("ticket").display());
-    let options = ["--listen=127.0.0.1:0".to_owned(), data("gateway"), ticket];
+    let [listen, open] = ["--listen=127.0.0.1:0", "--http-open"].map(String::from);
+    let options = [listen, open, data("gateway"), ticket];
     market.start("gateway", "gateway", &real.address, &options);
     let address = market.nodes.address("gateway");
     (market, Client { address })

@@ -41,7 +41,7 @@ async fn the_auctioneer_key_changes_no_id_and_a_wrong_or_missing_one_is_named() 
         let mut market = Market::configured(&format!("key-{has_key}"), "main", "simulated");
         market.protect();
         if !has_key {
-            market.replace_in_config("auctioneer_key", "#");
+            market.replace_in_config("auctioneer_key", "demo = true #");
         }
         let unused_rpc = "127.0.0.1:0";
         market.start("auctioneer", "auctioneer", unused_rpc, &[]);
@@ -68,8 +68,17 @@ async fn the_auctioneer_key_changes_no_id_and_a_wrong_or_missing_one_is_named() 
                 .nodes
                 .wait_for_line("other", "does not belong to --group-secret");
         } else {
-            for name in ["auctioneer", "solver", "user"] {
-                market.nodes.wait_for_line(name, "has no `auctioneer_key`");
+            market.replace_in_config("demo = true", "");
+            for (role, options) in [
+                ("auctioneer", Vec::new()),
+                ("gateway", Vec::new()),
+                ("relayer", Vec::new()),
+                ("solver", vec!["north".into()]),
+                ("user", Vec::new()),
+            ] {
+                market.start("keyless", role, unused_rpc, &options);
+                market.nodes.wait_for_failure("keyless");
+                market.nodes.wait_for_line("keyless", "no `auctioneer_key`");
             }
         }
     }
@@ -181,7 +190,11 @@ async fn a_client_uses_up_only_its_own_quotas() {
     let funded = publish(sign(alice, transfer(bob, USDC, 1))).await;
     client.settled(funded.unwrap().hash());
 
-    let options = ["--listen=127.0.0.1:0", "--allow-host=relay.example"].map(String::from);
+    let mut options = vec![
+        "--listen=127.0.0.1:0".to_owned(),
+        "--allow-host=relay.example".to_owned(),
+    ];
+    options.extend(cfg!(not(target_os = "linux")).then(|| "--http-open".to_owned()));
     market.start("open", "gateway", &chain.address, &options);
     let open = market.nodes.address("open");
     for (address, host, status) in [

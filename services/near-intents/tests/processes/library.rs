@@ -100,7 +100,7 @@ impl World {
     fn credentials(&self, account: &str, key_of: &str) -> Credentials {
         let path = self.market.directory.file(format!("{account}.near.json"));
         let key = json!({ "private_key": Account::named(key_of).wallet.secret_text() });
-        fs::write(&path, format!("\u{feff}{key}\r\n")).unwrap();
+        crate::market::write_secret(&path, &format!("\u{feff}{key}\r\n"));
         Credentials::read(path).unwrap()
     }
 
@@ -397,11 +397,6 @@ async fn wrong_files_and_exhausted_quotas_are_named() {
         ("3000", "2000", "window_ms"),
         ("\"main\"", "\"other\"", "cannot bind to the market"),
         ("auctioneer_key", &other_key, "the file of another market"),
-        (
-            "\"simulated\"\nauctioneer_key",
-            "\"mainnet\"\n#",
-            "auctioneer_key",
-        ),
     ] {
         assert_fails(
             User::bind(
@@ -413,6 +408,10 @@ async fn wrong_files_and_exhausted_quotas_are_named() {
             cause,
         );
     }
+    let [original, copy] = ["0.toml", "copy.toml"].map(|it| world.market.directory.file(it));
+    let text = fs::read_to_string(original).unwrap();
+    fs::write(&copy, text.replace("auctioneer_key", "#")).unwrap();
+    assert_fails(near_intents::Market::read(copy), "no `auctioneer_key`");
     let impostor = User::bind(
         &node,
         &world.file("", ""),

@@ -7,7 +7,7 @@ use {
         client::{Client, KEYS},
         nodes::{Nodes, until},
     },
-    std::{collections::BTreeSet, fs},
+    std::{collections::BTreeSet, fs, path::Path},
     testkit::TempDir,
 };
 
@@ -20,7 +20,7 @@ pub(crate) struct Market {
     /// The settings of `--config`, without the RPC endpoints.
     config: Option<String>,
     /// Options that every node gets.
-    shared: Vec<String>,
+    pub(crate) shared: Vec<String>,
     /// Holds each auctioneer's data under its name.
     pub(crate) directory: TempDir,
 }
@@ -40,7 +40,7 @@ impl Market {
     /// Prepares a market with `--config`, in a network that only this test uses.
     pub(crate) fn configured(test: &str, name: &str, chain_id: &str) -> Self {
         let config = format!(
-            "name = {name:?}\nchain_id = {chain_id:?}\ncontract = \"intents.near\"\n\
+            "name = {name:?}\nchain_id = {chain_id:?}\ndemo = true\ncontract = \"intents.near\"\n\
              rpc_timeout_ms = 1000\nmax_in_flight = 64\nwindow_ms = 300\n"
         );
         let mut market = Self::new(&network(test));
@@ -55,11 +55,11 @@ impl Market {
     /// Gives all nodes [`SECRET`], and adds the auctioneers' key to the configuration.
     pub(crate) fn protect(&mut self) {
         let file = self.directory.file("secret");
-        fs::write(&file, format!("\u{feff}{SECRET}\r\n")).unwrap();
+        write_secret(&file, &format!("\u{feff}{SECRET}\r\n"));
         let option = format!("--group-secret={}", file.display());
         self.nodes.start("key", &["auctioneer-key", &option]);
         let line = self.nodes.wait_for_line("key", "auctioneer_key");
-        self.replace_in_config("contract", &format!("{line}\ncontract"));
+        self.replace_in_config("demo = true", &line);
         self.shared.push(option);
     }
 
@@ -93,7 +93,7 @@ impl Market {
     /// Starts the gateway, which admits `rate` requests per second from each client.
     pub(crate) fn start_gateway(&mut self, rpc: &str, rate: u32) -> Client {
         let keys = self.directory.file("keys");
-        fs::write(&keys, KEYS.join("\n")).unwrap();
+        write_secret(&keys, &KEYS.join("\n"));
         let options = [
             "--listen=127.0.0.1:0".to_owned(),
             format!("--api-keys={}", keys.display()),
@@ -200,4 +200,12 @@ impl Market {
 
 pub(crate) fn network(test: &str) -> String {
     format!("near-intents-{test}-{}", std::process::id())
+}
+
+/// Writes a file that only this user can read.
+pub(crate) fn write_secret(path: &Path, text: &str) {
+    if path.exists() {
+        fs::remove_file(path).unwrap();
+    }
+    mosaik_toolkit::files::create(path, text, true).unwrap();
 }

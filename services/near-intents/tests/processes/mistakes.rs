@@ -8,14 +8,24 @@ fn misconfigured_nodes_exit_with_the_cause() {
     let (key, north) = (vec![chain.credentials(0)], vec!["north".to_owned()]);
     let other_chain = "serves the chain `simulated`, but `chain_id` is `mainnet`";
     let no_contract = "`contract` is not a verifier: the chain has no account `intent.near`";
-    let (real, typo) = (("simulated", "mainnet"), ("intents.near", "intent.near"));
+    let public = mosaik::SecretKey::generate().public();
+    let mainnet = format!("mainnet\"\nauctioneer_key = '{public}'");
+    let real = ("simulated\"\ndemo = true", mainnet.as_str());
+    let typo = ("intents.near", "intent.near");
     chain.set_gas_money(1, 5);
     chain.limit_key(2, "intents.near", "execute_intents", 7);
     chain.limit_key(3, "intents.near", "ft_withdraw", 5000);
     chain.limit_key(4, "wrap.near", "execute_intents", 5000);
     let with_key = |key, cause| ("relayer", vec![chain.credentials(key)], ("", ""), cause);
     let foreign = vec![chain.credentials(0), "--account=a.near".to_owned()];
+    let directory = testkit::TempDir::new("keys");
+    crate::market::write_secret(&directory.file("keys"), crate::client::KEYS[0]);
+    let remote = vec!["--listen=192.0.2.1:0".to_owned()];
+    let api_keys = format!("--api-keys={}", directory.file("keys").display());
+    let in_clear = [remote.clone(), vec![api_keys]].concat();
     for (role, options, (from, to), cause) in [
+        ("gateway", remote, ("", ""), "--api-keys is required"),
+        ("gateway", in_clear, ("", ""), "--http-plain"),
         ("relayer", key.clone(), real, other_chain),
         ("relayer", key, typo, no_contract),
         ("relayer", Vec::new(), real, "needs --credentials"),
@@ -36,17 +46,41 @@ fn misconfigured_nodes_exit_with_the_cause() {
     }
 }
 
+#[cfg(unix)]
+#[test]
+fn secret_files_that_everybody_can_read_are_refused() {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    let mut market = Market::configured("public-files", "main", "simulated");
+    let file = market.directory.file("public");
+    fs::write(&file, crate::market::SECRET).unwrap();
+    for (path, mode) in [(market.directory.path(), 0o755), (&file, 0o644)] {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    }
+    for (role, option) in [
+        ("auctioneer", "--group-secret"),
+        ("gateway", "--api-keys"),
+        ("relayer", "--credentials"),
+    ] {
+        let option = format!("{option}={}", file.display());
+        market.start(role, role, "127.0.0.1:0", &[option]);
+        market.nodes.wait_for_failure(role);
+        market.nodes.wait_for_line(role, "chmod");
+    }
+}
+
 #[test]
 fn invalid_network_options_exit_with_code_2() {
-    for (option, cause) in [
-        ("--peer=host", "ID@HOST:PORT"),
-        ("--relay=host", "a relay URL"),
-        ("--bind=127.0.0.1:0", "MOSAIK_PRESET"),
+    for (option, preset, cause) in [
+        ("--peer=host", "moon", "ID@HOST:PORT"),
+        ("--relay=host", "moon", "a relay URL"),
+        ("--bind=127.0.0.1:0", "moon", "MOSAIK_PRESET"),
+        ("--bind=192.0.2.1:0", "local", "mosaik key create"),
     ] {
         let mut command = std::process::Command::new(crate::nodes::PROGRAM);
         command
             .args(["auctioneer", "mistakes", option])
-            .env("MOSAIK_PRESET", "moon");
+            .env("MOSAIK_PRESET", preset);
         let mut node = testkit::Process::start(testkit::piped(&mut command));
         assert_eq!(node.wait(testkit::seconds(60)).code(), Some(2));
         assert!(node.said().concat().contains(cause), "{:?}", node.said());

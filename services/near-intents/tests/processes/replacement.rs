@@ -13,8 +13,8 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// Part of a warning that an auctioneer prints once it has joined the network.
-const STARTED: &str = "has no `auctioneer_key`";
+/// What a node with `--bind` prints once it has joined the network.
+const STARTED: &str = "join with --peer";
 
 /// Waits for the status that the README requires before a replacement, and returns the node's id.
 fn wait_for_vote(runtime: &Runtime, market: &Market, name: &str) -> Digest {
@@ -42,6 +42,7 @@ fn a_market_survives_the_replacement_of_every_machine_of_its_auctioneers() {
     let [alice, bob] = &accounts;
     let (chain, runtime) = (Chain::start(&accounts), Runtime::new().unwrap());
     let mut market = Market::configured("replacement", "main", "simulated");
+    market.shared.push("--bind=127.0.0.1:0".into());
     let client = market.open(&chain, &chain.address, 0);
     let give = || {
         let gift = client

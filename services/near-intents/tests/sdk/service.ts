@@ -58,7 +58,7 @@ export class Service {
       rpc: [this.chain.url],
       rpc_timeout_ms: RPC_TIMEOUT_MS,
       window_ms: WINDOW_MS,
-      ...(IS_BYZANTINE && { charter: "charter.json" }),
+      ...(IS_BYZANTINE ? { charter: "charter.json" } : { demo: true }),
     };
     const lines = Object.entries(settings).map(([key, is]) => `${key} = ${JSON.stringify(is)}\n`);
     writeFileSync(config, lines.join(""));
