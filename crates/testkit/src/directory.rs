@@ -7,9 +7,12 @@ use std::path::{Path, PathBuf};
 pub struct TempDir(tempfile::TempDir);
 
 impl TempDir {
-    /// Creates an empty directory with `label` in its name.
+    /// Creates an empty directory with `label` in its name. Other users cannot enter it, so it may hold secrets.
     pub fn new(label: &str) -> Self {
-        let created = tempfile::TempDir::with_prefix(format!("mosaik-{label}-"));
+        let (prefix, mut builder) = (format!("mosaik-{label}-"), tempfile::Builder::new());
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        let created = builder.prefix(&prefix).tempdir();
         Self(created.expect("failed to create a temporary directory"))
     }
 
