@@ -14,6 +14,8 @@ mod http;
 mod idle;
 mod inspection;
 #[cfg(target_os = "linux")]
+mod keys;
+#[cfg(target_os = "linux")]
 mod links;
 #[cfg(target_os = "linux")]
 mod machines;
@@ -46,6 +48,7 @@ mosaik-bench regions …    groups, calls and bulk data across a long link
 mosaik-bench servers …    what dropped objects, greedy clients, repairs and backups cost servers
 mosaik-bench machines …   what a machine costs, and a sequencer through faults
 mosaik-bench http TOOL    the HTTP API of that program, beside etcd's gateway
+mosaik-bench keys         round trips, bytes and catalogs with a network key and without
 mosaik-bench links        a stream on awkward links, beside the kernel's TCP
 mosaik-bench idle [N]…    how soon N processes meet, and what they then cost (20 and 100)
 
@@ -140,12 +143,19 @@ fn main() -> ExitCode {
         (Some(regions::COMMAND), _) => return regions::main(std::env::args().skip(2)),
         #[cfg(target_os = "linux")]
         (
-            Some(command @ (http::COMMAND | idle::COMMAND | links::COMMAND | machines::COMMAND)),
+            Some(
+                command @ (http::COMMAND
+                | idle::COMMAND
+                | keys::COMMAND
+                | links::COMMAND
+                | machines::COMMAND),
+            ),
             _,
         ) => {
             let run = match command {
                 http::COMMAND => http::main,
                 idle::COMMAND => idle::main,
+                keys::COMMAND => keys::main,
                 machines::COMMAND => machines::main,
                 _ => links::main,
             };

@@ -17,7 +17,13 @@ use {
         network::NetworkBuilder,
         topics::{Start, Topic},
     },
-    std::{fs, time::Instant},
+    std::{
+        fs::File,
+        io::Write,
+        os::unix::fs::OpenOptionsExt,
+        path::{Path, PathBuf},
+        time::Instant,
+    },
 };
 
 const GRANTS: usize = 10_000;
@@ -26,16 +32,29 @@ const LEASE: Duration = Duration::from_mins(10);
 /// The clusters take short turns, so that both meet the same disturbances.
 const TURN: Duration = Duration::from_millis(250);
 
+/// Writes a private file of credentials, and returns its path and its id.
+pub(super) fn issue(
+    root: &Root,
+    directory: &Path,
+    name: &str,
+    holder: &Holder,
+) -> Result<(PathBuf, String)> {
+    let (path, issued) = (
+        directory.join(name),
+        root.issue(holder, Duration::from_hours(24))?,
+    );
+    let mut file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&path)?;
+    file.write_all(issued.to_text().as_bytes())?;
+    Ok((path, issued.id()))
+}
+
 pub(super) async fn run(options: &Options) -> Result<()> {
     let (root, plain, secured) = (Root::generate(), tempfile::tempdir()?, tempfile::tempdir()?);
-    let issue = |name: &str, holder| -> Result<_> {
-        let (file, issued) = (
-            secured.path().join(name),
-            root.issue(&holder, Duration::from_hours(24))?,
-        );
-        fs::write(&file, issued.to_text())?;
-        Ok((file, issued.id()))
-    };
+    let issue = |name: &str, holder| issue(&root, secured.path(), name, &holder);
     issue(CREDENTIALS, Holder::Server)?;
     let (open, admin) = (
         client().build().await?,

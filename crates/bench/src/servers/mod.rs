@@ -6,6 +6,7 @@ mod grants;
 mod growth;
 mod repairs;
 mod shares;
+mod traffic;
 mod uploads;
 mod work;
 mod writers;
@@ -39,6 +40,7 @@ const USAGE: &str = "\
 mosaik-bench servers cycles [--servers N] [--cycles N] [--at-once N] [--every N]
 mosaik-bench servers shares [--servers N] [--seconds N]
 mosaik-bench servers grants [--servers N] [--seconds N]
+mosaik-bench servers traffic [--servers N] [--seconds N]
 mosaik-bench servers delays [--servers N] [--seconds N] [--items N]
 mosaik-bench servers filters [--servers N] [--items N]
 mosaik-bench servers fixture
@@ -129,12 +131,14 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
     let outcome = match words[..] {
         [SERVER, count, directory, seed] => runtime.block_on(serve(count, directory, seed)),
         [GREEDY, seed] => runtime.block_on(shares::take_all(seed)),
+        [traffic::PEER, file, seed] => runtime.block_on(traffic::serve(file, seed)),
         ["fixture"] => runtime.block_on(work::fixture()),
         [
-            name @ ("cycles" | "shares" | "grants" | "delays" | "filters"),
+            name @ ("cycles" | "shares" | "grants" | "traffic" | "delays" | "filters"),
             ..,
         ] => match Options::parse(&words[1..]) {
             Ok(options) if name == "grants" => runtime.block_on(grants::run(&options)),
+            Ok(options) if name == "traffic" => runtime.block_on(traffic::run(&options)),
             Ok(options) => runtime.block_on(measure(name, &options)),
             Err(error) => return refuse(&error.to_string()),
         },

@@ -5,7 +5,7 @@ use {
     crate::{Network, NetworkId, functions::Caller, network::Preset},
     futures::SinkExt,
     mosaik_primitives::{Limits, UniqueId},
-    testkit::seconds,
+    testkit::{NETWORK_KEY, seconds},
 };
 
 /// The network size up to which every node keeps an entry for every peer in these tests.
@@ -21,6 +21,8 @@ async fn member(id: NetworkId, first: Option<&Network>, number: usize) -> Networ
         discovery = discovery.with_bootstrap(first.local().addr());
     }
     let builder = Network::builder(id).with_preset(Preset::Isolated);
+    // Unlike a ticket rule, a key must leave the views partial.
+    let builder = builder.with_network_key(NETWORK_KEY);
     let builder = builder.with_limits(limits).with_discovery(discovery);
     builder.build().await.expect("a node starts on loopback")
 }
