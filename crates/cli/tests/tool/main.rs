@@ -3,6 +3,8 @@
 
 mod admission;
 mod backups;
+#[cfg(target_os = "linux")]
+mod closed;
 #[cfg(feature = "attest")]
 mod collateral;
 #[cfg(feature = "relay")]
@@ -20,11 +22,13 @@ mod functions;
 mod groups;
 mod input;
 mod inspect;
+mod keys;
 mod lan;
 mod lifecycles;
 mod lock;
 mod map;
 mod migrate;
+mod modes;
 mod pipes;
 mod planted;
 mod programs;
