@@ -6,7 +6,7 @@ use {
         tool::{Place, launch},
     },
     std::{fs, os::unix::fs::PermissionsExt, process::Command},
-    testkit::{Namespace, Process, or_skip},
+    testkit::{Namespace, Process, or_skip, without_key},
 };
 
 const RIGHT: &str = "--collection-secret-file right";
@@ -79,15 +79,17 @@ fn a_keeper_that_the_internet_can_write_to_says_so_once() {
         return;
     };
     let shell = shell();
+    shell.output("key create key");
     let internet = "--preset internet --no-dht --relay http://127.0.0.1:3340";
     let cases = [
-        (format!("open {internet}"), 1),
-        (format!("closed {internet} {RIGHT}"), 0),
+        (format!("open {internet} --open"), 1),
+        (format!("closed {internet} --open {RIGHT}"), 0),
+        (format!("keyed {internet} --network-key-file key"), 0),
         ("local".to_owned(), 0),
     ];
     let keepers = cases.map(|(options, warnings)| {
         let tool = shell.command(&format!("map keep -n shop {options}"));
-        (launch(&mut offline.enter(), &tool), warnings)
+        (launch(without_key(&mut offline.enter()), &tool), warnings)
     });
     for (keeper, warnings) in keepers {
         says(&keeper, "the map can be used");

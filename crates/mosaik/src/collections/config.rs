@@ -8,7 +8,7 @@ use {
     },
     crate::{
         groups::{ConsensusConfig, Groups, LogReplaySync, StateMachine, secrets::GroupSecret},
-        network::{Preset, Secret},
+        network::Secret,
         primitives::Digest,
         tickets::TicketValidator,
         util::impl_debug,
@@ -232,14 +232,14 @@ impl CollectionConfig {
             || !self.tickets.is_empty()
             || !self.writer_tickets.is_empty()
             || site.discovery.links().is_restricted();
-        if site.preset == Preset::Internet && !is_protected && !self.is_without_vote {
+        if site.is_public && !is_protected && !self.is_without_vote {
             WARNED.call_once(|| {
                 tracing::warn!(
                     target: "mosaik::collections",
                     "anyone on the internet who knows or guesses the names of this network and of \
                      a collection can read and write it: give it a secret \
                      (`CollectionConfig::with_secret`, --collection-secret-file), require tickets, \
-                     or use the preset `local`"
+                     or give the network a key"
                 );
             });
         }

@@ -6,7 +6,7 @@ use {
         discovery::Discovery,
         functions::Functions,
         groups::{Groups, sweep::Scope},
-        network::{Network, Preset, keepers},
+        network::{Audience, Network, Preset, keepers},
         util::GroupId,
     },
     core::time::Duration,
@@ -22,7 +22,8 @@ pub(crate) struct Site {
     pub(crate) discovery: Discovery,
     pub(crate) functions: Functions,
     pub(crate) groups: Groups,
-    pub(crate) preset: Preset,
+    /// Whether the node admits everybody, and can be found from the internet.
+    pub(super) is_public: bool,
     /// Set if the node has the role of a client.
     pub(crate) keepers: Option<Arc<keepers::Registrar>>,
     pub(super) locator: Arc<keepers::Locator>,
@@ -56,7 +57,8 @@ impl Site {
                 discovery: network.discovery().clone(),
                 functions: network.functions().clone(),
                 groups: network.groups().clone(),
-                preset: network.preset(),
+                is_public: network.preset() == Preset::Internet
+                    && network.audience() == Audience::Everybody,
                 keepers: network.keepers.clone(),
                 locator: Arc::clone(&network.locator),
                 keeper: network.keeper().map_or_default(Arc::downgrade),
