@@ -1,7 +1,10 @@
 //! Tests `mosaik map migrate` and `mosaik queue migrate`.
 
 use {
-    crate::{map::Shell, tool::Place},
+    crate::{
+        map::{Shell, says},
+        tool::Place,
+    },
     std::fs,
 };
 
@@ -43,6 +46,60 @@ fn untyped_content_gains_types_and_a_secret_only_if_all_of_it_fits() {
             "migrate",
             "--yes --old-collection-secret-file secret --to-version 2",
         ));
+        holds_entry("--collection-secret-file secret");
+        shell.output(&line(
+            "migrate",
+            "--yes --old-collection-secret-file secret --without-secret --to-version 3",
+        ));
         holds_entry(types);
     }
+}
+
+#[test]
+fn a_migration_removes_no_protection_unless_it_is_told_to() {
+    const OLD: &str = "--old-collection-secret-file secret --old-require-ticket keys=keys --old-require-writer-ticket keys=keys";
+    let shell = Shell(Place::new());
+    let id = shell.output("id --create --data-dir a").remove(0);
+    let own = shell.output("id --create --identity-file own").remove(0);
+    fs::write(shell.0.file("secret"), "a long and random secret").unwrap();
+    fs::write(
+        shell.0.file("keys"),
+        shell.output("ticket key key").concat(),
+    )
+    .unwrap();
+    let ticket = shell.output(&format!("ticket issue --key key --peer {own}"));
+    fs::write(shell.0.file("ticket"), ticket.concat()).unwrap();
+    let server = shell.start(&format!(
+        "server -n shop --data-dir a --keeper-id {id} --validator keys=keys"
+    ));
+    says(&server, "is ready");
+    let line = |verb: &str, rest: &str| {
+        format!(
+            "map {verb} MAP --role client --keeper-id {id} --identity-file own --ticket ticket {rest}"
+        )
+    };
+    let all = "--collection-secret-file secret --require-ticket keys=keys --require-writer-ticket keys=keys";
+    shell.output(&line("set", &format!("tea 1 {all}")));
+
+    let contradiction = format!("{OLD} --without-secret --collection-secret-file secret");
+    shell.fails(&line("migrate", &contradiction), 2, "contradicts");
+    // Without a confirmation, the command only states its plan.
+    for (options, protection) in [
+        ("--without-secret", "a ticket rule and a rule for writers"),
+        ("--without-tickets", "a secret"),
+        (
+            "--without-tickets --require-ticket keys=keys",
+            "a secret and a ticket rule",
+        ),
+        (
+            "--without-secret --without-tickets",
+            "no secret or ticket rule",
+        ),
+    ] {
+        let tool = shell.feed(&line("migrate", &format!("{OLD} {options}")), "", 2);
+        let plan = says(&tool, "It becomes");
+        assert!(plan.ends_with(&format!(", with {protection}")), "{plan}");
+    }
+    shell.output(&line("migrate", &format!("{OLD} --to-version 2 --yes")));
+    assert_eq!(shell.output(&line("get", &format!("tea {all}"))), ["1"]);
 }

@@ -7,7 +7,7 @@ use {
         map::{Shell, says},
         tool::{Place, launch},
     },
-    std::{env, fs, process::Command},
+    std::{env, fs, net::TcpListener, process::Command},
     testkit::{Namespace, Process, or_skip, piped, programs, seconds, until},
 };
 
@@ -305,6 +305,11 @@ fn wrong_backup_options_are_refused_before_the_server_starts() {
     let shell = shell();
     for (options, why) in [
         ("--backup-keep 3", "need --backup-to"),
+        ("--backup-unencrypted", "need --backup-to"),
+        (
+            "--backup-to . --backup-unencrypted --backup-public-key key",
+            "cannot be used with",
+        ),
         ("--backup-to ftp://127.0.0.1/shop", "a directory or s3://"),
         ("--backup-to s3://", "expected s3://BUCKET/PREFIX"),
         ("--backup-to bucket", "outside the data directory"),
@@ -319,6 +324,48 @@ fn wrong_backup_options_are_refused_before_the_server_starts() {
             2,
             why,
         );
+    }
+}
+
+#[test]
+fn a_bucket_needs_a_key_or_an_explicit_waiver() {
+    let shell = shell();
+    let key = shell.output("backup keygen key").remove(0);
+    // The listener stands in for the bucket, and never answers.
+    let bucket = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", bucket.local_addr().unwrap());
+    let start = |options: &str, (name, value): (&str, &str)| {
+        let line = format!("server -n shop --data-dir a {options}");
+        let variables = [
+            ("AWS_ACCESS_KEY_ID", "user"),
+            ("AWS_SECRET_ACCESS_KEY", "secret"),
+            ("AWS_ENDPOINT_URL", &endpoint),
+            ("AWS_METADATA_ENDPOINT", &endpoint),
+            ("MOSAIK_BACKUP_TO", "s3://backups/shop"),
+            (name, value),
+        ];
+        Process::start(command(&shell, &line).envs(variables))
+    };
+    let waiver = |value| ("MOSAIK_BACKUP_UNENCRYPTED", value);
+    for (options, variable) in [
+        ("", waiver("")),
+        ("", waiver("0")),
+        ("--backup-to S3://other", waiver("")),
+        ("", ("MOSAIK_BACKUP_PUBLIC_KEY", "")),
+    ] {
+        let mut server = start(options, variable);
+        assert_eq!(server.wait(seconds(60)).code(), Some(2), "{variable:?}");
+        says(&server, "--backup-public-key");
+    }
+    bucket.set_nonblocking(true).unwrap();
+    assert!(bucket.accept().is_err(), "a refused server sends nothing");
+    for (options, variable) in [
+        ("--backup-unencrypted", waiver("")),
+        ("", waiver("1")),
+        ("", ("MOSAIK_BACKUP_PUBLIC_KEY", &key)),
+    ] {
+        let _server = start(options, variable);
+        until("the server asks the bucket", || bucket.accept().is_ok());
     }
 }
 
@@ -377,7 +424,7 @@ fn a_server_comes_back_from_s3_and_outlasts_a_read_only_or_unreachable_bucket() 
         start(
             user,
             &format!(
-                "server -n shop --data-dir {name} --port 4000 --metrics 127.0.0.1:4001 --http 4002 --backup-to {URL} --backup-every 2s --backup-keep 1"
+                "server -n shop --data-dir {name} --port 4000 --metrics 127.0.0.1:4001 --http 4002 --backup-to {URL} --backup-unencrypted --backup-every 2s --backup-keep 1"
             ),
         )
     };

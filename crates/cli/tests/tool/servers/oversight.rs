@@ -1,4 +1,4 @@
-//! Tests the warning about rights that a restore has brought back, and the limits of an import.
+//! Tests the limits of an import.
 
 use {
     super::{
@@ -6,21 +6,16 @@ use {
         server_command,
     },
     crate::{
-        map::{Shell, says, stop},
+        map::{Shell, says},
         tool::Place,
     },
-    std::fs,
-    testkit::{Process, until},
+    testkit::Process,
 };
 
 fn with_files() -> Shell {
     let shell = Shell(Place::new());
     shell.output("credentials init root");
-    for (file, holder) in [
-        ("server", "server"),
-        ("admin", "admin"),
-        ("former", "admin"),
-    ] {
+    for (file, holder) in [("server", "server"), ("admin", "admin")] {
         save(&shell, file, &format!("credentials issue root --{holder}"));
     }
     shell
@@ -46,46 +41,4 @@ fn an_import_that_exceeds_its_prefixs_room_at_once_is_refused() {
         shell.output(&format!("{command} {ADMIN}"));
     }
     shell.fails(&format!("import copy {ADMIN}"), 1, "mosaik limit");
-}
-
-#[test]
-fn a_restore_warns_until_an_admin_revokes_something_or_confirms() {
-    let shell = with_files();
-    let admin = |command: &str| shell.output(&format!("{command} {ADMIN}")).concat();
-    let warns = || admin("grants --json").contains(r#""may_be_rolled_back":true"#);
-    let is_reported = || {
-        shell
-            .output("inspect problems")
-            .concat()
-            .contains("restored grants")
-    };
-    let mut server = start(&shell);
-    assert!(!warns());
-    shell.output("group backup a early");
-    admin("grant web --write prices");
-    shell.output("group backup a late");
-
-    for (backup, remedy) in [
-        ("early", "credentials revoke former"),
-        ("late", "grants --confirm"),
-    ] {
-        stop(server);
-        fs::remove_dir_all(shell.0.file("a")).unwrap();
-        shell.output(&format!("group restore {backup} a"));
-        server = start(&shell);
-        says(&server, "may have rolled back grants and revocations");
-        admin("grant web --write prices");
-        admin("limit prices --max-objects 5");
-        shell.fails(
-            &format!("revoke {ADMIN} web --write typo"),
-            1,
-            "there is no grant",
-        );
-        assert!(admin("grants web").contains("write"));
-        assert!(warns() && is_reported(), "{backup}");
-        shell.feed("inspect --check --strict", "", 1);
-        admin(remedy);
-        assert!(!warns(), "{remedy}");
-        until("the problem ends", || !is_reported());
-    }
 }

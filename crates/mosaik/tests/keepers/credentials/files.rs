@@ -371,7 +371,15 @@ async fn servers_stay_closed_without_a_majority_or_their_file_and_a_restore_says
         .await
         .unwrap();
     control::order_recovery(&secured.file("restored")).unwrap();
-    let _server = secured.server("restored", 2).await;
-    let listed = succeeds("the grants", secured.cluster().grants()).await;
+    let server = secured.server("restored", 2).await;
+    let own = mosaik::keepers::Cluster::new(&server.node);
+    let listed = succeeds("the grants", own.grants()).await;
     assert!(listed.may_be_rolled_back && listed.grants == grant);
+    fails(
+        "may have lost the revocation",
+        secured.cluster().confirm_grants(),
+    )
+    .await;
+    own.confirm_grants().await.unwrap();
+    assert!(!secured.cluster().grants().await.unwrap().may_be_rolled_back);
 }

@@ -17,6 +17,7 @@ use {
 };
 
 const ARCHIVE: &str = "secured-a4585e67";
+const SERVER: &str = "-n shop --credentials test-only-keys/server";
 const ADMIN: &str = "-n shop --credentials test-only-keys/admin";
 const BILLING: &str = "-n shop --credentials test-only-keys/billing";
 /// The objects under both have the same history. The data directory has it as snapshots, or as commands.
@@ -171,13 +172,20 @@ fn a_released_secured_server_and_its_backup_keep_their_data_and_their_rules() {
     shell.output("group restore backup restored");
     for directory in ["data", "restored"] {
         let server = serve(shell, directory);
+        // A revocation of nothing must not confirm the grants.
+        shell.fails(&format!("revoke {SERVER} nobody --all"), 1, "has no grants");
+        // Any copy begins a new epoch, and the grants are from the one before.
+        let grants = objects(shell, &format!("grants {SERVER} --json"));
+        assert_eq!(grants[0]["may_be_rolled_back"], true);
+        let token = fs::read_to_string(shell.0.file("test-only-keys/token")).unwrap();
+        let billing = Api::of(&server).with(&format!("Authorization: Bearer {}", token.trim()));
+        assert_eq!(
+            billing.ask("GET /maps/saved%2Fprices/entries/tea").status,
+            503
+        );
+        shell.output(&format!("grants {SERVER} --confirm"));
         let [then, now] = check_listing(shell);
         assert_eq!(now, then, "the cluster's id");
-        // A revocation of nothing must not end the warning.
-        shell.fails(&format!("revoke {ADMIN} nobody --all"), 1, "has no grants");
-        // Any copy begins a new epoch, and the grants are from the one before.
-        let grants = objects(shell, &format!("grants {ADMIN} --json"));
-        assert_eq!(grants[0]["may_be_rolled_back"], true);
         for prefix in PREFIXES {
             check_access(shell, &Api::of(&server), prefix);
             finish_topic(shell, BILLING, prefix);
