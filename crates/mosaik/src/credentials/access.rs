@@ -5,7 +5,9 @@ use {
         Credentials, Error, Holder, Refused,
         certificate::{Certificate, OTHER_ROOT, Presented},
         decisions::Ledger,
+        gate::UNCONFIRMED,
         is_credential,
+        permits::Permits,
     },
     crate::{
         peer::PeerEntry,
@@ -18,7 +20,7 @@ use {
     bytes::Bytes,
     chrono::{DateTime, Utc},
     core::{
-        sync::atomic::{AtomicBool, Ordering::Relaxed},
+        sync::atomic::{AtomicBool, Ordering::{AcqRel, Acquire, Relaxed}},
         time::Duration,
     },
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -36,6 +38,8 @@ const TICKET_LIFETIME: Duration = Duration::from_hours(1);
 /// How long a running node keeps the peers whose credentials have just been revoked. Their new tickets may still be on the way,
 /// and otherwise they hear in this time why they are refused. Servers refuse their requests at once.
 const GRACE: Duration = Duration::from_millis(1_500);
+/// How long a peer is kept waiting for what only a server can tell, before that is a refusal.
+pub(super) const PATIENCE: Duration = Duration::from_secs(3);
 const MAX_CACHED: usize = 16_384;
 const MAX_SERVERS: usize = 128;
 /// A node shows two tickets for a moment while it renews one.
@@ -50,6 +54,8 @@ pub(crate) struct Notice {
     /// The revision of the grants.
     pub(crate) revision: u64,
     pub(crate) revoked: BTreeSet<Serial>,
+    /// Whether no revocation can be missing, as one can on a server that is starting or has been restored.
+    pub(crate) is_complete: bool,
 }
 
 impl Notice {
@@ -79,11 +85,15 @@ pub(crate) struct Access {
     /// The latest verdict on each node that offers to serve.
     servers: Mutex<BTreeMap<PeerId, Result<(), Denial>>>,
     has_admitted_server: AtomicBool,
+    /// Whether the node has read a complete notice.
+    is_informed: AtomicBool,
+    started: Instant,
     /// Fires when peers must be validated again.
     pub(super) changes: Changes,
     /// Fires then too, and when the grants have changed.
     pub(crate) changed: watch::Sender<bool>,
     pub(super) ledger: Ledger,
+    pub(super) permits: Permits,
 }
 
 impl_debug! { Access { .. } }
@@ -98,9 +108,12 @@ impl Access {
             recent: Mutex::default(),
             servers: Mutex::default(),
             has_admitted_server: AtomicBool::new(false),
+            is_informed: AtomicBool::new(false),
+            started: Instant::now(),
             changes: Changes::new(),
             changed: watch::Sender::default(),
             ledger: Ledger::default(),
+            permits: Permits::new(),
         }
     }
 
@@ -110,6 +123,30 @@ impl Access {
 
     pub(crate) fn enforces(&self) -> bool {
         !self.own.read().is_report_only()
+    }
+
+    /// Returns whether the peers of streams and functions need grants.
+    pub(super) fn enforces_exchanges(&self) -> bool {
+        let own = self.own.read();
+        !own.is_report_only() && !own.reports_streams_and_functions()
+    }
+
+    pub(super) fn expects_servers(&self) -> bool {
+        !self.own.read().has_no_servers()
+    }
+
+    /// Fails while this node cannot tell whether a peer's credentials have been revoked.
+    pub(super) fn check_informed(&self) -> Result<(), Denial> {
+        if self.is_informed.load(Acquire) || !self.enforces() || !self.expects_servers() {
+            return Ok(());
+        }
+        if self.started.elapsed() < PATIENCE {
+            return Err(Denial::UNDECIDED);
+        }
+        Err(Denial::fixed(
+            UNCONFIRMED,
+            "no server has told this node yet which credentials are revoked. Start the servers, or if the network has none, add the line `no-servers` to this node's credentials file.",
+        ))
     }
 
     /// Returns a new ticket for this node, and when to renew it.
@@ -248,7 +285,7 @@ impl Access {
         let is_running = if self.is_keeper() {
             self.is_confirmed()
         } else {
-            self.has_admitted_server()
+            self.is_informed.load(Acquire)
         };
         let mut known = self.known.write();
         let (count, revision) = (known.revoked.len(), known.revision);
@@ -274,9 +311,11 @@ impl Access {
             .extend(notice.revoked.iter().take(MAX_REVOKED));
         known.revision = revision.max(notice.revision);
         drop((known, recent));
-        if has_more {
+        let is_first = notice.is_complete && !self.is_informed.swap(true, AcqRel);
+        if has_more || is_first {
             self.changes.tell();
         }
+        self.permits.compare(notice.revision);
         if has_more || notice.revision > revision {
             self.ledger.findings.lock().clear();
             self.changed.send_replace(true);

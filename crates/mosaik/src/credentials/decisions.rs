@@ -4,7 +4,9 @@ use {
     super::{Access, Holder, Version, refusals::Refusals},
     crate::{peer::PeerEntry, tickets::Denial, util::PeerId, util::texts::DENIED},
     core::{fmt, time::Duration},
+    mosaik_primitives::Digest,
     mosaik_state::cluster::{
+        MachineDescription,
         grants::{Amount, Grant, Grants, Need, Right, Target, option},
         registry::State,
     },
@@ -24,6 +26,9 @@ pub(crate) enum Refused {
         "the server cannot confirm the grants, because it is starting or its registry has no majority"
     )]
     Unconfirmed,
+    /// The credentials are from before a restore, which may have lost their revocation.
+    #[error("{0}")]
+    Restored(String),
     #[error("{DENIED}{detail}. {remedy}")]
     Denied {
         detail: String,
@@ -56,6 +61,14 @@ impl Refused {
         }
     }
 
+    /// Returns the text without the marker of a denial.
+    pub(super) fn reason(&self) -> String {
+        match self {
+            Self::Denied { detail, remedy, .. } => format!("{detail}. {remedy}"),
+            other => other.to_string(),
+        }
+    }
+
     pub(super) fn stranger(peer: &PeerEntry, why: &Denial) -> Self {
         Self::because(
             Cause::NoCredentials(*peer.id()),
@@ -68,7 +81,7 @@ impl Refused {
 #[derive(Default)]
 pub(super) struct Ledger {
     /// Set on keepers. Callers must not hold a borrow of that state while they ask for a decision.
-    registry: OnceLock<watch::Receiver<State>>,
+    pub(super) registry: OnceLock<watch::Receiver<State>>,
     confirmed_at: Mutex<Option<Instant>>,
     usage: RwLock<BTreeMap<String, Amount>>,
     /// What a node that only reports would have refused, and when last.
@@ -92,6 +105,10 @@ impl Access {
         *confirmed_at = Some(at).max(*confirmed_at);
     }
 
+    pub(crate) fn was_confirmed(&self) -> bool {
+        self.ledger.confirmed_at.lock().is_some()
+    }
+
     pub(crate) fn is_confirmed(&self) -> bool {
         self.ledger
             .confirmed_at
@@ -104,6 +121,12 @@ impl Access {
             .registry
             .get()
             .map_or_default(|state| read(&state.borrow().grants))
+    }
+
+    fn has_machine(&self, name: &str) -> bool {
+        let key = Digest::hash(name.as_bytes()).derive(MachineDescription::KIND);
+        let registry = self.ledger.registry.get();
+        registry.is_some_and(|state| state.borrow().directory.named(&key).next().is_some())
     }
 
     pub(crate) fn version(&self) -> Version {
@@ -154,7 +177,7 @@ impl Access {
     }
 
     /// A handle that is being opened has not said what it will do, so the refusal may offer several rights.
-    fn lacks(&self, service: &str, need: Need, target: &Target) -> Refused {
+    pub(super) fn lacks(&self, service: &str, need: Need, target: &Target) -> Refused {
         let rights = match need.rights(target.kind) {
             [] => {
                 return Refused::denied(
@@ -208,10 +231,22 @@ impl Access {
         if presented.certificate.holder != Holder::Server {
             self.check_ticket(&presented)
                 .map_err(|why| Refused::stranger(peer, &why))?;
+            self.check_issued(&presented)?;
         }
         let Holder::Service(service) = &presented.certificate.holder else {
             return Ok(());
         };
+        if let Some(machine) = target.machine_forged_by(need)
+            && self.has_machine(machine)
+        {
+            return Err(Refused::denied(
+                format_args!(
+                    "{:?} has the outputs of the machine {machine:?}, which no service may write or manage",
+                    target.label()
+                ),
+                "Send commands to the machine, or manage the topic as an admin.",
+            ));
+        }
         if !self.grants(|it| it.allows(service, need, target)) {
             return Err(self.lacks(service, need, target));
         }
@@ -305,12 +340,15 @@ impl Access {
 
     /// Returns what this node would have refused lately.
     pub(crate) fn findings(&self) -> Vec<Refused> {
+        let permits = (!self.enforces_exchanges()).then(|| self.missing_permits(MAX_FINDINGS));
+        let is_reporting = !self.enforces();
         self.ledger
             .findings
             .lock()
             .iter()
-            .filter(|(_, at)| at.elapsed() < FINDING_LIFETIME)
+            .filter(|(_, at)| is_reporting && at.elapsed() < FINDING_LIFETIME)
             .map(|(why, _)| why.clone())
+            .chain(permits.into_iter().flatten())
             .collect()
     }
 

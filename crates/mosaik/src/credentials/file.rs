@@ -14,6 +14,9 @@ use {
 };
 
 const MAX_LIFETIME: Duration = Duration::from_hours(24 * 365 * 50);
+const REPORT_ONLY: &str = "report-only";
+const REPORT_EXCHANGES: &str = "report-streams-and-functions";
+const NO_SERVERS: &str = "no-servers";
 
 /// Why a root or credentials cannot be read, issued or used. The message quotes no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -173,6 +176,8 @@ pub struct Credentials {
     pub(super) certificate: Certificate,
     roots: Vec<Digest>,
     is_report_only: bool,
+    reports_streams_and_functions: bool,
+    has_no_servers: bool,
 }
 
 impl_debug! { Credentials { holder: .holder(), id: .id(), .. } }
@@ -196,6 +201,8 @@ impl Credentials {
             certificate: all[0].clone(),
             roots: all.iter().map(|it| it.root).collect(),
             is_report_only: false,
+            reports_streams_and_functions: false,
+            has_no_servers: false,
         })
     }
 
@@ -231,6 +238,33 @@ impl Credentials {
         self.is_report_only
     }
 
+    /// Sets whether the nodes with this file only report the grants that peers of their streams and functions lack.
+    /// Everything else stays enforced, so that a secured installation can find the grants that it needs.
+    #[must_use]
+    pub const fn with_report_streams_and_functions(mut self, reports: bool) -> Self {
+        self.reports_streams_and_functions = reports;
+        self
+    }
+
+    /// See [`with_report_streams_and_functions`](Self::with_report_streams_and_functions).
+    pub const fn reports_streams_and_functions(&self) -> bool {
+        self.reports_streams_and_functions
+    }
+
+    /// Sets whether the network has no servers, and therefore neither grants nor revocations.
+    ///
+    /// Otherwise, a starting node deals only with servers until one has told it which credentials are revoked.
+    #[must_use]
+    pub const fn with_no_servers(mut self, has_no_servers: bool) -> Self {
+        self.has_no_servers = has_no_servers;
+        self
+    }
+
+    /// See [`with_no_servers`](Self::with_no_servers).
+    pub const fn has_no_servers(&self) -> bool {
+        self.has_no_servers
+    }
+
     /// Signs a ticket for a node that does not have the file. That node has the holder's rights, but gets no replica.
     pub fn ticket(&self, node: &PeerId, lifetime: Duration) -> Result<Ticket, Error> {
         self.check_expiry()?;
@@ -259,11 +293,15 @@ impl Credentials {
 
     /// Returns the content of the file, which is secret.
     pub fn to_text(&self) -> String {
-        let mode = if self.is_report_only {
-            "report-only\n"
-        } else {
-            ""
-        };
+        let mode: String = [
+            (self.is_report_only, REPORT_ONLY),
+            (self.reports_streams_and_functions, REPORT_EXCHANGES),
+            (self.has_no_servers, NO_SERVERS),
+        ]
+        .into_iter()
+        .filter(|(is_set, _)| *is_set)
+        .flat_map(|(_, keyword)| [keyword, "\n"])
+        .collect();
         format!(
             "# The mosaik credentials {} of {}. Keep this file secret.\ncertificate {}\nkey {}\n{mode}",
             self.id(),
@@ -278,21 +316,27 @@ impl FromStr for Credentials {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let [tokens, keys, modes] = fields(text, ["certificate", "key", "report-only"])?;
+        let keywords = ["certificate", "key", REPORT_ONLY, REPORT_EXCHANGES, NO_SERVERS];
+        let [tokens, keys, report_only, report_exchanges, no_servers] = fields(text, keywords)?;
         let key = keys
             .first()
             .filter(|_| keys.len() == 1)
             .and_then(|it| secret(it))
             .ok_or_else(|| damaged("expected one key of 64 hex digits"))?;
         // `report-only false` must not turn the checks off.
-        if modes.iter().any(|value| !value.is_empty()) {
-            return Err(damaged(
-                "`report-only` takes no value; remove the line to enforce the credentials",
-            ));
-        }
+        let is_set = |keyword: &str, values: &[&str]| {
+            if values.iter().any(|value| !value.is_empty()) {
+                return Err(damaged(format_args!(
+                    "`{keyword}` takes no value; remove the line to enforce the credentials"
+                )));
+            }
+            Ok(!values.is_empty())
+        };
         Ok(
             Self::new(key, tokens.into_iter().map(str::to_owned).collect())?
-                .with_report_only(!modes.is_empty()),
+                .with_report_only(is_set(REPORT_ONLY, &report_only)?)
+                .with_report_streams_and_functions(is_set(REPORT_EXCHANGES, &report_exchanges)?)
+                .with_no_servers(is_set(NO_SERVERS, &no_servers)?),
         )
     }
 }

@@ -21,8 +21,11 @@ mod access;
 mod certificate;
 mod decisions;
 mod file;
+mod gate;
 pub(crate) mod guest;
+mod permits;
 mod refusals;
+mod restores;
 #[cfg(test)]
 mod tests;
 pub(crate) mod token;
@@ -32,6 +35,8 @@ pub(crate) use {
     access::{Access, Notice, Version},
     certificate::is_credential,
     decisions::Refused,
+    gate::{Gate, Owner, Side, Terms},
+    permits::{MAX_QUESTIONS, Question, Verdicts},
     validator::Required,
 };
 pub use {

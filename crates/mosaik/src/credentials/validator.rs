@@ -16,6 +16,8 @@ use {
 pub(crate) enum Required {
     /// The rule for the network.
     Member,
+    /// The rule for everything but discovery, through which a starting node finds the servers and their revocations.
+    Informed,
     /// The rule for keepers.
     Server,
     /// The rule for inspection, which also holds on a node that only reports.
@@ -49,13 +51,24 @@ impl TicketValidator for Rule {
 
     fn judge(&self, _: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
         let (Self(access, required), presented) = (self, self.0.presented(peer));
+        if *required == Required::Informed {
+            // A server checks each request against confirmed grants, and must stay open to inspection without them.
+            let may_be_revoked = !access.is_keeper()
+                && !presented.is_ok_and(|it| it.certificate.holder == Holder::Server);
+            if may_be_revoked {
+                access.check_informed()?;
+            }
+            return Ok(Expiration::Never);
+        }
         if *required == Required::Member {
             access.meet(peer, presented.as_deref());
         }
         let verdict = presented.and_then(|it| match (required, &it.certificate.holder) {
-            (Required::Member, _)
-            | (_, Holder::Server)
-            | (Required::Operator, Holder::Admin(_)) => Ok(Expiration::At(it.expires)),
+            (Required::Member, _) | (_, Holder::Server) => Ok(Expiration::At(it.expires)),
+            (Required::Operator, Holder::Admin(_)) => match access.check_issued(&it) {
+                Ok(()) => Ok(Expiration::At(it.expires)),
+                Err(why) => Err(Denial::new("restored", why.to_string())),
+            },
             (_, holder) => Err(Denial::new(
                 "holder",
                 format!("it has only the credentials of {holder}"),

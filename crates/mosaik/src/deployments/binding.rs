@@ -4,7 +4,7 @@ use {
     super::{
         advert::Mismatch,
         deployment::Deployment,
-        error::BindError,
+        error::{BindError, NoOperatorsRule},
         fingerprint::Fingerprint,
         history::{History, Step},
         observer::Observer,
@@ -51,6 +51,18 @@ impl Plan {
         Self { fingerprint, items }
     }
 
+    /// Fails if the instance names an operator, whose key looks as if it restricted the servers, and an item does not
+    /// say who may serve it.
+    pub(super) fn check_operators(&self) -> Result<(), NoOperatorsRule> {
+        // A `read_write` collection cannot have an `operators` rule.
+        let is_unstated = |it: &&Item| !it.states_operators && it.kind != ItemKind::ReadWriteCollection;
+        let unstated = self.items.iter().find(is_unstated);
+        match self.fingerprint.operator().and(unstated) {
+            Some(item) => Err(NoOperatorsRule { item: item.name }),
+            None => Ok(()),
+        }
+    }
+
     /// Creates a binding without waiting for a server.
     pub(super) fn attach<D>(self, node: Node) -> Binding<D> {
         let history = watch::Sender::default();
@@ -64,29 +76,11 @@ impl Plan {
         history: watch::Sender<History>,
         options: BindOptions,
     ) -> Result<D::Handles, BindError> {
+        self.check_operators()?;
         let observer = Observer::new(&node.discovery, self.fingerprint, history);
         Box::pin(search::find_server(&observer, &self.items, options)).await?;
-        Ok(user_handles::<D>(node, observer, self.items))
+        Ok(D::handles(Binding::start(node, observer, self.items)))
     }
-}
-
-/// Starts a user's binding. Warns of items that anybody may serve if the instance names an
-/// operator, because that key looks as if it restricted the servers.
-fn user_handles<D: Deployment>(node: Node, observer: Observer, items: Vec<Item>) -> D::Handles {
-    // A `read_write` collection cannot have an `operators` rule.
-    let is_open = |it: &&Item| it.operators.is_open() && it.kind != ItemKind::ReadWriteCollection;
-    let open: Vec<_> = items.iter().filter(is_open).map(|it| it.name).collect();
-    let fingerprint = &observer.fingerprint;
-    if fingerprint.operator().is_some() && !open.is_empty() {
-        tracing::warn!(
-            service = fingerprint.service(),
-            name = fingerprint.name(),
-            "the instance names an operator, but anybody may serve `{}`: the operator's key only \
-             signs successors, and an `operators` rule restricts the servers",
-            open.join("`, `")
-        );
-    }
-    D::handles(Binding::start(node, observer, items))
 }
 
 impl<D> Binding<D> {
@@ -97,6 +91,7 @@ impl<D> Binding<D> {
             surface: Surface {
                 node,
                 deployment: observer.fingerprint.id(),
+                path: format!("{}/{}", observer.fingerprint.service(), observer.fingerprint.name()),
                 items,
             },
             observer,
@@ -211,10 +206,11 @@ impl<D: Deployment> Binding<D> {
         config: &D::Config,
     ) -> Result<D::Handles, BindError> {
         let plan = Plan::new::<D>(config);
+        plan.check_operators()?;
         self.inner.accept(successor.clone(), &plan)?;
         let (node, history) = (self.inner.surface.node.clone(), &self.observer().history);
         let observer = Observer::new(&node.discovery, plan.fingerprint, history.clone());
-        Ok(user_handles::<D>(node, observer, plan.items))
+        Ok(D::handles(Binding::start(node, observer, plan.items)))
     }
 }
 

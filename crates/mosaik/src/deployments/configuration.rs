@@ -71,7 +71,8 @@ impl Instance {
     }
 
     /// Sets the Ed25519 public key that signs [successors](super::Successor). An instance without
-    /// one cannot have a successor. The key does not restrict who serves.
+    /// one cannot have a successor. The key does not restrict who serves, so every item must then
+    /// state an `operators` rule.
     #[must_use]
     pub const fn with_operator(mut self, key: [u8; 32]) -> Self {
         self.operator = Some(key);

@@ -52,8 +52,8 @@ pub trait Deployment: Sized + 'static {
     ///
     /// If any item restricts its `operators`, a peer counts as a server only if it satisfies one
     /// of those rules. A successful bind does not show that every item is served, or that this
-    /// node's own tickets are accepted. It logs a warning if the instance names an operator, but
-    /// anybody may serve one of its items.
+    /// node's own tickets are accepted. If the instance names an operator, binding and serving fail
+    /// unless every item states an `operators` rule, which may be [open](super::Access::OPEN).
     ///
     /// # Cancel safety
     /// Binding is cancel safe, with or without options. A new call starts the search over.

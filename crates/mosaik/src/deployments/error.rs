@@ -65,6 +65,9 @@ pub enum BindError {
         /// Up to 8 of these peers, each with the reason.
         refused: Vec<(PeerId, Denial)>,
     },
+    /// The declaration does not say who may serve an item.
+    #[error(transparent)]
+    NoOperatorsRule(#[from] NoOperatorsRule),
     /// Other nodes are known, but none of them serves the instance.
     #[error(
         "no peer serves this instance; check that its servers are running, and that they use the \
@@ -107,6 +110,19 @@ fn refusals(refused: &[(PeerId, Denial)]) -> String {
     texts.collect::<Vec<_>>().join("; ")
 }
 
+/// The instance has an operator's key, but an item has no `operators` rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the instance names an operator, whose key only signs successors, but `{item}` does not say \
+     who may serve it; give it an `operators` rule, or `operators: |_| Access::OPEN`, which keeps \
+     the deployment's id"
+)]
+#[non_exhaustive]
+pub struct NoOperatorsRule {
+    /// The first such item.
+    pub item: &'static str,
+}
+
 /// Why a node does not serve a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -120,6 +136,9 @@ pub enum ServeError {
         /// The size of the advert.
         bytes: usize,
     },
+    /// The declaration does not say who may serve an item.
+    #[error(transparent)]
+    NoOperatorsRule(#[from] NoOperatorsRule),
     /// The node already serves 256 deployments.
     #[error("a node serves at most {MAX_ADVERTS} deployments")]
     TooManyDeployments,

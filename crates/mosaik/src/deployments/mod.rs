@@ -73,7 +73,7 @@ pub use {
     canonical::Canonical,
     configuration::{Access, Configuration, Instance},
     deployment::Deployment,
-    error::{BindError, ServeError, SuccessorError},
+    error::{BindError, NoOperatorsRule, ServeError, SuccessorError},
     fingerprint::{DeploymentId, Fingerprint},
     listing::{Advertised, Status, advertised},
     mosaik_macros::Configuration,

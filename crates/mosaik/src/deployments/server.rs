@@ -37,6 +37,7 @@ impl<D> Serving<D> {
         if node.discovery.tasks().is_cancelled() {
             return Err(ServeError::Closed);
         }
+        plan.check_operators()?;
         let ticket = Advert::of(&plan.fingerprint).to_ticket()?;
         let advert = Held::ticket(&node.discovery, ticket);
         // Counted after adding, so that concurrent calls cannot exceed the limit together.

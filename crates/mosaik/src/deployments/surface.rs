@@ -40,6 +40,8 @@ pub struct Item {
     pub(super) kind: ItemKind,
     pub(super) users: Access,
     pub(super) operators: Access,
+    /// Whether the declaration has an `operators` rule, which may be open.
+    pub(super) states_operators: bool,
     collection: CollectionConfig,
 }
 
@@ -51,6 +53,7 @@ impl Item {
             kind,
             users: Access::OPEN,
             operators: Access::OPEN,
+            states_operators: false,
             collection: CollectionConfig::default(),
         }
     }
@@ -62,6 +65,7 @@ impl Item {
 
     pub fn operators<C>(mut self, config: &C, rule: fn(&C) -> Access) -> Self {
         self.operators = rule(config);
+        self.states_operators = true;
         self
     }
 
@@ -104,6 +108,8 @@ impl Node {
 pub struct Surface {
     pub(super) node: Node,
     pub(super) deployment: DeploymentId,
+    /// `SERVICE/INSTANCE`, which precedes an item's name in grants.
+    pub(super) path: String,
     pub(super) items: Vec<Item>,
 }
 
@@ -117,12 +123,17 @@ impl Surface {
         )
     }
 
+    fn granted_name(&self, item: &Item) -> String {
+        format!("{}/{}", self.path, item.name)
+    }
+
     pub fn caller<Req: Datum, Res: Datum, E: Datum>(
         &self,
         index: usize,
     ) -> caller::Builder<'_, Req, Res, E> {
         let (item, id) = self.item(index);
         let builder = self.node.functions.caller().with_function_id(id);
+        let builder = builder.granted_as(self.granted_name(item));
         let builder = each(&item.users).fold(builder, caller::Builder::require_caller_ticket);
         each(&item.operators)
             .fold(builder, caller::Builder::require_handler_ticket)
@@ -135,6 +146,7 @@ impl Surface {
     ) -> handler::Builder<'_, Req, Res, E> {
         let (item, id) = self.item(index);
         let builder = self.node.functions.handler().with_function_id(id);
+        let builder = builder.granted_as(self.granted_name(item));
         let builder = each(&item.users).fold(builder, handler::Builder::require_caller_ticket);
         each(&item.operators).fold(builder, handler::Builder::require_handler_ticket)
     }
@@ -143,6 +155,7 @@ impl Surface {
         let (item, id) = self.item(index);
         let (_, consumers) = item.stream_rules();
         let builder = self.node.streams.producer().with_stream_id(id);
+        let builder = builder.granted_as(self.granted_name(item));
         each(consumers).fold(builder, producer::Builder::require_ticket)
     }
 
@@ -150,6 +163,7 @@ impl Surface {
         let (item, id) = self.item(index);
         let (producers, _) = item.stream_rules();
         let builder = self.node.streams.consumer().with_stream_id(id);
+        let builder = builder.granted_as(self.granted_name(item));
         each(producers).fold(builder, consumer::Builder::require_ticket)
     }
 

@@ -12,7 +12,7 @@ use {
         requirements::{INQUIRY, Variants},
     },
     crate::{
-        credentials::guest::Guest,
+        credentials::{Access, Owner, guest::Guest},
         discovery::Discovery,
         peer::PeerInfo,
         transport::links::{Links, Protocol},
@@ -27,7 +27,7 @@ use {
     },
     core::time::Duration,
     parking_lot::RwLock,
-    std::{collections::HashMap, sync::Arc},
+    std::{collections::HashMap, sync::{Arc, OnceLock}},
     tokio::time::timeout,
 };
 
@@ -51,6 +51,8 @@ pub(super) struct Inner {
     pub(super) quota: CallQuota,
     pub(super) meter: Meter,
     pub(super) shutdown: Shutdown,
+    /// The credentials of a derived network's parent.
+    inherited: OnceLock<Arc<Access>>,
     handlers: RwLock<HashMap<FunctionId, Arc<Serving>>>,
 }
 
@@ -66,6 +68,7 @@ impl Functions {
                 quota: CallQuota::new(links.limits()),
                 meter: Meter::new(&[label("network", links.network_id())]),
                 shutdown: Shutdown::default(),
+                inherited: OnceLock::new(),
                 handlers: RwLock::default(),
             }),
             None,
@@ -88,6 +91,19 @@ impl Functions {
             }
         });
         functions
+    }
+
+    /// Judges peers by the credentials of this derived network's parent.
+    pub(crate) fn inherit(&self, access: &Arc<Access>) {
+        self.0.inherited.get_or_init(|| Arc::clone(access));
+    }
+
+    pub(crate) fn owner(&self) -> Owner<'_> {
+        Owner {
+            node: self.0.links.local_id(),
+            access: self.0.discovery.access().or(self.0.inherited.get()),
+            guest: self.guest().map(|guest| &*guest.entry),
+        }
     }
 
     /// Returns a handle whose callers act for `guest`.

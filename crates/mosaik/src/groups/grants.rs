@@ -100,7 +100,7 @@ impl Grants {
                 .check_replica(peer, side.is_some_and(|side| !side.is_keeper))
         }) {
             Ok(()) => Verdict::Bond,
-            Err(Refused::Unconfirmed) => Verdict::Later,
+            Err(Refused::Unconfirmed | Refused::Restored(_)) => Verdict::Later,
             Err(Refused::Denied { .. }) => Verdict::Never,
         }
     }

@@ -46,6 +46,12 @@ impl Denial {
         Self { label, why }
     }
 
+    /// Like [`Denial::new`], for a text that no peer has chosen, and that must not be cut off.
+    pub(crate) fn whole(label: &'static str, why: String) -> Self {
+        let why = why.into();
+        Self { label, why }
+    }
+
     pub(crate) const fn fixed(label: &'static str, why: &'static str) -> Self {
         Self {
             label,

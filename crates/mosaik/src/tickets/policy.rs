@@ -222,7 +222,8 @@ impl Policy {
             if is_decided(&verdict) {
                 return verdict;
             }
-            tokio::time::sleep(UNDECIDED_TTL).await;
+            // Ask again early if the validator reports that it has what it needs.
+            drop(tokio::time::timeout(UNDECIDED_TTL, self.updates().changed()).await);
         }
     }
 

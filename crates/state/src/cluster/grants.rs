@@ -29,11 +29,13 @@ const DAY_MS: u64 = 86_400_000;
 #[non_exhaustive]
 #[serde(rename_all = "lowercase")]
 pub enum Right {
-    /// To read, watch, replicate and export.
+    /// To read, watch, replicate and export, and to consume a stream.
     Read,
-    /// To publish to a topic, to read and change a collection, and to take a lock.
+    /// To publish to a topic, to read and change a collection, to take a lock, to produce a stream
+    /// and to call a function.
     Write,
-    /// To work in a topic's consumer group, and to read a queue and claim its jobs.
+    /// To work in a topic's consumer group, to read a queue and claim its jobs, and to serve a
+    /// function.
     Work,
     /// All other rights, and to configure, reset, migrate, import and drop.
     Manage,
@@ -256,8 +258,11 @@ impl Grants {
         else {
             return false;
         };
+        // Otherwise, `ledger*` would let a service fill `ledger.outputs` before that machine starts.
+        let needs_name = target.machine_forged_by(need).is_some();
         target
             .covering(patterns)
+            .filter(|(pattern, _)| !needs_name || !pattern.ends_with('*'))
             .flat_map(|(_, rights)| rights)
             .any(|(right, group)| {
                 sufficient.contains(right) && (*right != Right::Work || target.is_in_group(group))

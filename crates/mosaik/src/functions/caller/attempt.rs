@@ -38,7 +38,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the error of a call whose handler lost its ticket while it had the request.
 pub(super) fn ticket_lost() -> LinkError {
-    LinkError::Lost("the handler's ticket is no longer valid".into())
+    LinkError::Lost("the handler's ticket or grant is no longer valid".into())
 }
 
 pub(super) enum Ended {
@@ -71,7 +71,9 @@ impl Pool {
         let pending = Pending::new(slot, encoded_call.deadline);
         let mut ended = loop {
             let asked = self.ask(to, slot, encoded_call, is_sent);
-            let ended = match self.distrusted(to) {
+            // A handler that loses its grant already has the request, so only a ticket rule is worth a watch for each call.
+            let has_rule = !self.settings.config.handler_auth.is_empty();
+            let ended = match has_rule.then(|| self.distrusted(to)).flatten() {
                 None => asked.await,
                 Some(distrusted) => tokio::select! {
                     biased;

@@ -8,6 +8,7 @@ use {
         prefer::Preference,
     },
     crate::{
+        credentials::{Side, Terms},
         discovery::waiting,
         functions::{
             Functions,
@@ -72,6 +73,7 @@ impl_debug! {
 pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     functions: &'f Functions,
     config: Config,
+    terms: Terms,
     pub(super) shapes: Shapes,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
@@ -97,6 +99,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
                 hedge_at: None,
                 include_local: false,
             },
+            terms: Terms::default(),
             shapes: Shapes::default(),
             types: PhantomData,
         }
@@ -115,6 +118,28 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
         also_require(&mut self.config.require, Box::new(pred));
+        self
+    }
+
+    /// Calls only handlers with the [credentials](crate::credentials) of this service, or of any
+    /// other that is named this way. They then need no grant, and admins and servers do not pass.
+    ///
+    /// Without this or a ticket rule, handlers of other services need the right `work`.
+    pub fn require_service(mut self, name: impl AsRef<str>) -> Self {
+        self.terms.require_service(name.as_ref());
+        self
+    }
+
+    /// Sets the name that grants use.
+    pub(crate) fn granted_as(mut self, name: String) -> Self {
+        self.terms.name = Some(name);
+        self
+    }
+
+    /// Demands no grant of the other side, for a function that checks its peers itself.
+    #[doc(hidden)]
+    pub const fn without_grants(mut self) -> Self {
+        self.terms.is_exempt = true;
         self
     }
 
@@ -202,9 +227,10 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// Creates the caller. It finds every handler, including those that appear later.
     pub fn build(mut self) -> Caller<Req, Res, E> {
         let functions = self.functions;
-        let auth = &self.config.handler_auth;
+        let gate = self.terms.gate(Side::Caller, self.config.function_id, &functions.owner());
+        let rules = gate.rules(&self.config.handler_auth);
         let network = functions.0.links.network_id();
-        let policy = Policy::sharing(network, "a caller", &mut self.config.require, auth);
+        let policy = Policy::sharing(network, "a caller", &mut self.config.require, &rules);
         let config = &self.config;
         let id = admission::effective_id(
             config.function_id,
@@ -216,6 +242,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
             id,
             functions: functions.clone(),
             policy: policy.recording(probes, "function", subject.clone()),
+            gate,
             subject,
             types: Types::of::<Req, Res, E>(self.shapes),
             requirements: Requirements::of(&config.caller_auth, &config.handler_auth),

@@ -7,6 +7,7 @@ use {
         record::{IDLE_TIMEOUT, Record},
     },
     crate::{
+        credentials::Gate,
         discovery::{
             eligibility::Eligibility,
             nearness::{self, Measuring},
@@ -71,7 +72,7 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
     let discovery = &settings.functions.0.discovery;
     let before = Arc::clone(&pool.candidates.borrow());
     let mut now = CandidatesMap::new();
-    let mut unmeasured = Vec::new();
+    let (mut unmeasured, mut ungranted, mut is_deciding) = (Vec::new(), None, false);
     let location = discovery.my_info().location();
     let local_id = settings.functions.0.links.local_id();
     let local = settings
@@ -98,7 +99,14 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
             // The handler's tickets are still being validated. If it was already a candidate, keep
             // it until the result is known.
             None if known.is_some() => {}
-            _ => continue,
+            None => {
+                is_deciding = true;
+                continue;
+            }
+            Some(Err(why)) => {
+                ungranted = Gate::code(&why).map(|_| why.to_string()).or(ungranted);
+                continue;
+            }
         }
         let record = known.map(|known| Arc::clone(&known.record));
         let record = record.unwrap_or_else(Record::new);
@@ -113,6 +121,10 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         );
     }
     measuring.set(&unmeasured);
+    // A denial is checked again every few seconds, and stands meanwhile.
+    if ungranted.is_some() || !is_deciding {
+        *pool.ungranted.lock() = ungranted;
+    }
     let is_same = now.len() == before.len()
         && now.iter().all(|(id, candidate)| {
             before.get(id).is_some_and(|known| {

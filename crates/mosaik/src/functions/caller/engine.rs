@@ -18,7 +18,7 @@ use {
                 ProtocolViolation, Reason,
                 functions::{
                     DifferentType, FunctionNotFound, HandlerFailure, KeyReused, NoCapacity,
-                    NotAllowed, RequestTooLarge,
+                    NotAllowed, NotGranted, RequestTooLarge,
                 },
             },
             links::{LinkError, LinkUse},
@@ -85,6 +85,8 @@ pub(super) enum Failure {
     Unavailable,
     /// No handler was found, but one has other ticket requirements. Holds the difference.
     DifferentTickets(String),
+    /// This caller or the only handlers lack a grant. Holds the explanation.
+    NotGranted(String),
     Rejected(Reason),
     Transport(LinkError),
     Encode(EncodeError),
@@ -97,7 +99,7 @@ impl Failure {
     /// Returns whether no handler accepted the call, so that none has counted it.
     fn is_unserved(&self) -> bool {
         match self {
-            Self::Unavailable | Self::DifferentTickets(_) | Self::Transport(_) => true,
+            Self::Unavailable | Self::DifferentTickets(_) | Self::NotGranted(_) | Self::Transport(_) => true,
             Self::Rejected(reason) => *reason != HandlerFailure::REASON,
             _ => false,
         }
@@ -177,15 +179,33 @@ impl Pool {
         let result = match tokio::time::timeout_at(encoded_call.deadline, settled).await {
             Ok(settled) => settled,
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
-            Err(_) => Err(match (progress.failure(), self.mismatch.lock().clone()) {
-                (Failure::Unavailable, Some(difference)) => Failure::DifferentTickets(difference),
-                (failure, _) => failure,
+            Err(_) => Err(match progress.failure() {
+                Failure::Unavailable => self.unavailable(),
+                failure => failure,
             }),
         };
+        let result = result.map_err(|failure| self.explained(failure));
         if result.as_ref().is_err_and(Failure::is_unserved) {
             self.unserved.fetch_add(1, Ordering::Relaxed);
         }
         result
+    }
+
+    /// Says why no handler was found.
+    fn unavailable(&self) -> Failure {
+        let ungranted = self.ungranted.lock().clone().map(Failure::NotGranted);
+        ungranted
+            .or_else(|| self.mismatch.lock().clone().map(Failure::DifferentTickets))
+            .unwrap_or(Failure::Unavailable)
+    }
+
+    /// Names the grant for whose lack a handler has refused this caller.
+    fn explained(&self, failure: Failure) -> Failure {
+        let Failure::Rejected(reason) = failure else {
+            return failure;
+        };
+        let why = self.settings.gate.explain(reason);
+        why.map_or(failure, Failure::NotGranted)
     }
 
     async fn settle(
@@ -304,7 +324,7 @@ impl Pool {
         let attempt = self.attempt(candidate, &slot, encoded_call, &is_sent);
         match tokio::time::timeout_at(encoded_call.deadline, attempt).await {
             Ok(Ended::Settled(settled)) => settled,
-            Ok(Ended::NotRun(NotRunCause::Rejected(reason))) => Err(Failure::Rejected(reason)),
+            Ok(Ended::NotRun(NotRunCause::Rejected(reason))) => Err(self.explained(Failure::Rejected(reason))),
             Ok(Ended::NotRun(NotRunCause::Unreachable(error))) => Err(Failure::Transport(error)),
             Ok(Ended::Unknown(error)) => Err(Failure::Unknown(error)),
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
@@ -386,7 +406,7 @@ impl Pool {
             // skips a handler for a while after it has reported being at capacity.
             return Some(now);
         }
-        if *reason == NotAllowed::REASON {
+        if [NotAllowed::REASON, NotGranted::REASON].contains(reason) {
             let me = self.settings.functions.0.discovery.me();
             let age = (chrono::Utc::now() - me.updated_at()).to_std();
             let is_recent = age.is_ok_and(|age| age < TICKET_PROPAGATION);

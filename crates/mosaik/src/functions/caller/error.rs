@@ -2,7 +2,7 @@
 
 use {
     super::engine::Failure,
-    crate::transport::close::{Reason, functions::HandlerFailure},
+    crate::transport::close::{Reason, functions::{HandlerFailure, NotAllowed}},
     core::error::Error,
     iroh::endpoint::{ApplicationClose, VarInt},
 };
@@ -25,6 +25,9 @@ pub enum CallError<E> {
     Unavailable,
     /// The handlers refused the request for this reason, and did not execute it. The exception is
     /// `HandlerFailure`, which means that the function ran and panicked.
+    ///
+    /// If the caller or every handler lacks a grant, the reason is `NotAllowed`, and its text has
+    /// the command that gives the grant.
     #[error("call rejected by handler: {0}")]
     Rejected(ApplicationClose),
     /// No handler could be reached. The request was not executed.
@@ -80,6 +83,10 @@ impl<E> From<Failure> for CallError<E> {
             Failure::DifferentTickets(difference) => Self::Rejected(ApplicationClose {
                 error_code: DIFFERENT_TICKETS,
                 reason: difference.into(),
+            }),
+            Failure::NotGranted(why) => Self::Rejected(ApplicationClose {
+                reason: format!("{NotAllowed}: {why}").into(),
+                ..NotAllowed.into()
             }),
             Failure::Rejected(reason) => Self::Rejected(Reason::into(reason)),
             Failure::Transport(error) => Self::Transport(error.into()),

@@ -10,6 +10,7 @@ use {
         record::{FullUntil, Slot},
     },
     crate::{
+        credentials::Gate,
         discovery::waiting::Need,
         functions::{
             Functions,
@@ -41,6 +42,7 @@ pub(super) struct Settings {
     pub(super) subject: Subject,
     pub(super) functions: Functions,
     pub(super) policy: Policy,
+    pub(super) gate: Arc<Gate>,
     pub(super) types: Types,
     pub(super) requirements: Requirements,
     pub(super) config: Config,
@@ -54,6 +56,8 @@ pub(super) struct Pool {
     conditions: HandlerConditions,
     /// While there are no candidates: how a handler's ticket requirements differ, if one's do.
     pub(super) mismatch: Mutex<Option<String>>,
+    /// Why a handler is no candidate, if one lacks a grant.
+    pub(super) ungranted: Mutex<Option<String>>,
     pub(super) budget: Budget,
     pub(super) latencies: Latencies,
     /// Notified when a call ends and frees capacity.
@@ -133,6 +137,7 @@ impl Pool {
             candidates,
             conditions,
             mismatch: Mutex::default(),
+            ungranted: Mutex::default(),
             budget: Budget::new(),
             latencies: Latencies::new(),
             slot_freed: Arc::new(Notify::new()),

@@ -9,6 +9,7 @@ use {
         timing::Timing,
     },
     crate::{
+        credentials::{Side, Terms},
         dynamic::Value,
         functions::{
             CallContext, Function, Functions,
@@ -67,6 +68,7 @@ pub enum BuilderError {
 pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     functions: &'f Functions,
     config: HandlerConfig,
+    terms: Terms,
     pub(crate) keys: Option<Box<dyn SharedKeys>>,
     shapes: Shapes,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
@@ -89,6 +91,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
                 max_concurrent: usize::MAX,
                 run_to_completion: false,
             },
+            terms: Terms::default(),
             keys: None,
             shapes: Shapes::default(),
             types: PhantomData,
@@ -108,6 +111,28 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
         also_require(&mut self.config.require, Box::new(pred));
+        self
+    }
+
+    /// Admits only callers with the [credentials](crate::credentials) of this service, or of any
+    /// other that is named this way. They then need no grant, and admins and servers do not pass.
+    ///
+    /// Without this or a ticket rule, callers of other services need the right `write`.
+    pub fn require_service(mut self, name: impl AsRef<str>) -> Self {
+        self.terms.require_service(name.as_ref());
+        self
+    }
+
+    /// Sets the name that grants use.
+    pub(crate) fn granted_as(mut self, name: String) -> Self {
+        self.terms.name = Some(name);
+        self
+    }
+
+    /// Demands no grant of the other side, for a function that checks its peers itself.
+    #[doc(hidden)]
+    pub const fn without_grants(mut self) -> Self {
+        self.terms.is_exempt = true;
         self
     }
 
@@ -209,13 +234,10 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         many: bool,
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
         let network = self.functions.0.links.network_id();
-        let policy = Policy::sharing(
-            network,
-            "a handler",
-            &mut self.config.require,
-            &self.config.caller_auth,
-        );
         let base = self.config.function_id.unwrap_or_else(by_types::<Req, Res>);
+        let gate = self.terms.gate(Side::Handler, base, &self.functions.owner());
+        let rules = gate.rules(&self.config.caller_auth);
+        let policy = Policy::sharing(network, "a handler", &mut self.config.require, &rules);
         let config = &self.config;
         let id = admission::effective_id(base, &config.caller_auth, &config.handler_auth);
         let serving = Arc::new(Serving {

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        credentials,
         introduction::{self, Prover},
         secret::{Key, Secret},
     },
@@ -9,11 +10,11 @@ use {
         discovery::Validators,
         functions::Functions,
         network::{
-            DamagedData, Error, Network, NetworkBuilder, NetworkConfig, builder::Guard, relay,
+            DamagedData, Error, Network, NetworkBuilder, NetworkConfig, admission::Admission, builder::Guard, relay,
         },
         peer::Location,
         tickets::TicketValidator,
-        transport::Preset,
+        transport::{Audience, Preset},
         util::{NetworkId, PeerId, impl_debug, inspection::report::Subject},
     },
     futures::FutureExt,
@@ -40,6 +41,12 @@ pub enum DeriveError {
     /// The parent was closed before the network was built.
     #[error("the parent network is closed")]
     ParentClosed,
+    /// Credentials or tickets restrict the parent or the introductions, and nothing would restrict the derived network.
+    #[error(
+        "it does not inherit credentials or ticket rules; give it a secret (`with_secret`), or admit every node that \
+         knows its label (`open`)"
+    )]
+    Unprotected,
 }
 
 /// The settings that a network passes on to those derived from it.
@@ -50,6 +57,9 @@ pub(in crate::network) struct Inherited {
     relay_roots: Vec<CertificateDer<'static>>,
     addresses: BTreeSet<SocketAddr>,
     limits: Limits,
+    admission: Admission,
+    /// Whether credentials or ticket rules decide who is admitted.
+    has_rule: bool,
     name: String,
     network: Subject,
     #[cfg_attr(not(feature = "zones"), expect(dead_code))]
@@ -75,6 +85,8 @@ impl Inherited {
                 .map(with_free_port)
                 .collect(),
             limits: config.limits.clone(),
+            admission: config.admission.clone(),
+            has_rule: !config.validators.0.is_empty() || !config.discovery.validators().is_empty(),
             name: config.name.clone(),
             network: Subject::of(config.network_id),
             is_key_ephemeral: config.is_key_ephemeral,
@@ -94,10 +106,12 @@ impl Network {
     /// All nodes of this network that derive the same `label` become members. The result is an
     /// ordinary [`Network`] with its own key, socket and catalog, so nothing that is opened on it
     /// shows on the parent. It inherits the preset, the relays with their current token and
-    /// certificates, and the limits.
+    /// certificates, the limits and the network keys.
     ///
-    /// The label protects nothing: without a [secret](DerivedBuilder::with_secret), anyone who
-    /// knows the label or sees the parent's catalog can get a member's address.
+    /// The label protects nothing, so only a [secret](DerivedBuilder::with_secret) keeps out other
+    /// nodes of the parent. If the parent has credentials or a ticket rule, building fails without
+    /// a secret or [`open`](DerivedBuilder::open). The parent's grants also cover the derived
+    /// network's streams and functions.
     ///
     /// The two networks are closed separately. If the parent closes first, the derived network
     /// keeps running, but this node no longer looks for members or gives out its address.
@@ -134,6 +148,9 @@ impl Network {
             parent: self.functions().clone(),
             parent_node: self.local().id(),
             location: self.discovery().my_info().location(),
+            admission: inherited.admission.clone(),
+            parent_has_rule: inherited.has_rule,
+            is_open: false,
             secret: None,
             validators: Validators::default(),
             guard: None,
@@ -157,6 +174,9 @@ pub struct DerivedBuilder {
     parent: Functions,
     parent_node: PeerId,
     location: Option<Location>,
+    admission: Admission,
+    parent_has_rule: bool,
+    is_open: bool,
     secret: Option<Secret>,
     validators: Validators,
     guard: Option<Guard>,
@@ -173,11 +193,19 @@ impl DerivedBuilder {
         self
     }
 
+    /// Admits every node that learns a member's address, which any node of the parent can ask for.
+    /// The parent's network keys and a [secret](Self::with_secret) still apply.
+    pub const fn open(mut self) -> Self {
+        self.is_open = true;
+        self
+    }
+
     /// Exchanges addresses only with nodes that have a ticket **on the parent** that `validator`
     /// accepts. This node needs one too. Give all members the same validators in the same order.
     ///
-    /// The derived network itself does not check these tickets. A member whose ticket expires
-    /// stays, and only a [secret](Self::with_secret) keeps out a node that knows an address.
+    /// The derived network itself does not check these tickets, so a member whose ticket expires
+    /// stays. Unless the parent admits only this user, building fails without a
+    /// [secret](Self::with_secret), which keeps out a node that knows an address, or [`open`](Self::open).
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.0.push(Arc::new(validator));
         self
@@ -243,12 +271,24 @@ impl DerivedBuilder {
         if self.parent.closed().now_or_never().is_some() {
             return Err(DeriveError::ParentClosed.into());
         }
+        let has_tickets = !self.validators.0.is_empty() && self.admission.audience != Audience::ThisUser;
+        let is_decided = self.secret.is_some() || self.guard.is_some() || self.is_open;
+        if (self.parent_has_rule || has_tickets) && !is_decided {
+            return Err(DeriveError::Unprotected.into());
+        }
+        let admission = if self.is_open {
+            self.admission.opened()
+        } else {
+            self.admission
+        };
+        // A zone's members are attested, and its host must not decide what they may do.
+        let access = self.parent.owner().access.cloned().filter(|_| self.guard.is_none());
         let key = self.secret.map(|secret| Key::new(&secret, &self.id));
         let key = key.transpose()?;
         let mut config = self
             .location
             .into_iter()
-            .fold(self.network, NetworkBuilder::with_location)
+            .fold(self.network.inheriting(admission), NetworkBuilder::with_location)
             .config()?;
         if config.secret_key.public() == self.parent_node {
             return Err(DeriveError::KeyOfParent.into());
@@ -268,9 +308,15 @@ impl DerivedBuilder {
         } else {
             Preset::Isolated
         };
+        let member = config.secret_key.public();
+        let presented = access.map(|access| (access.ticket(&member), access));
+        config.tickets.extend(presented.as_ref().map(|((ticket, _), _)| ticket.clone()));
         // Boxed to keep the caller's future small.
         let network = Box::pin(Network::start(config)).await?;
         let discovery = network.discovery();
+        if let Some((ticket, access)) = presented {
+            credentials::inherit(&network, access, ticket);
+        }
         if let Some(key) = &key {
             discovery.add_ticket(key.ticket(&network.local().id()));
         }

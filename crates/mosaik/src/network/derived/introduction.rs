@@ -79,7 +79,8 @@ pub(super) fn start(
 ) -> Result<(), DeriveError> {
     let network = derived.catalog().network_id();
     let function = || FunctionDef::with_function_id(network.derive("introduction"));
-    let (mut handler, mut caller) = (parent.handler_of(function()), parent.caller_of(function()));
+    let mut handler = parent.handler_of(function()).without_grants();
+    let mut caller = parent.caller_of(function()).without_grants();
     for validator in validators {
         handler = handler.require_ticket(Arc::clone(validator));
         caller = caller.require_ticket(Arc::clone(validator));

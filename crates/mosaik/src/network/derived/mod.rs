@@ -5,6 +5,7 @@
 //! parent, and `secret` holds the proofs and tickets that keep others out.
 
 mod builder;
+mod credentials;
 mod introduction;
 mod secret;
 

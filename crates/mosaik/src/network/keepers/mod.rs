@@ -31,7 +31,7 @@ pub(crate) use {
     server::{CollectionHost, Keeper},
     wire::{Named, Order, Outcome},
 };
-pub(super) use {copies::Copies, role::Settings, server::offsite, wire::function};
+pub(super) use {copies::Copies, role::Settings, server::{offsite, revocations}, wire::function};
 pub use {
     operator::{KeeperNode, KeepersOverview, KeptGroup},
     role::{Role, RoleError},
@@ -56,6 +56,12 @@ pub(super) fn start(
     };
     node.discovery.add_ticket(role.advert());
     if role == Role::Client {
+        if let Some(access) = node.discovery.access().cloned() {
+            let locator = Arc::clone(locator);
+            node.discovery.tasks().spawn(async move {
+                client::follow_permits(&access, |questions| locator.verdicts(questions)).await;
+            });
+        }
         return (None, Some(client::start(node, locator, stored)));
     }
     (

@@ -2,7 +2,10 @@
 
 use {
     super::{FeatureLevel, Refusal},
-    crate::util::{FunctionId, GroupId, inspection::plan::Plan},
+    crate::{
+        credentials::{Question, Verdicts},
+        util::{FunctionId, GroupId, inspection::plan::Plan},
+    },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Stamp, grants::Need},
     serde::{Deserialize, Serialize},
@@ -32,6 +35,8 @@ pub(super) struct Request {
     /// Whether the client has a replica of the group.
     pub(super) has_replica: bool,
     pub(super) order: Option<Order>,
+    /// Asks which services may use the client's streams and functions.
+    pub(super) questions: Vec<Question>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -57,6 +62,7 @@ pub(crate) struct Reply {
     /// How many bytes one write of the client's replica may add, if a prefix limits that.
     pub(crate) room: Option<u64>,
     pub(super) outcome: Option<Box<Outcome>>,
+    pub(super) verdicts: Option<Verdicts>,
 }
 
 /// What an administrator asks of the cluster as a whole.

@@ -6,6 +6,7 @@ use {
         preferred::Preferred, queue::Queue, sources::Sources,
     },
     crate::{
+        credentials::{Gate, Side, Terms},
         discovery::waiting,
         peer::{PeerEntry, PeerInfo},
         primitives::{BackoffFactory, Datum, UniqueId},
@@ -68,6 +69,7 @@ impl_debug! {
 pub struct Builder<'s, D: Datum> {
     streams: &'s Streams,
     config: ConsumerConfig,
+    terms: Terms,
     share: Option<UniqueId>,
     preferred: Option<Preferred>,
     pub(super) wanted: Wanted,
@@ -89,6 +91,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         Self {
             streams,
             config,
+            terms: Terms::default(),
             preferred: None,
             share: None,
             wanted: Wanted::of::<D>(),
@@ -124,6 +127,21 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// validators, a producer must satisfy all of them.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.ticket_validators.push(Arc::new(validator));
+        self
+    }
+
+    /// Admits only producers with the [credentials](crate::credentials) of this service, or of any
+    /// other that is named this way. They then need no grant, and admins and servers do not pass.
+    ///
+    /// Without this or a ticket rule, producers of other services need the right `write`.
+    pub fn require_service(mut self, name: impl AsRef<str>) -> Self {
+        self.terms.require_service(name.as_ref());
+        self
+    }
+
+    /// Sets the name that grants use.
+    pub(crate) fn granted_as(mut self, name: String) -> Self {
+        self.terms.name = Some(name);
         self
     }
 
@@ -229,6 +247,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         let (shared, when, coordinator) = Shared::start(
             self.streams,
             self.config,
+            self.terms,
             self.share,
             self.preferred,
             self.wanted,
@@ -278,6 +297,7 @@ impl Taken {
 pub(super) struct Shared {
     pub(super) config: ConsumerConfig,
     pub(super) policy: Policy,
+    pub(super) gate: Arc<Gate>,
     pub(super) share: Option<UniqueId>,
     /// Restricts subscriptions to the best-ranked producers.
     pub(super) preferred: Option<Preferred>,
@@ -307,16 +327,18 @@ impl Shared {
     fn start(
         streams: &Streams,
         mut config: ConsumerConfig,
+        terms: Terms,
         share: Option<UniqueId>,
         preferred: Option<Preferred>,
         wanted: Wanted,
         queue: Arc<dyn AnyQueue>,
     ) -> (Arc<Self>, When, AbortOnDropHandle<()>) {
         let network = streams.0.links.network_id();
-        let validators = &config.ticket_validators;
+        let gate = terms.gate(Side::Consumer, config.stream_id, &streams.owner());
+        let rules = gate.rules(&config.ticket_validators);
         let probes = streams.0.links.probes();
         let subject = Subject::of(config.stream_id);
-        let policy = Policy::sharing(network, "a consumer", &mut config.require, validators)
+        let policy = Policy::sharing(network, "a consumer", &mut config.require, &rules)
             .recording(probes, "stream", subject.clone());
         let labels = streams.labels(&config.stream_id);
         let channels = ChannelsSender::new();
@@ -340,6 +362,7 @@ impl Shared {
             preferred,
             wanted,
             policy,
+            gate,
             streams: streams.clone(),
             channels,
             conditions,

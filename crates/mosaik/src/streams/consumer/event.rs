@@ -24,7 +24,7 @@ pub enum ConsumerEvent {
     /// reason `DifferentType` means that the consumer's type cannot read the producer's items; its
     /// text says what differs, and it is reported only once.
     ///
-    /// Also reported, as `NotAllowed`, if the producer lacks a valid ticket that the consumer
+    /// Also reported, as `NotAllowed`, if the producer lacks a ticket or a grant that the consumer
     /// requires. The text describes the problem, and the event repeats if the problem changes.
     Refused {
         /// The producer.

@@ -51,8 +51,10 @@ use {
 const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more subscriptions of this \
      node (Limits::substreams_per_peer)";
 /// The refusals with which a producer objects to this consumer in particular.
-const OBJECTIONS: [Reason; 3] = [
+const OBJECTIONS: [Reason; 5] = [
     NotAllowed::REASON,
+    close::functions::NotGranted::REASON,
+    close::functions::Unconfirmed::REASON,
     DifferentType::REASON,
     ProtocolViolation::REASON,
 ];
@@ -109,6 +111,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
     // Whether a type mismatch has already been reported.
     let mut differs = false;
     let mut has_everything = false;
+    let mut grants = shared.streams.owner().access.map(|it| it.changed.subscribe());
     loop {
         let target = targets.borrow_and_update().clone();
         if !target.advertised && reconnecting_since.is_none() {
@@ -156,6 +159,8 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
                 waits.reset();
             }
             () = shared.streams.0.links.may_be_reachable(&producer) => waits.reset(),
+            // The producer may admit this consumer now.
+            Some(()) = async { grants.as_mut()?.changed().await.ok() } => waits.reset(),
         }
     }
     drop(guard);
@@ -458,6 +463,12 @@ impl<'s> Attempt<'s> {
                 tracing::warn!(producer = %self.producer.fmt_short(), "{TOO_MANY}");
             }
         }
+        if let Some(why) = self.shared.gate.explain(reason) {
+            if self.shared.sources.state(&self.producer) != Some(SourceState::Refused) {
+                tracing::warn!(producer = %self.producer.fmt_short(), "the producer refuses this consumer: {why}");
+            }
+            close = not_allowed(&why);
+        }
         self.outcome = Some(ConsumerEvent::Refused {
             producer: self.producer,
             reason: close,
@@ -635,7 +646,7 @@ impl<'s> Attempt<'s> {
     }
 }
 
-pub(super) fn not_allowed(why: &Denial) -> ApplicationClose {
+pub(super) fn not_allowed(why: &impl core::fmt::Display) -> ApplicationClose {
     let mut reason = ApplicationClose::from(NotAllowed);
     reason.reason = format!("{NotAllowed}: {why}").into();
     reason

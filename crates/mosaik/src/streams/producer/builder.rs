@@ -9,6 +9,7 @@ use {
         shared::{Matches, Meter, Registered, Shared},
     },
     crate::{
+        credentials::{Side, Terms},
         discovery::waiting,
         peer::PeerInfo,
         primitives::Datum,
@@ -77,6 +78,7 @@ impl_debug! {
 pub struct Builder<'s, D: Datum> {
     streams: &'s Streams,
     config: ProducerConfig,
+    terms: Terms,
     undelivered: Option<UnboundedSender<D>>,
     pub(super) typing: Typing,
 }
@@ -100,6 +102,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         Self {
             streams,
             config,
+            terms: Terms::default(),
             undelivered: None,
             typing: Typing::default(),
         }
@@ -111,6 +114,21 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// A subscription ends when the first of the tickets that admitted it expires.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.ticket_validators.push(Arc::new(validator));
+        self
+    }
+
+    /// Admits only consumers with the [credentials](crate::credentials) of this service, or of any
+    /// other that is named this way. They then need no grant, and admins and servers do not pass.
+    ///
+    /// Without this or a ticket rule, consumers of other services need the right `read`.
+    pub fn require_service(mut self, name: impl AsRef<str>) -> Self {
+        self.terms.require_service(name.as_ref());
+        self
+    }
+
+    /// Sets the name that grants use.
+    pub(crate) fn granted_as(mut self, name: String) -> Self {
+        self.terms.name = Some(name);
         self
     }
 
@@ -229,10 +247,10 @@ impl<'s, D: Datum> Builder<'s, D> {
             self.config.buffer_size > 0,
             "with_buffer_size(0): a producer's buffer holds at least one item"
         );
-        let (network, validators) = (&self.config.network_id, &self.config.ticket_validators);
-        let policy = Policy::sharing(network, "a producer", &mut self.config.require, validators);
-        let stream_id = self.config.stream_id;
-        let streams = self.streams;
+        let (stream_id, streams) = (self.config.stream_id, self.streams);
+        let gate = self.terms.gate(Side::Producer, stream_id, &streams.owner());
+        let (network, rules) = (&self.config.network_id, gate.rules(&self.config.ticket_validators));
+        let policy = Policy::sharing(network, "a producer", &mut self.config.require, &rules);
 
         // `Offered::new` runs application code that may be slow, so call it before locking.
         let offered = Arc::new(Offered::new::<D>(self.typing));

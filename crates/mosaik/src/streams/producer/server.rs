@@ -9,6 +9,7 @@ use {
         writer::{self, Ended},
     },
     crate::{
+        credentials::Gate,
         peer::PeerInfo,
         streams::{
             Streams,
@@ -126,7 +127,7 @@ async fn admit(
     let admitted = shared.policy.admit_when_decided(&peer, limits).await;
     let expiration = admitted.map_err(|why| {
         streams.refused(&shared.subject, peer.id(), why.cause(), &why.to_string());
-        refuse(NotAllowed::REASON)
+        refuse(Gate::code(&why).unwrap_or(NotAllowed::REASON))
     })?;
     let expected = || {
         let peers = streams.0.discovery.infos();

@@ -1,7 +1,7 @@
 //! What a request needs, and of which object.
 
 use {
-    super::{MAX_PATTERN_BYTES, Right},
+    super::{MAX_PATTERN_BYTES, Right, check_pattern},
     crate::{
         cluster::{MachineDescription, registry::TOPIC_PREFIX},
         collections::{Remark, State, snapshot::Command, succession::Transition},
@@ -147,6 +147,28 @@ impl Target {
             kind: Kind::Queue,
             ..Self::nameless(store)
         }
+    }
+
+    /// Stands for a stream or function, whose rights are those of a topic: to read, to write and to work. A name that
+    /// no grant could spell does not count.
+    pub fn exchanged(id: &Digest, name: &str) -> Self {
+        let is_usable = check_pattern(name, MAX_PATTERN_BYTES).is_ok() && !name.ends_with('*');
+        Self {
+            name: if is_usable { name } else { "" }.to_owned(),
+            kind: Kind::Topic,
+            ..Self::nameless(id)
+        }
+    }
+
+    /// Returns the machine whose outputs a request with this need could forge, if such a machine exists.
+    pub fn machine_forged_by(&self, need: Need) -> Option<&str> {
+        let is_topic = self.kind == Kind::Topic && self.id.is_empty();
+        if !is_topic || !matches!(need, Need::Write | Need::Grow | Need::Manage | Need::Fill) {
+            return None;
+        }
+        let (machine, shard) = self.name.rsplit_once(".outputs")?;
+        let is_shard = |index: &str| index.parse::<u32>().is_ok();
+        (shard.is_empty() || shard.strip_prefix('.').is_some_and(is_shard)).then_some(machine)
     }
 
     /// A machine's rights are those of a map.

@@ -3,7 +3,7 @@
 use {
     super::{Call, reading},
     crate::{
-        credentials::guest,
+        credentials::{Gate, guest},
         functions::{
             Functions,
             handler::{serving::Serving, shutdown::OpenCall},
@@ -158,6 +158,6 @@ pub(in crate::functions::handler) async fn allow(
     };
     verdict.map(drop).map_err(|why| {
         record(why.cause(), &why.to_string());
-        NotAllowed::REASON
+        Gate::code(&why).unwrap_or(NotAllowed::REASON)
     })
 }

@@ -1,13 +1,15 @@
 //! How a node reaches the servers.
 //!
 //! The `driver` sends a request of any protocol until it has an answer. The `locator` chooses
-//! servers of the node's cluster. `orders` is the route of requests about the cluster itself. On a
+//! servers of the node's cluster. `orders` is the route of requests about the cluster itself, and
+//! `permits` asks for the grants of the node's peers. On a
 //! node with the role `client`, `registration` asks the servers to keep its groups, and `redialing`
 //! finds them again.
 
 mod driver;
 mod locator;
 mod orders;
+mod permits;
 mod redialing;
 mod registration;
 
@@ -15,7 +17,7 @@ use super::{
     ClusterId, Copies, INTERVAL, Named, Refusal, Role, Settings, copies, kept, positional,
     refusals, role, server::advertised_by, wire,
 };
-pub(super) use registration::start;
+pub(super) use {permits::follow_permits, registration::start};
 pub(crate) use {
     driver::{Route, request},
     locator::{Located, Locator},

@@ -4,7 +4,8 @@
 use {
     super::{INTERVAL, Keeper, Refusal, wire::Request},
     crate::{
-        credentials::{Access, Notice},
+        credentials::{Access, MAX_QUESTIONS, Notice, Question, Verdicts},
+        network::keepers::client::follow_permits,
         peer::{PeerEntry, PeerInfo},
         util::{GroupId, inspection::node},
     },
@@ -24,11 +25,18 @@ impl Keeper {
         self.locator.has_rule()
     }
 
+    fn has_all_revocations(&self) -> bool {
+        self.access()
+            .is_some_and(|access| access.was_confirmed() && access.doubted_before().is_none())
+    }
+
     fn notice(&self) -> Notice {
+        let is_complete = self.has_all_revocations();
         let grants = &self.state.borrow().grants;
         Notice {
             revision: grants.revision,
             revoked: grants.revoked.clone(),
+            is_complete,
         }
     }
 
@@ -50,7 +58,7 @@ impl Keeper {
     /// Catches up with the registry. The grants lapse if that keeps failing.
     async fn confirm_grants(&self, access: &Access) {
         let asked = Instant::now();
-        if self.barrier().await.is_ok() {
+        if self.barrier().await.is_ok() && self.has_begun_epoch() {
             access.learn(&self.notice());
             let has_lapsed = !access.is_confirmed();
             access.confirm(asked);
@@ -83,21 +91,47 @@ impl Keeper {
             }
         };
         let publishing = async {
-            let (mut state, mut published) = (self.state.clone(), 0);
-            while state
-                .wait_for(|state| state.grants.revision != published)
-                .await
-                .is_ok()
-            {
+            let (mut state, mut published) = (self.state.clone(), (0, false));
+            let mut confirmed = self.changed.subscribe();
+            loop {
+                let revision = state.borrow_and_update().grants.revision;
+                if (revision, self.has_all_revocations()) == published {
+                    tokio::select! {
+                        changed = state.changed() => if changed.is_err() { return },
+                        Ok(()) = confirmed.changed() => {}
+                    }
+                    continue;
+                }
                 let notice = self.notice();
                 self.node.discovery.replace_ticket(notice.ticket());
                 access.learn(&notice);
-                published = notice.revision;
+                published = (notice.revision, notice.is_complete);
                 // Limit the rate of notices, because every node receives each one.
                 sleep(INTERVAL / 2).await;
             }
         };
-        tokio::join!(confirming, publishing);
+        let permitting = follow_permits(access, |questions| async move {
+            self.verdicts(&questions).await.ok()
+        });
+        tokio::join!(confirming, publishing, permitting);
+    }
+
+    /// Says which services may use a node's streams and functions. The node keeps the verdicts until a notice has
+    /// another revision, so they must reflect every change that has been acknowledged.
+    pub(super) async fn verdicts(&self, questions: &[Question]) -> Result<Verdicts, Refusal> {
+        if questions.len() > MAX_QUESTIONS {
+            return Err(Refusal::rejected("the request has too many questions", ""));
+        }
+        self.refresh().await?;
+        if !self.has_all_revocations() {
+            return Err(Refusal::temporary("the server has not confirmed the grants"));
+        }
+        let grants = &self.state.borrow().grants;
+        let is_granted = |it: &Question| grants.allows(&it.service, it.need, &it.target());
+        Ok(Verdicts {
+            revision: grants.revision,
+            are_granted: questions.iter().map(is_granted).collect(),
+        })
     }
 
     /// Succeeds if the node has no credentials, or `peer` may do what it needs.

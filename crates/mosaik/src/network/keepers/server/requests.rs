@@ -81,6 +81,10 @@ impl Keeper {
             reply.outcome = Some(Box::new(self.execute_order(order, client).await?));
             return Ok(reply);
         }
+        if !request.questions.is_empty() {
+            reply.verdicts = Some(self.verdicts(&request.questions).await?);
+            return Ok(reply);
+        }
         if let Some((store, host)) = request.lookup.zip(self.host()) {
             self.refresh().await?;
             reply.named = host.look_up(store, client).await;

@@ -1,0 +1,37 @@
+//! Lets the parent's grants cover a derived network's streams and functions.
+//!
+//! A member shows its service's credentials, and judges its peers by the verdicts that the parent gets from the servers.
+//! Who may join is left to the secret.
+
+use {
+    crate::{
+        credentials::Access,
+        network::Network,
+        tickets::{RECHECK_INTERVAL, Ticket},
+    },
+    chrono::{DateTime, Utc},
+    std::sync::Arc,
+};
+
+/// `ticket` is the one in the member's first entry, with the time of its renewal.
+pub(super) fn inherit(
+    network: &Network,
+    access: Arc<Access>,
+    (mut ticket, mut renew_at): (Ticket, DateTime<Utc>),
+) {
+    network.streams().inherit(&access);
+    network.functions().inherit(&access);
+    let (discovery, member) = (network.discovery().clone(), network.local().id());
+    let mut file = access.own().to_text();
+    network.discovery().tasks().spawn(async move {
+        loop {
+            tokio::time::sleep(RECHECK_INTERVAL).await;
+            let is_replaced = core::mem::replace(&mut file, access.own().to_text()) != file;
+            if is_replaced || Utc::now() >= renew_at {
+                let old = ticket.id();
+                (ticket, renew_at) = access.ticket(&member);
+                discovery.update_local(|entry| entry.remove_ticket(old).add_ticket(ticket.clone()));
+            }
+        }
+    });
+}
