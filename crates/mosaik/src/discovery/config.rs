@@ -189,10 +189,10 @@ impl ConfigBuilder {
 
     /// Sets a shared secret, so that only nodes that have it find each other in the DHT.
     ///
-    /// By default, anyone who knows the network's name can find its nodes there.
+    /// By default, the [network key](crate::network::NetworkBuilder::with_network_key) is that secret. Without a key,
+    /// anyone who knows the network's name can find its nodes there.
     ///
-    /// Use the same random secret on all nodes, such as 64 hex digits. To keep out peers that learn
-    /// an address in another way, use [`require_ticket`](Self::require_ticket).
+    /// Use the same random secret on all nodes, such as 64 hex digits. The secret hides addresses, and does not decide who is admitted.
     ///
     /// The secret, like the publishing and private DHT settings, is stored in this builder and not
     /// in the built [`Config`].
@@ -259,6 +259,14 @@ impl ConfigBuilder {
 
     pub(crate) fn dht(&self, data_dir: Option<PathBuf>) -> DhtAccess {
         DhtAccess::new(self.2.clone(), data_dir)
+    }
+
+    pub(crate) fn bootstrap_peers(&self) -> &[EndpointAddr] {
+        &self.0.bootstrap_peers
+    }
+
+    pub(crate) fn private_dht(&self) -> &[String] {
+        &self.2.private_nodes
     }
 
     pub(crate) fn validators(&self) -> &[Arc<dyn TicketValidator>] {

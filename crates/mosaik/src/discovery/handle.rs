@@ -2,7 +2,7 @@
 
 use {
     super::{
-        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, Seed,
+        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, Reach, Seed,
         SeedStatus, SharedKey, StartOrder, TicketVersion,
         authority::node_key,
         bootstrap::{dht, introduce::Introducer, mdns, rendezvous, seeds, settling::Settling},
@@ -27,7 +27,7 @@ use {
         primitives::IntoIterOrSingle,
         tickets::TicketValidator,
         transport::{
-            Preset,
+            Audience, Preset,
             links::{LinkError, Links, Protocol},
             outbound::Outbound,
             tasks::Tasks,
@@ -75,6 +75,7 @@ struct Inner {
     held: HeldCounts,
     ticket_version: TicketVersion,
     reaches_other_machines: bool,
+    reach: Reach,
 }
 
 impl Discovery {
@@ -86,11 +87,12 @@ impl Discovery {
         links: &Links,
         (mut config, seeds): (Config, &[Seed]),
         (validators, tickets): (&[Arc<dyn TicketValidator>], &[Ticket]),
-        preset: Preset,
+        reach: Reach,
         resumes: bool,
         dht_access: DhtAccess,
         outbound: Outbound,
     ) -> Result<Self, Error> {
+        let preset = reach.preset;
         let endpoint = links.endpoint().ok_or(Error::Cancelled)?;
         let entry = PeerEntry::starting_now(*links.network_id(), endpoint.addr())
             .add_tags(config.tags.clone());
@@ -183,6 +185,7 @@ impl Discovery {
             !preset.is_loopback() || addresses.any(|address| !address.ip().is_loopback());
         Ok(Self(Arc::new(Inner {
             reaches_other_machines,
+            reach,
             config,
             state,
             introducer,
@@ -222,6 +225,16 @@ impl Discovery {
         self.0.reaches_other_machines || self.me().address().relay_urls().next().is_some()
     }
 
+    pub(crate) fn audience(&self) -> Audience {
+        self.0.reach.audience
+    }
+
+    /// Says where this node looks for peers and whom it admits, for messages about peers that were not found.
+    #[doc(hidden)]
+    pub fn reach(&self) -> String {
+        self.0.reach.to_string()
+    }
+
     /// Returns a configured bootstrap peer that is not in the catalog.
     pub(crate) fn silent_seed(&self) -> Option<String> {
         let mut seeds = self.0.config.bootstrap_peers.iter().map(|seed| seed.id);
@@ -241,7 +254,7 @@ impl Discovery {
             .or_else(named)
     }
 
-    pub(super) fn vouched(&self) -> &super::releases::Vouched {
+    pub(super) fn vouched(&self) -> &super::incompatible::Vouched {
         &self.0.state.attempts.vouched
     }
 

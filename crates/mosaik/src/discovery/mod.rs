@@ -29,13 +29,14 @@ mod gate;
 mod handle;
 mod held;
 mod holders;
+mod incompatible;
 mod io;
 mod joins;
 mod local;
 mod metrics;
 pub(crate) mod nearness;
 mod own_ticket;
-mod releases;
+mod reach;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -85,5 +86,6 @@ pub(crate) use {
     config::Validators,
     duplicate::incarnations::StartOrder,
     held::Held,
+    reach::Reach,
     ticket_version::TicketVersion,
 };

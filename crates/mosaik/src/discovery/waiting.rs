@@ -14,6 +14,7 @@ use {
         discovery::{Attempt, Catalog, Discovery},
         peer::{Difference, Membership, PeerEntry},
         primitives::Datum,
+        transport::Audience,
         util::{
             FunctionId, StreamId,
             inspection::report::{Report, Subject, WaitReport},
@@ -46,7 +47,7 @@ pub(crate) enum Need {
 impl Need {
     /// Describes the known peers, and why they do not meet this need.
     pub(crate) fn findings(self, discovery: &Discovery) -> String {
-        findings(&discovery.catalog(), self) + &obstacles(&discovery.attempts())
+        findings(&discovery.catalog(), self) + &circumstances(discovery)
     }
 
     /// Adds a wait that has lasted `for_ms` to a report.
@@ -200,7 +201,7 @@ fn explain_if<T: Send + Sync + 'static>(
             && let Some(need) = need()
         {
             let mut seen = explanation(&catalog.borrow(), need);
-            seen += &obstacles(&discovery.attempts());
+            seen += &circumstances(&discovery);
             tracing::warn!("{seen}");
         }
     });
@@ -261,6 +262,15 @@ fn findings(catalog: &Catalog, need: Need) -> String {
     };
     written.expect("writing to a string cannot fail");
     text
+}
+
+/// Describes the failed connections and, for a node that has no peer or admits only its user, how far the node looks.
+fn circumstances(discovery: &Discovery) -> String {
+    let obstacles = obstacles(&discovery.attempts());
+    if discovery.catalog().peers_count() > 0 && discovery.audience() != Audience::ThisUser {
+        return obstacles;
+    }
+    format!("{obstacles}; {}", discovery.reach())
 }
 
 /// Describes why connecting to discovered peers failed.

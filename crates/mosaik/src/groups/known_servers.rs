@@ -14,7 +14,7 @@ use {
     super::origins::{children, note_name},
     crate::{
         discovery::{Discovery, Obstacle, runtime_directories},
-        transport::OtherRelease,
+        transport::IncompatiblePeer,
         util::{NetworkId, inspection::problem_kind},
     },
     core::fmt,
@@ -43,15 +43,15 @@ pub enum Reservation {
     Kept(NetworkId),
     /// Running servers refuse this node, so it cannot learn what they keep.
     Refused,
-    /// A seed or a process on this machine runs another release, so this node cannot learn what that node holds.
-    OtherRelease(OtherRelease),
+    /// A seed or a process on this machine has another release or network key, so this node cannot learn what that node holds.
+    Incompatible(IncompatiblePeer),
 }
 
 impl Reservation {
     pub(crate) const fn kind(self) -> &'static str {
         match self {
             Self::Kept(_) | Self::Refused => problem_kind::KEPT_BY_SERVERS,
-            Self::OtherRelease(_) => problem_kind::OTHER_RELEASE,
+            Self::Incompatible(other) => other.kind(),
         }
     }
 
@@ -61,7 +61,7 @@ impl Reservation {
             Self::Refused => {
                 "the servers refuse this node, so no private copy is created".to_owned()
             }
-            Self::OtherRelease(other) => format!(
+            Self::Incompatible(other) => format!(
                 "{} and may hold this name, so no second copy is created",
                 other.detail()
             ),
@@ -78,7 +78,7 @@ impl Reservation {
             Self::Refused => "Give it credentials (--credentials, MOSAIK_CREDENTIALS_FILE) or a ticket. To work without these \
                  servers, use another network, or stop them and run `mosaik keeper forget`."
                 .to_owned(),
-            Self::OtherRelease(_) => OtherRelease::REMEDY.to_owned(),
+            Self::Incompatible(other) => other.remedy().to_owned(),
         }
     }
 }
@@ -285,15 +285,15 @@ pub fn forget_servers(selects: &dyn Fn(NetworkId) -> bool) -> io::Result<bool> {
     Ok(had_notes)
 }
 
-/// Returns why a node without a role, or beside another release any node, must not create the collection with this name, description and group.
+/// Returns why a node without a role, or beside an incompatible peer any node, must not create the collection with this name, description and group.
 pub fn reservation(
     discovery: &Discovery,
     store: Digest,
     description: &str,
     group: Digest,
 ) -> Option<Reservation> {
-    if let Some(other) = discovery.other_release() {
-        return Some(Reservation::OtherRelease(other));
+    if let Some(other) = discovery.incompatible_peer() {
+        return Some(Reservation::Incompatible(other));
     }
     let (kind, _) = description.split_once(" of ")?;
     KnownServers::read(discovery).reservation(&[store.derive(kind), group])

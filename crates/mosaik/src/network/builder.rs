@@ -2,9 +2,11 @@
 
 use {
     super::{
+        admission::{Admission, Choices},
         credentials::CredentialsFile,
-        environment::{self, Admission},
+        environment::{self, Deferred},
         error::Error,
+        exposure,
         handle::Network,
         identity,
         inspect::Inspector,
@@ -14,12 +16,12 @@ use {
     },
     crate::{
         credentials::Required,
-        discovery::{self, Location, Seed, Validators},
+        discovery::{self, Location, Reach, Seed, Validators},
         functions,
         groups::{self, NodeStore, Warden},
         streams,
         tickets::{Ticket, TicketValidator},
-        transport::Preset,
+        transport::{Audience, Preset},
         util::{
             NetworkId, PeerId, impl_debug,
             paths::{anchored, shown_path},
@@ -68,6 +70,7 @@ pub struct NetworkConfig {
     pub damaged_data: DamagedData,
     /// Bounds on the resources that peers can make this node use.
     pub limits: Limits,
+    pub(super) admission: Admission,
     /// The validators that every peer must satisfy.
     pub(super) validators: Validators,
     /// The validators of which a peer must satisfy one to inspect this node.
@@ -85,6 +88,20 @@ pub struct NetworkConfig {
     /// The address at which metrics are served over HTTP.
     #[cfg(feature = "prometheus")]
     pub prometheus_addr: Option<SocketAddr>,
+}
+
+impl NetworkConfig {
+    pub(super) fn reach(&self) -> Reach {
+        let audience = match self.admission.audience {
+            // A derived network can add a rule to the admission that it inherits.
+            Audience::Everybody if !self.validators.0.is_empty() && self.credentials.is_none() => Audience::TicketHolders,
+            audience => audience,
+        };
+        Reach {
+            preset: self.discovery_preset,
+            audience,
+        }
+    }
 }
 
 /// What protects the groups of a zone from the host.
@@ -110,7 +127,8 @@ pub struct NetworkBuilder {
     port: Option<u16>,
     external: BTreeSet<SocketAddr>,
     seeds: Vec<Seed>,
-    from_env: Admission,
+    from_env: Deferred,
+    admission: Choices,
     credentials: Option<PathBuf>,
     secret_key: Option<SecretKey>,
     discovery: discovery::ConfigBuilder,
@@ -147,7 +165,7 @@ impl NetworkBuilder {
     /// | `MOSAIK_CREDENTIALS_FILE` | the [credentials](Self::with_credentials_file); an empty value is an error |
     /// | `MOSAIK_TICKET_FILE` | files with a JWT each, separated as in `PATH`, which are reloaded when they change |
     ///
-    /// No other constructor reads them, and derived networks do not inherit them. Do not call this in a
+    /// Every builder also reads the [variables for a network key](Self::with_network_key). No other constructor reads those in the table, and derived networks do not inherit them. Do not call this in a
     /// confidential guest, whose host sets some of them.
     ///
     /// If the tool's `MOSAIK_REQUIRE_NETWORK_TICKET` is set, the node starts only with
@@ -159,7 +177,7 @@ impl NetworkBuilder {
             location: environment::location()?,
             external: environment::external_addresses()?.into_iter().collect(),
             data_dir: environment::path(environment::DATA_DIR).map(anchored),
-            from_env: Admission::read()?,
+            from_env: Deferred::read()?,
             credentials: environment::credentials_file()?.map(CredentialsFile::anchor),
             ..Self::default()
         };
@@ -174,10 +192,67 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets where the node binds and looks for peers. Default: [`Preset::from_env`].
+    /// Sets where the node binds and looks for peers. The [default](Preset) depends on whom the node admits.
     pub const fn with_preset(mut self, value: Preset) -> Self {
         self.preset = Some(value);
         self
+    }
+
+    /// Admits the nodes that have the same key, on any machine, and no others. Ticket rules apply in addition.
+    ///
+    /// `mosaik key create` makes a key. A key has at least 32 characters, without spaces. With several keys, up to
+    /// eight, any match admits a peer. The key is part of no id and of no stored data, so it can be changed.
+    ///
+    /// Default: the key in `MOSAIK_NETWORK_KEY` and the file in `MOSAIK_NETWORK_KEY_FILE`. These variables and
+    /// `MOSAIK_OPEN` are ignored once the program has set a key or called [`open`](Self::open).
+    ///
+    /// Without a key, credentials, a ticket rule or `open`, the node admits only this user's processes on this machine.
+    /// Starting then fails with [`Error::Exposed`] if another setting leads to other machines.
+    pub fn with_network_key(mut self, key: impl Into<String>) -> Self {
+        self.admission.keys.push(key.into());
+        self
+    }
+
+    /// Like [`with_network_key`](Self::with_network_key), with a file that has a key on each line.
+    ///
+    /// The file is read again every two seconds. To rotate a key, add the new one to the files of all nodes, and then
+    /// remove the old one. Peers that hold only a removed key are disconnected.
+    ///
+    /// Starting fails with [`Error::NetworkKey`] if everybody may read the file, unless it is on a read-only mount.
+    pub fn with_network_key_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.admission.add_file(path.into());
+        self
+    }
+
+    /// Admits everybody who knows the network's name, as `MOSAIK_OPEN=1` does. With the default preset, that
+    /// includes the internet. A key or a ticket rule that the program sets still applies.
+    pub const fn open(mut self) -> Self {
+        self.admission.is_open = true;
+        self
+    }
+
+    /// Implements `--open`. Unlike with [`open`](Self::open), a key in the environment still applies.
+    #[doc(hidden)]
+    pub const fn open_by_option(mut self) -> Self {
+        self.admission.is_open_by_option = true;
+        self
+    }
+
+    /// Admits the same nodes as the parent of a derived network, whatever the environment says.
+    pub(super) fn inheriting(mut self, admission: Admission) -> Self {
+        self.admission.inherited = Some(admission);
+        self
+    }
+
+    /// Returns whom the node would admit with its current settings and environment. Credentials count even if they
+    /// only report, because no file is read yet.
+    pub fn audience(&self) -> Result<Audience, Error> {
+        let has_rule = self.is_gated() || self.credentials.is_some();
+        self.admission.audience(has_rule)
+    }
+
+    fn is_gated(&self) -> bool {
+        !self.validators.0.is_empty() || !self.discovery.validators().is_empty()
     }
 
     /// Sets which relays to use. Default: the preset's.
@@ -301,8 +376,8 @@ impl NetworkBuilder {
         self
     }
 
-    /// Lets a node with [`Role::Server`](keepers::Role::Server) start without a [rule for keepers](Self::require_keeper_ticket), although other machines
-    /// can reach it. Any node of the network can then gain a vote. A rule that is set still applies.
+    /// Lets a node with [`Role::Server`](keepers::Role::Server) start without a network key or a [rule for keepers](Self::require_keeper_ticket), although
+    /// other machines can reach it. Any node of the network can then gain a vote. A rule that is set still applies.
     pub const fn allow_any_server(mut self) -> Self {
         self.keepers.allows_any_server = true;
         self
@@ -464,24 +539,26 @@ impl NetworkBuilder {
         self
     }
 
-    /// Returns whether nodes on other machines may reach this one.
-    fn is_exposed(&self, preset: Preset) -> bool {
-        let mut addresses = self.addresses.iter().chain(&self.external);
-        let uses_relays = self
-            .relay_mode
-            .as_ref()
-            .map_or(preset == Preset::Internet, |mode| {
-                !matches!(mode, RelayMode::Disabled)
-            });
-        uses_relays
-            || addresses.any(|address| !address.ip().is_loopback())
-            || self.addresses.is_empty() && !matches!(preset, Preset::Isolated | Preset::Local)
+    /// Checks that the node leaves this machine only if the program has said whom to admit there.
+    fn check_exposure(&self, preset: Preset, audience: Audience) -> Result<(), Error> {
+        let relays = self.relay_mode.as_ref();
+        let inward = exposure::inward(preset, relays, &self.addresses, &self.external);
+        let is_exposed = inward.is_some();
+        if audience == Audience::ThisUser
+            && let Some(setting) = inward.or_else(|| exposure::outward(preset, &self.seeds, &self.discovery))
+        {
+            return Err(Error::Exposed(setting));
+        }
+        let admits_strangers = is_exposed && audience != Audience::KeyHolders;
+        Ok(self.keepers.validate_repairs(admits_strangers)?)
     }
 
     pub(super) fn config(mut self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
         let credentials = self.open_credentials()?;
-        let is_gated = !self.validators.0.is_empty() || !self.discovery.validators().is_empty();
+        let is_gated = self.is_gated();
+        let is_secured = credentials.as_ref().is_some_and(|file| file.access.enforces());
+        let admission = core::mem::take(&mut self.admission).resolve(is_gated || is_secured)?;
         self.keepers.validate(self.data_dir.is_some(), is_gated)?;
         self.from_env
             .check_requirement(!self.validators.0.is_empty())?;
@@ -502,8 +579,9 @@ impl NetworkBuilder {
         self.tickets
             .extend(self.location.take().map(Location::into_ticket));
         let network_id = self.network_id.ok_or(Error::MissingNetworkId)?;
-        let preset = self.preset.map_or_else(Preset::from_env, Ok)?;
-        self.keepers.validate_repairs(self.is_exposed(preset))?;
+        let audience = admission.audience;
+        let preset = self.preset.map_or_else(|| Preset::default_for(audience), Ok)?;
+        self.check_exposure(preset, audience)?;
         Ok(NetworkConfig {
             network_id,
             preset,
@@ -537,6 +615,7 @@ impl NetworkBuilder {
             data_dir: self.data_dir,
             damaged_data: self.damaged_data,
             limits: self.limits,
+            admission,
             validators: self.validators,
             keepers: self.keepers,
             inspectors: self.inspectors,

@@ -1,10 +1,10 @@
-//! The `MOSAIK_*` variables that `NetworkBuilder::from_env` and the tool read. Not a stable API.
+//! The `MOSAIK_*` variables that `NetworkBuilder` and the tool read. Not a stable API.
 
 mod mistakes;
 
 pub use {
     super::ticket_file::bare_token,
-    crate::util::paths::{anchored, has_secret_label, shown_path, sync_parent},
+    crate::util::{paths::{anchored, has_secret_label, shown_path, sync_parent}, private_file::check_private},
     mistakes::Mistake,
 };
 use {
@@ -38,6 +38,9 @@ pub const IDENTITY_FILE: &str = "MOSAIK_IDENTITY_FILE";
 pub const TICKET_FILE: &str = "MOSAIK_TICKET_FILE";
 pub const CREDENTIALS_FILE: &str = "MOSAIK_CREDENTIALS_FILE";
 pub const TICKET_RULE: &str = "MOSAIK_REQUIRE_NETWORK_TICKET";
+pub const NETWORK_KEY: &str = "MOSAIK_NETWORK_KEY";
+pub const NETWORK_KEY_FILE: &str = "MOSAIK_NETWORK_KEY_FILE";
+pub const OPEN: &str = "MOSAIK_OPEN";
 
 fn invalid(variable: &'static str, problem: impl Display) -> Error {
     let problem = problem.to_string();
@@ -110,6 +113,32 @@ pub fn credentials_file() -> Result<Option<PathBuf>, Error> {
     }
 }
 
+/// An empty variable counts, so that it is refused instead of leaving the node without its key.
+pub(super) fn has_network_key() -> bool {
+    env::var_os(NETWORK_KEY).is_some() || env::var_os(NETWORK_KEY_FILE).is_some()
+}
+
+pub(super) fn network_key() -> Result<Option<String>, String> {
+    let text = env::var_os(NETWORK_KEY).map(|value| value.into_string());
+    text.transpose().map_err(|_| "not UTF-8".to_owned())
+}
+
+pub(super) fn network_key_file() -> Result<Option<PathBuf>, String> {
+    match path(NETWORK_KEY_FILE) {
+        None if env::var_os(NETWORK_KEY_FILE).is_some() => Err("the variable is set, but empty".to_owned()),
+        file => Ok(file),
+    }
+}
+
+pub(super) fn is_open() -> Result<bool, Error> {
+    let is_open = parse(OPEN, |text| match text.to_ascii_lowercase().as_str() {
+        "1" | "true" | "yes" | "on" | "y" | "t" => Ok(true),
+        "0" | "false" | "no" | "off" | "n" | "f" => Ok(false),
+        _ => Err("expected 1 or 0"),
+    });
+    Ok(is_open?.unwrap_or(false))
+}
+
 pub fn port() -> Result<Option<u16>, Error> {
     let port = parse(PORT, |text| match text.parse::<NonZero<u16>>() {
         Ok(port) => Ok(Some(port.get())),
@@ -170,7 +199,7 @@ pub fn parse_identity(text: &str) -> Result<SecretKey, &'static str> {
 
 /// The variables whose effect depends on a builder's other settings.
 #[derive(Debug, Default)]
-pub(super) struct Admission {
+pub(super) struct Deferred {
     /// With its variable.
     identity: Option<(SecretKey, Mistake, &'static str)>,
     data_dir: Option<PathBuf>,
@@ -178,7 +207,7 @@ pub(super) struct Admission {
     has_rule: bool,
 }
 
-impl Admission {
+impl Deferred {
     pub(super) fn read() -> Result<Self, Error> {
         let in_file = |variable, file: &Path, why: String| {
             invalid(variable, format_args!("{}: {why}", shown_path(file)))
@@ -197,7 +226,8 @@ impl Admission {
                 ));
             }
             (None, Some(file)) => Some(
-                read_text(&file)
+                check_private(&file)
+                    .and_then(|()| read_text(&file))
                     .and_then(|text| Ok(read(IDENTITY_FILE, &text)?))
                     .map_err(|why| in_file(IDENTITY_FILE, &file, why))?,
             ),

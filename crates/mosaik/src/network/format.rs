@@ -41,7 +41,7 @@ pub(super) async fn raise(store: &DiskStore, discovery: &Discovery) -> Result<()
 
 /// Returns `false` beside another release, and on a full disk.
 async fn try_to_raise(store: &DiskStore, discovery: &Discovery) -> io::Result<bool> {
-    if discovery.other_release().is_some() {
+    if discovery.is_beside_other_release() {
         return Ok(false);
     }
     let handle = store.clone();

@@ -20,11 +20,11 @@ use {
         groups::Groups,
         streams::Streams,
         transport::{
-            self,
+            self, Audience,
             address_book::Listing,
             closer::Closer,
             endpoint,
-            links::{Links, Others},
+            links::{Links, Others, Prover},
             outbound::Outbound,
             relay::Relays,
             tasks::Tasks,
@@ -145,7 +145,14 @@ impl Network {
         };
         let stored = keepers::Copies::load(&config.keepers, opened.as_ref()).await?;
         let (preset, resumes) = (config.preset, opened.is_some());
-        let (mode, others) = (relay::mode(&config), Others::default());
+        let (keys, follower) = config.admission.clone().keyring(config.network_id).await;
+        let prover = Prover {
+            keys,
+            network: config.network_id,
+            local: config.secret_key.public(),
+        };
+        let others = Others::new(prover, config.limits.handshake_timeout);
+        let mode = relay::mode(&config);
         let outbound = Outbound::new(preset, &config.relay_roots).for_relays(&mode);
         let relays = Relays::new(&mode, outbound.clone());
         let gate = relays.gate().await;
@@ -178,6 +185,9 @@ impl Network {
             &tasks,
         );
         tasks.spawn(waking::watch(links.clone()));
+        if let Some(follower) = follower {
+            tasks.spawn(follower);
+        }
         if mode != RelayMode::Disabled {
             tasks.spawn(transport::relay::watch(links.clone(), relays.clone(), gate));
         }
@@ -193,7 +203,7 @@ impl Network {
             &links,
             (discovery_config, &config.seeds),
             (validators, &tickets),
-            config.discovery_preset,
+            config.reach(),
             resumes,
             dht,
             outbound,
@@ -300,6 +310,11 @@ impl Network {
 
     pub(crate) fn preset(&self) -> crate::transport::Preset {
         self.inherited.preset
+    }
+
+    /// Returns whom this node admits.
+    pub fn audience(&self) -> Audience {
+        self.discovery.audience()
     }
 
     /// The network's id.

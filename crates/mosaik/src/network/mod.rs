@@ -3,6 +3,7 @@
 //! Starting a network binds a socket and returns, without waiting for anything outside the process.
 //! The subsystems belong to one [`Network`] handle and reach peers over its links.
 
+mod admission;
 mod builder;
 #[doc(hidden)]
 pub mod control;
@@ -11,6 +12,7 @@ mod derived;
 #[doc(hidden)]
 pub mod environment;
 pub mod error;
+mod exposure;
 mod format;
 mod handle;
 #[cfg(feature = "tdx")]
@@ -21,6 +23,8 @@ pub mod http;
 pub(crate) mod identity;
 pub mod inspect;
 pub(crate) mod keepers;
+#[doc(hidden)]
+pub mod keys;
 mod local;
 #[cfg(feature = "prometheus")]
 mod prometheus;
@@ -35,7 +39,7 @@ pub(crate) use {builder::Guard, store::open_strictly};
 
 pub use {
     crate::{
-        transport::{CloseReason, LinkError, OtherRelease, PeerPath, Preset, UnknownPreset},
+        transport::{Audience, CloseReason, IncompatiblePeer, LinkError, PeerPath, Preset, UnknownPreset},
         util::{NetworkId, PeerId},
     },
     builder::{NetworkBuilder, NetworkConfig},

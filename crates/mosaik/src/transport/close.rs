@@ -91,6 +91,10 @@ close_reasons! {
     UnexpectedClose = 103;
     /// The other side runs a release with another wire version.
     DifferentVersion = 104;
+    /// The two sides have no network key in common.
+    DifferentKey = 105;
+    /// The two sides have no network key, and are not one user's processes on one machine.
+    DifferentUser = 106;
     /// The operation completed normally.
     Success = 200;
     /// The other side is shutting down.

@@ -1,7 +1,7 @@
 //! Connections between nodes: the iroh endpoint, its relays, and the links that all protocols share.
 //!
-//! This layer knows peers only by id and address. Finding and admitting them is left to the layers
-//! above.
+//! This layer knows peers only by id and address. It checks their keys, and leaves finding them, and their
+//! tickets, to the layers above.
 
 pub(crate) mod address_book;
 pub(crate) mod close;
@@ -10,6 +10,7 @@ mod congestion;
 pub(crate) mod endpoint;
 mod handshake;
 pub(crate) mod identify;
+pub(crate) mod keys;
 pub(crate) mod links;
 pub(crate) mod outbound;
 mod path;
@@ -21,7 +22,8 @@ pub(crate) mod waking;
 
 pub use {
     close::CloseReason,
-    links::{LinkError, OtherRelease},
+    keys::Audience,
+    links::{IncompatiblePeer, LinkError},
     path::PeerPath,
     preset::{Preset, UnknownPreset},
 };

@@ -1,10 +1,14 @@
 //! [`Preset`]: how far a network reaches.
 
-use core::{fmt, str::FromStr};
+use {
+    super::Audience,
+    core::{fmt, str::FromStr},
+};
 
 /// How far a network reaches, and how its nodes find each other without being given addresses.
 ///
-/// The default is [`Preset::Internet`]. The environment variable `MOSAIK_PRESET` (`isolated`,
+/// The default depends on whom the node [admits](Audience): [`Preset::Local`] with no setting, [`Preset::Lan`] under
+/// credentials or a ticket rule, and [`Preset::Internet`] with a network key or `open()`. The environment variable `MOSAIK_PRESET` (`isolated`,
 /// `local`, `lan`, `internet`) changes the default, but does not override a preset that the program
 /// sets. [`with_addresses`] and [`with_relay_mode`] take precedence over the preset.
 ///
@@ -18,6 +22,7 @@ pub enum Preset {
     /// Loopback only. The node contacts only peers that it is given.
     Isolated,
     /// Loopback only. The processes of one user on one machine find each other by network name.
+    #[default]
     Local,
     /// As [`Preset::Local`], but on all interfaces and with multicast DNS. Nothing leaves the local
     /// network.
@@ -25,7 +30,6 @@ pub enum Preset {
     /// Like [`Preset::Lan`], but adds relays, port mapping, and discovery through BitTorrent's
     /// distributed hash table (DHT). Without internet access it behaves like `Lan`, because the
     /// node never waits for relays, DNS or the DHT.
-    #[default]
     Internet,
 }
 
@@ -38,15 +42,23 @@ impl Preset {
     /// The name of the environment variable that replaces the default.
     pub const ENV: &str = "MOSAIK_PRESET";
 
-    /// The preset named by the environment variable `MOSAIK_PRESET`, or the default if it is not
+    /// The preset named by the environment variable `MOSAIK_PRESET`, or [`Preset::Local`] if it is not
     /// set.
     pub fn from_env() -> Result<Self, UnknownPreset> {
-        match std::env::var(Self::ENV) {
-            Ok(name) => name.parse(),
-            Err(std::env::VarError::NotPresent) => Ok(Self::default()),
-            Err(std::env::VarError::NotUnicode(name)) => {
+        Self::default_for(Audience::ThisUser)
+    }
+
+    /// The preset named by the environment variable `MOSAIK_PRESET`, or else the default for `audience`.
+    #[doc(hidden)]
+    pub fn default_for(audience: Audience) -> Result<Self, UnknownPreset> {
+        match (std::env::var(Self::ENV), audience) {
+            (Ok(name), _) => name.parse(),
+            (Err(std::env::VarError::NotUnicode(name)), _) => {
                 Err(UnknownPreset(name.to_string_lossy().into_owned()))
             }
+            (_, Audience::ThisUser) => Ok(Self::Local),
+            (_, Audience::TicketHolders) => Ok(Self::Lan),
+            (_, Audience::KeyHolders | Audience::Everybody) => Ok(Self::Internet),
         }
     }
 

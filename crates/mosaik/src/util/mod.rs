@@ -16,6 +16,7 @@ pub(crate) mod logged;
 mod meter;
 pub(crate) mod paths;
 pub(crate) mod pinned;
+pub(crate) mod private_file;
 pub(crate) mod progress;
 mod quota;
 mod short;

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        discovery::{Error, releases::Vouched},
+        discovery::{Error, incompatible::Vouched},
         peer::version::date,
         tickets::Denial,
         transport::{LinkError, close},
@@ -43,6 +43,10 @@ pub enum Obstacle {
     OtherNetwork,
     /// The peer runs a release of mosaik that cannot work with this one.
     OtherRelease,
+    /// The two nodes have different network keys, or only one has a key.
+    OtherKey,
+    /// Neither node has a network key, and they are not one user's processes on one machine.
+    OtherUser,
     /// The peer refused this node for another reason.
     Refused(String),
     /// This node rejects the peer's tickets. Contains the reason.
@@ -147,6 +151,8 @@ impl Obstacle {
             LinkError::OwnId | LinkError::Shutdown => return None,
             _ if reason == Some(close::DifferentNetwork::REASON) => Self::OtherNetwork,
             _ if reason == Some(close::DifferentVersion::REASON) => Self::OtherRelease,
+            _ if reason == Some(close::DifferentKey::REASON) => Self::OtherKey,
+            _ if reason == Some(close::DifferentUser::REASON) => Self::OtherUser,
             _ if reason == Some(close::NotAllowed::REASON) => Self::TicketRefusedThere,
             LinkError::Refused(_) => Self::Refused(error.to_string()),
             _ => Self::Unreachable(error.to_string()),
@@ -162,6 +168,10 @@ impl fmt::Display for Obstacle {
             Self::OtherRelease => {
                 f.write_str("it runs another release of mosaik, which cannot work with this one")
             }
+            Self::OtherKey => f.write_str("the two nodes do not have the same network key"),
+            Self::OtherUser => f.write_str(
+                "the two nodes have no network key, and are not one user's processes on one machine",
+            ),
             Self::Refused(why) => write!(f, "refused: {why}"),
             Self::TicketRefusedHere(why) => {
                 write!(f, "this node does not accept its tickets: {why}")

@@ -17,7 +17,7 @@ use {
         peer::{Life, signature::Statement, version::PeerEntryVersion},
         transport::{
             closer::Closer,
-            links::{LinkUse, Links, Others, Protocol},
+            links::{LinkUse, Links, Others, Protocol, Prover},
             outbound::Outbound,
             tasks::Tasks,
         },
@@ -180,11 +180,16 @@ impl TempEndpoint {
     fn open(main: &Links, endpoint: Endpoint) -> Self {
         let tasks = Tasks::default();
         let (limits, relays) = (main.limits().clone(), main.relays().clone());
+        let prover = Prover {
+            keys: main.keys().clone(),
+            network: *main.network_id(),
+            local: endpoint.id(),
+        };
         Self {
             _closer: Closer::new(endpoint.clone()),
             links: Links::start(
                 endpoint,
-                Others::default(),
+                Others::new(prover, limits.handshake_timeout),
                 relays,
                 *main.network_id(),
                 limits,

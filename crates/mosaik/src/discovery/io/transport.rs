@@ -22,7 +22,7 @@ use {
                 DifferentVersion, GracefulShutdown, InvalidAlpn, NotAllowed, ProtocolViolation,
                 TooManyConnections,
             },
-            links::{DatagramKind, Incoming, LinkError, LinkUse, Links, Protocol, RecvStream},
+            links::{DatagramKind, Incoming, LinkError, LinkUse, Links, Mismatch, Protocol, RecvStream},
         },
         util::PeerId,
     },
@@ -493,14 +493,14 @@ impl Transport {
             Some(ProtocolViolation::REASON | InvalidAlpn::REASON) => false,
             // If the peer has greeted first, this node has closed the connection, and knows the version.
             Some(DifferentVersion::REASON) => {
-                let known = links.other_releases(links.limits().handshake_timeout);
+                let known = links.incompatible_peers(links.limits().handshake_timeout);
                 known
                     .iter()
-                    .all(|other| other.peer != peer || other.is_later)
+                    .all(|other| other.peer != peer || other.mismatch != Mismatch::EarlierRelease)
             }
             _ => return error,
         };
-        links.refuse_release(peer, is_later);
+        links.refuse_peer(peer, Mismatch::of_release(is_later));
         LinkError::refused(DifferentVersion::REASON)
     }
 

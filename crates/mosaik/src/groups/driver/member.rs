@@ -103,7 +103,7 @@ impl Member {
         };
         // A single keeper bootstraps at once, so the core must know first what bars that.
         let is_barred = !join.shared.namesakes.lock().is_empty()
-            || super::membership::other_release(&join.config, io).is_some();
+            || super::membership::incompatible_peer(&join.config, io).is_some();
         if is_barred {
             core.handle(io.now, Input::Refused(true), &mut outputs);
         }

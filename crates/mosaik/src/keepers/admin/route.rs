@@ -115,7 +115,7 @@ impl Cluster {
             (_, Some((_, Some(refusal)))) => Refusal::offline(Error::from(refusal).to_string()),
             _ if self.locator.sees_servers() => Refusal::unreachable("the keepers run no server"),
             _ => Refusal::unreachable(
-                "no server was found; start `mosaik server`, or see `mosaik doctor`",
+                self.locator.with_reach("no server was found; start `mosaik server`, or see `mosaik doctor`"),
             ),
         })
     }

@@ -331,13 +331,14 @@ impl Connection {
         let refusal = foreign.map(Refusal::from).or(refusals.into_iter().next());
         Err(refusal.unwrap_or_else(|| {
             let name = &self.name;
-            Refusal::unreachable(if self.is_server || self.locator.sees_servers() {
+            let text = if self.is_server || self.locator.sees_servers() {
                 format!("no server has a member of {name:?}; `mosaik ls` lists the machines")
             } else if self.needs_servers {
                 "no server was found; start the servers, or see `mosaik doctor`".to_owned()
             } else {
                 format!("no server was found, and no node has a member of {name:?}")
-            })
+            };
+            Refusal::unreachable(self.locator.with_reach(&text))
         }))
     }
 

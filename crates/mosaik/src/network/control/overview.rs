@@ -5,7 +5,7 @@ use {
     crate::{
         discovery::Discovery,
         groups::{GroupMember, GroupStatus, Overview, Role, Standing, Stored},
-        transport::OtherRelease,
+        transport::IncompatiblePeer,
         util::{
             GroupId, NetworkId, PeerId,
             inspection::report::{GroupReport, LocksReport, Problem, QueueReport, Subject},
@@ -279,10 +279,10 @@ impl GroupOverview {
         })
     }
 
-    /// Returns a voter that is missing only because it runs another release. A recovery would fork the group.
-    pub(super) fn voter_of_other_release(&self, discovery: &Discovery) -> Option<OtherRelease> {
+    /// Returns a voter that is missing only because it has another release or key. A recovery would fork the group.
+    pub(super) fn incompatible_voter(&self, discovery: &Discovery) -> Option<IncompatiblePeer> {
         let peer = |voter: &MemberOverview| PeerId::from_bytes(voter.node.as_bytes()).ok();
-        discovery.other_release_among(self.voters().filter_map(peer))
+        discovery.incompatible_among(self.voters().filter_map(peer))
     }
 
     /// The voters.

@@ -67,7 +67,7 @@ async fn obey(path: PathBuf, groups: &Groups, discovery: &Discovery) -> Result<(
             } else if now.stall.is_some()
                 && now.not_alone.is_none()
                 && pending.contains(&now.id)
-                && now.voter_of_other_release(discovery).is_none()
+                && now.incompatible_voter(discovery).is_none()
             {
                 group.recover();
                 absence = started.elapsed();

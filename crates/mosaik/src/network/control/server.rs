@@ -258,7 +258,7 @@ impl Control {
         if let Some(why) = before.not_alone.clone().filter(|_| !is_erased()) {
             return Err(Refused(why));
         }
-        if let Some(other) = before.voter_of_other_release(&self.inspector.discovery) {
+        if let Some(other) = before.incompatible_voter(&self.inspector.discovery) {
             return Err(Refused::new(other));
         }
         group.recover();

@@ -26,7 +26,7 @@ const TICKET_CLASS: TicketClass = TicketClass::from_bytes(*b"mosaik.derived.memb
 ///
 /// Text is used without its byte order mark and surrounding whitespace, so it can come straight
 /// from a file. 64 hexadecimal digits are the same secret as the 32 bytes that they spell.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Digest);
 
 impl Secret {

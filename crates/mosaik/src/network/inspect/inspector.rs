@@ -66,6 +66,7 @@ impl Inspector {
             network: self.network.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             wire_version: crate::transport::links::header::VERSION,
+            audience: self.discovery.audience().to_string(),
             commit: env!("MOSAIK_BUILD_COMMIT").to_owned(),
             process: std::process::id(),
             uptime_ms: millis(self.started.elapsed()),

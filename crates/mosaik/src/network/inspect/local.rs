@@ -4,7 +4,7 @@ use {
     super::{InspectError, Report, problems},
     crate::{
         network::control::{self, Kept, Listed, Refused},
-        transport::{OtherRelease, links::header::VERSION},
+        transport::{IncompatiblePeer, links::{Mismatch, header::VERSION}},
         util::{NetworkId, PeerId},
     },
     mosaik_primitives::ShortFmtExt,
@@ -71,10 +71,10 @@ impl LocalNode {
 }
 
 /// Returns the reporting node, if it cannot work with the nodes of this release.
-pub(in crate::network) fn other_release_of(report: &Report) -> Option<OtherRelease> {
-    (report.wire_version != VERSION).then_some(OtherRelease {
+pub(in crate::network) fn other_release_of(report: &Report) -> Option<IncompatiblePeer> {
+    (report.wire_version != VERSION).then_some(IncompatiblePeer {
         peer: PeerId::from_bytes(report.node.id.as_bytes()).ok()?,
-        is_later: report.wire_version > VERSION,
+        mismatch: Mismatch::of_release(report.wire_version > VERSION),
         process: Some(report.process),
     })
 }
@@ -83,7 +83,7 @@ pub(in crate::network) fn other_release_of(report: &Report) -> Option<OtherRelea
 /// would advise a recovery.
 fn with_release_problem(mut report: Report) -> Report {
     if let Some(other) = other_release_of(&report) {
-        report.problems = vec![problems::other_release(other, &report.network)];
+        report.problems = vec![problems::incompatible_peer(other, &report.network)];
     }
     report
 }

@@ -12,7 +12,7 @@ use {
         discovery::{Discovery, PeerEntry},
         network::NetworkStatus,
         tickets::{Jwt, Ticket, Unproven},
-        transport::OtherRelease,
+        transport::IncompatiblePeer,
         util::{
             PeerId,
             inspection::{Cause, problem_kind},
@@ -39,7 +39,7 @@ const USUAL_LIFETIME_MS: u64 = 3_600_000;
 /// How long a consumer or caller may wait for peers.
 const WAITING_MS: u64 = 10_000;
 const MAX_LISTED: usize = 4;
-const MAX_OTHER_RELEASES: usize = 16;
+const MAX_INCOMPATIBLE_PEERS: usize = 16;
 
 const READ_FASTER: &str =
     "Make the consumer's program take items faster, or have it select fewer items.";
@@ -91,9 +91,8 @@ fn time(millis: u64) -> String {
     }
 }
 
-pub(super) fn other_release(other: OtherRelease, network: &Subject) -> Problem {
-    let kind = problem_kind::OTHER_RELEASE;
-    let problem = error(kind, network, other.detail(), OtherRelease::REMEDY);
+pub(super) fn incompatible_peer(other: IncompatiblePeer, network: &Subject) -> Problem {
+    let problem = error(other.kind(), network, other.detail(), other.remedy());
     problem.involving(vec![Digest::from_bytes(*other.peer.as_bytes())])
 }
 
@@ -132,18 +131,18 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
         report.problems.push(problem);
     }
     let is_alone = discovery.catalog().signed_peers_count() == 0;
-    let mut others = discovery.other_releases(Duration::from_millis(REFUSAL_MS));
+    let mut others = discovery.incompatible_peers(Duration::from_millis(REFUSAL_MS));
     others.sort_by_key(|(other, is_vouched)| (!is_vouched, other.peer));
-    for (other, _) in others.into_iter().take(MAX_OTHER_RELEASES) {
-        let mut problem = other_release(other, &report.network);
+    for (other, _) in others.into_iter().take(MAX_INCOMPATIBLE_PEERS) {
+        let mut problem = incompatible_peer(other, &report.network);
         if discovery
-            .other_release_among([other.peer].into_iter())
+            .incompatible_among([other.peer].into_iter())
             .is_none()
         {
             problem.detail += ", but it has not been heard from lately";
             "Make sure that the node has stopped.".clone_into(&mut problem.remedy);
         }
-        let is_cut_off = is_alone && discovery.other_release() == Some(other);
+        let is_cut_off = is_alone && discovery.incompatible_peer() == Some(other);
         report.problems.push(problem.error_if(is_cut_off));
     }
     for seed in discovery.seeds() {

@@ -166,7 +166,7 @@ impl Settings {
     }
 
     /// Checks the settings of `server:N`. `is_exposed` means that nodes on other machines can reach
-    /// this one.
+    /// this one, and need no network key.
     pub(crate) fn validate_repairs(&self, is_exposed: bool) -> Result<(), RoleError> {
         let why = match (self.role.and_then(Role::copies), self.replace_after) {
             (None, Some(_)) => {
@@ -176,7 +176,7 @@ impl Settings {
                 "`with_replace_after` (--replace-after) must be at least one second"
             }
             (Some(_), _) if is_exposed && !self.has_rule() && !self.allows_any_server => {
-                "under server:N, any node that reaches this one could gain a vote. Say which nodes may be servers \
+                "under server:N, any node that reaches this one could gain a vote. Give the network a key (`mosaik key create`), say which nodes may be servers \
                  (--credentials that are enforced, --require-keeper-ticket or --keeper-id), stay on this machine (--preset local), \
                  or trust the whole network (--open, `allow_any_server`)"
             }

@@ -282,7 +282,7 @@ impl Connection {
             }
             // A handle that has been served waits for its cluster's return.
             (Some(refusal), _) => Err(refusal.final_if(false).into()),
-            (_, None) => Err(Refusal::unreachable(ABSENT)),
+            (_, None) => Err(Refusal::unreachable(self.target.locator.with_reach(ABSENT))),
             (_, Some((server, reply))) => Ok((server, reply?)),
         }
     }

@@ -9,6 +9,7 @@ use {
             Answer, Header, HeaderError, Protocol, ReadBodyError, ReadHeaderError, VERSION,
             read_exact,
         },
+        incompatible::Mismatch,
         pipe::Writer,
         reader::Reader,
         substream::{RecvStream, SendStream},
@@ -59,7 +60,6 @@ impl Incoming {
         self.link.conn().is_open()
     }
 
-    #[cfg(feature = "tdx")]
     pub(crate) const fn link(&self) -> &LinkUse {
         &self.link
     }
@@ -331,6 +331,9 @@ impl Links {
         let links = self.clone();
         let run = Arc::clone(&conn);
         self.0.tasks.spawn(async move { links.run(run).await });
+        if dialled {
+            self.0.tasks.spawn(self.clone().prove(Arc::clone(&conn)));
+        }
         Some(conn)
     }
 
@@ -339,6 +342,7 @@ impl Links {
         let silence = tokio::time::sleep(self.0.limits.handshake_timeout);
         tokio::pin!(silence);
         let segments = conn.routes.intake();
+        let mut is_new = true;
         let error = loop {
             tokio::select! {
                 biased;
@@ -350,15 +354,21 @@ impl Links {
                     Ok(stream) => self.accept_stream(&conn, conn.substream(stream)),
                     Err(error) => break error,
                 },
-                datagram = connection.read_datagram() => match datagram {
-                    Ok(datagram) => self.datagram(conn.peer(), datagram),
+                // Until the proof, datagrams stay in QUIC's small buffer.
+                datagram = async {
+                    self.await_proof(&conn).await;
+                    connection.read_datagram().await
+                } => match datagram {
+                    Ok(datagram) if self.has_proof(&conn) => self.datagram(conn.peer(), datagram),
+                    Ok(_) => {}
                     Err(error) => break error,
                 },
-                () = &mut silence, if !conn.is_greeted() => {
-                    // The timeout for the first sub-stream header has passed. Keep the connection
-                    // if a header has arrived in the meantime, or if the peer is active on another
-                    // connection.
-                    if conn.is_greeted() || self.is_active_elsewhere(&conn) {
+                () = &mut silence, if is_new && !(conn.is_greeted() && self.has_proof(&conn)) => {
+                    // The timeout for the proof and the first sub-stream header has passed. Keep the
+                    // connection if they have arrived in the meantime. The header may also have come
+                    // on another connection.
+                    is_new = false;
+                    if self.has_proof(&conn) && (conn.is_greeted() || self.is_active_elsewhere(&conn)) {
                         conn.set_greeted();
                     } else {
                         self.0.meter.refused("silent");
@@ -408,8 +418,8 @@ impl Links {
         };
         match admitted.await {
             Ok((server, header, permit)) => {
-                // Anybody may use discovery.
-                if header.protocol != Protocol::Discovery {
+                // These two need no ticket.
+                if !matches!(header.protocol, Protocol::Discovery | Protocol::Proof) {
                     recv.trust();
                 }
                 server(Incoming {
@@ -447,7 +457,7 @@ impl Links {
                     return Err(Unserved::Refused(DifferentNetwork::REASON));
                 }
                 self.0.meter.refused("other-release");
-                self.refuse_release(link.peer(), version > VERSION);
+                self.refuse_peer(link.peer(), Mismatch::of_release(version > VERSION));
                 return Err(Unserved::Ended);
             }
             read => read?,
@@ -456,7 +466,12 @@ impl Links {
             return Err(Unserved::Refused(DifferentNetwork::REASON));
         }
         link.conn().set_greeted();
-        if header.protocol != Protocol::Attestation && !link.conn().wait_released().await {
+        let may_go_on = match header.protocol {
+            Protocol::Proof => true,
+            Protocol::Attestation => self.await_proof(link.conn()).await,
+            _ => self.await_proof(link.conn()).await && link.conn().wait_released().await,
+        };
+        if !may_go_on {
             return Err(Unserved::Ended);
         }
         let permit = link.conn().share().unanswered(header.protocol).await;

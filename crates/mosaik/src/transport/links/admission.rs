@@ -1,4 +1,4 @@
-//! Restricts every protocol except discovery to the peers that a higher layer admits.
+//! Restricts every protocol except discovery and the keys' proofs to the peers that a higher layer admits.
 //!
 //! Each sub-stream is checked as it opens, in either direction. Discovery is exempt because peers
 //! present their credentials through it. The higher layer ends an admission with [`Links::expel`].
@@ -39,7 +39,7 @@ impl Links {
     /// Checks that `protocol` may be used on `link`. The error is the protocol's own reason.
     pub(super) async fn admit(&self, link: &LinkUse, protocol: Protocol) -> Result<(), Reason> {
         let refusal = match protocol {
-            Protocol::Discovery => return Ok(()),
+            Protocol::Discovery | Protocol::Proof => return Ok(()),
             Protocol::Stream | Protocol::Attestation | Protocol::Channel => NotAllowed::REASON,
             Protocol::Groups => groups::NotAllowed::REASON,
             Protocol::Function => functions::NotAllowed::REASON,

@@ -213,6 +213,12 @@ impl Links {
     async fn ask_on(&self, link: LinkUse, request: &Request<'_>) -> Result<Answering, Unanswered> {
         self.check_greeting(request)?;
         let limits = self.limits();
+        if !self.await_proof(link.conn()).await {
+            return Err(match link.conn().foreign() {
+                Some(reason) => Unanswered::Refused(reason),
+                None => Unanswered::NotSent(link.connection().closed().await.into()),
+            });
+        }
         let admitted = self.admit(&link, request.protocol).await;
         admitted.map_err(Unanswered::Refused)?;
         let header = Header {

@@ -10,7 +10,7 @@ use {
     crate::{
         transport::{
             PeerPath,
-            close::{DifferentNetwork, DifferentVersion, Reason},
+            close::{DifferentKey, DifferentNetwork, DifferentUser, DifferentVersion, Reason},
         },
         util::PeerId,
     },
@@ -21,11 +21,19 @@ use {
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
-    tokio::{sync::watch, time::Instant},
+    tokio::{sync::{SetOnce, watch}, time::Instant},
 };
 
 /// A flag bit in `Conn::users` that marks an idle connection as closing.
 const RETIRED: usize = 1 << (usize::BITS - 1);
+
+/// The reasons for which nothing can ever be served on a connection.
+const FOREIGN: [Reason; 4] = [
+    DifferentNetwork::REASON,
+    DifferentVersion::REASON,
+    DifferentKey::REASON,
+    DifferentUser::REASON,
+];
 
 #[derive(Debug)]
 pub(crate) struct Conn {
@@ -41,13 +49,15 @@ pub(crate) struct Conn {
     idle_since: Mutex<Instant>,
     /// Set when the peer has stopped responding to pings.
     lost: AtomicBool,
-    /// Set when the other end turns out to have another network or wire version.
+    /// Set when the other end turns out to have another network, wire version or key.
     foreign: OnceLock<Reason>,
     /// Set before the connection is closed because the peer is no longer admitted.
     expelled: AtomicBool,
     /// Set when the peer's first valid sub-stream header arrives. Set from the start if this
     /// node dialled the connection.
     greeted: AtomicBool,
+    /// Set once both sides have given the proofs that the other demands.
+    pub(super) proven: SetOnce<()>,
     /// Number of [`Hold`](super::each::Hold)s pausing the connection.
     pub(super) holds: watch::Sender<usize>,
     /// Bytes sent and received that were already added to the metrics.
@@ -75,6 +85,7 @@ impl Conn {
             foreign: OnceLock::new(),
             expelled: AtomicBool::new(false),
             greeted: AtomicBool::new(dialled),
+            proven: SetOnce::new(),
             holds: watch::Sender::new(0),
             counted: Mutex::default(),
         })
@@ -162,12 +173,12 @@ impl Conn {
         self.lost.load(Ordering::Acquire)
     }
 
-    /// Closes the connection if `reason` says that the other end has another network or wire version.
+    /// Closes the connection if `reason` says that the other end has another network, wire version or key.
     ///
     /// One key may be used on several networks, so a stale address can lead to a node that has the
     /// peer's id but is not the peer. While that connection is open, it hides the real peer.
     pub(super) fn note_refusal(&self, reason: Reason) {
-        if [DifferentNetwork::REASON, DifferentVersion::REASON].contains(&reason) {
+        if FOREIGN.contains(&reason) {
             self.foreign.get_or_init(|| reason);
             close(&self.connection, reason);
         }
@@ -183,6 +194,10 @@ impl Conn {
 
     pub(super) fn is_expelled(&self) -> bool {
         self.expelled.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_proven(&self) -> bool {
+        self.proven.initialized()
     }
 
     pub(super) fn set_greeted(&self) {

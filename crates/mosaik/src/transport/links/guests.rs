@@ -1,19 +1,20 @@
 //! Guests: incoming connections with another ALPN, such as gossip.
 //!
-//! Their protocol owns them. This module counts them against the link limits and closes those that
-//! never send anything. Outgoing connections are not counted.
+//! Their protocol owns them. This module has their peers prove a key, counts them against the link limits and closes
+//! those that never send anything. Outgoing connections are not counted.
 
 use {
-    super::table::{Links, close},
+    super::{proof::Prover, table::{Links, close}},
     crate::{
         transport::{
             ALPN,
-            close::{HandshakeTimeout, TooManyConnections, UnexpectedClose},
+            close::{HandshakeTimeout, Reason, TooManyConnections, UnexpectedClose},
         },
         util::PeerId,
     },
+    core::time::Duration,
     futures::future::BoxFuture,
-    iroh::endpoint::{AfterHandshakeOutcome, Connection, EndpointHooks, WeakConnectionHandle},
+    iroh::endpoint::{AfterHandshakeOutcome, ApplicationClose, Connection, EndpointHooks, WeakConnectionHandle},
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
 };
@@ -30,13 +31,45 @@ pub(crate) struct AlpnServer {
 /// All incoming and outgoing connections that use another ALPN than mosaik's, such as gossip.
 ///
 /// They are tracked in order to close stale ones, which keep iroh from trying new paths to a peer.
+/// The default proves no key, and demands none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Others(Arc<Mutex<HashMap<PeerId, Vec<WeakConnectionHandle>>>>);
+pub(crate) struct Others {
+    connections: Arc<Mutex<HashMap<PeerId, Vec<WeakConnectionHandle>>>>,
+    /// With the time that a peer has for its proof.
+    prover: Option<(Prover, Duration)>,
+}
 
 impl Others {
+    pub(crate) fn new(prover: Prover, max_wait: Duration) -> Self {
+        Self {
+            connections: Arc::default(),
+            prover: Some((prover, max_wait)),
+        }
+    }
+
+    pub(super) fn prover(&self) -> Option<&Prover> {
+        self.prover.as_ref().map(|(prover, _)| prover)
+    }
+
+    /// Exchanges the proofs on `connection`, and returns why it must be closed.
+    async fn prove(&self, connection: &Connection) -> Result<(), Reason> {
+        let Some((prover, max_wait)) = &self.prover else {
+            return Ok(());
+        };
+        let proven = tokio::time::timeout(*max_wait, prover.exchange(connection)).await;
+        proven.unwrap_or(Err(HandshakeTimeout::REASON))
+    }
+
+    pub(super) fn end_all(&self, reason: Reason) {
+        let all = std::mem::take(&mut *self.connections.lock());
+        for connection in all.values().flatten().filter_map(WeakConnectionHandle::upgrade) {
+            close(&connection, reason);
+        }
+    }
+
     /// Closes all tracked connections to `peer`, after it has stopped responding.
     pub(super) fn end(&self, peer: &PeerId) {
-        let all = self.0.lock().remove(peer).unwrap_or_default();
+        let all = self.connections.lock().remove(peer).unwrap_or_default();
         for connection in all.iter().filter_map(WeakConnectionHandle::upgrade) {
             close(&connection, UnexpectedClose::REASON);
         }
@@ -45,18 +78,31 @@ impl Others {
 
 impl EndpointHooks for Others {
     async fn after_handshake(&self, connection: &Connection) -> AfterHandshakeOutcome {
-        if connection.alpn() != ALPN {
+        if connection.alpn() == ALPN {
+            return AfterHandshakeOutcome::accept();
+        }
+        {
             let is_open = |other: &WeakConnectionHandle| {
                 let other = other.upgrade();
                 other.is_some_and(|other| other.close_reason().is_none())
             };
-            let mut all = self.0.lock();
+            let mut all = self.connections.lock();
             all.retain(|_, others| {
                 others.retain(is_open);
                 !others.is_empty()
             });
             let others = all.entry(connection.remote_id()).or_default();
             others.push(connection.weak_handle());
+        }
+        // Gossip dials peers that it has only heard of. An incoming connection is checked once it is counted.
+        if connection.side().is_client()
+            && let Err(reason) = self.prove(connection).await
+        {
+            let close = ApplicationClose::from(reason);
+            return AfterHandshakeOutcome::Reject {
+                error_code: close.error_code,
+                reason: close.reason.into(),
+            };
         }
         AfterHandshakeOutcome::accept()
     }
@@ -94,7 +140,7 @@ impl Drop for GuestPermit {
 impl Links {
     /// Returns the open connections, incoming and outgoing, of a protocol other than mosaik's.
     pub(crate) fn connections_of(&self, alpn: &[u8]) -> Vec<Connection> {
-        let all = self.0.others.0.lock();
+        let all = self.0.others.connections.lock();
         let all = all
             .values()
             .flatten()
@@ -116,6 +162,18 @@ impl Links {
         let weak = connection.weak_handle();
         let closed = weak.closed();
         tokio::pin!(closed);
+        if !self.keys().demands_proof() {
+            // The peer may still demand this node's proof.
+            let (others, connection) = (self.0.others.clone(), connection.clone());
+            self.0.tasks.spawn(async move {
+                // This node admits the peer whatever the outcome.
+                let _ = others.prove(&connection).await;
+            });
+        } else if let Err(reason) = self.0.others.prove(&connection).await {
+            let is_silent = reason == HandshakeTimeout::REASON;
+            self.0.meter.refused(if is_silent { "silent" } else { "other-key" });
+            return close(&connection, reason);
+        }
         (server.take)(connection).await;
         let max_wait = self.0.limits.handshake_timeout;
         if tokio::time::timeout(max_wait, &mut closed).await.is_err() {

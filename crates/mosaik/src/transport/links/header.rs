@@ -37,16 +37,19 @@ pub(crate) enum Protocol {
     Attestation = 5,
     /// One of a program's channels.
     Channel = 6,
+    /// The proofs of both nodes' keys. The first sub-stream of a connection.
+    Proof = 7,
 }
 
 impl Protocol {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Discovery,
         Self::Stream,
         Self::Groups,
         Self::Function,
         Self::Attestation,
         Self::Channel,
+        Self::Proof,
     ];
 
     /// Returns the index in [`Self::ALL`].

@@ -2,8 +2,8 @@
 //!
 //! Links are dialled on demand and closed when idle. Clients call [`Links::open`], or
 //! [`Links::ask`] for at-most-once requests. Servers register a [`Protocol`] with [`Links::serve`],
-//! and decide on admission from the authenticated peer and its greeting. A restriction for the
-//! whole node comes first: see [`admission`].
+//! and decide on admission from the authenticated peer and its greeting. The [`proof`] of a key
+//! comes first, and then any restriction for the whole node: see [`admission`].
 //!
 //! If both sides dial at once, two connections exist for a while. New sub-streams use the
 //! connection dialled by the lower peer id. The other closes once its sub-streams have ended.
@@ -36,11 +36,12 @@ mod each;
 mod error;
 mod guests;
 pub(crate) mod header;
+mod incompatible;
 mod liveness;
 mod meter;
 mod pipe;
+mod proof;
 mod reader;
-mod releases;
 mod share;
 mod substream;
 mod table;
@@ -58,8 +59,10 @@ pub(crate) use {
     conn::LinkUse,
     guests::{AlpnServer, Others},
     header::Protocol,
+    incompatible::Mismatch,
+    proof::Prover,
     reader::Reader,
     substream::{RecvStream, SendStream},
     table::{DatagramKind, LinkEvent, Links, Opened},
 };
-pub use {error::LinkError, releases::OtherRelease};
+pub use {error::LinkError, incompatible::IncompatiblePeer};

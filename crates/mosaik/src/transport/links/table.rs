@@ -10,15 +10,16 @@ use {
         error::LinkError,
         guests::{AlpnServer, Guests, Others},
         header::{Answer, Header, Protocol, VERSION, read_body},
+        incompatible::Incompatible,
         liveness,
         meter::Meter,
-        releases::Releases,
+        proof::Prover,
         share::Shares,
         substream::{RecvStream, Routes, SendStream},
         window::ReceiveWindow,
     },
     crate::{
-        transport::{ALPN, PeerPath, close, tasks::Tasks},
+        transport::{ALPN, PeerPath, close, keys::Keyring, tasks::Tasks},
         util::{NetworkId, PeerId, Quota, impl_debug, inspection::Probes, label},
     },
     bytes::{BufMut, Bytes, BytesMut},
@@ -34,7 +35,7 @@ use {
     mosaik_primitives::{Digest, Limits},
     parking_lot::{Mutex, MutexGuard, RwLock},
     std::{
-        collections::HashMap,
+        collections::{HashMap, HashSet},
         sync::{Arc, OnceLock},
     },
     tokio::sync::{broadcast, watch},
@@ -56,7 +57,7 @@ pub(crate) enum DatagramKind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
-    /// The first connection with the peer was made.
+    /// The first connection with the peer was made, and the peer has given the proof that this node demands.
     Up(PeerId),
     /// The last connection with the peer was closed by either side.
     Closed(PeerId),
@@ -82,6 +83,8 @@ type DatagramServer = Arc<dyn Fn(PeerId, Bytes) + Send + Sync>;
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) links: HashMap<PeerId, Vec<Arc<Conn>>>,
+    /// The peers in `links` that have given the proof that this node demands.
+    up: HashSet<PeerId>,
     pub(super) guests: Guests,
     shares: Shares,
     was_connected: bool,
@@ -107,7 +110,8 @@ pub(super) struct Inner {
     pub(super) table: Mutex<Table>,
     pub(super) substreams: Arc<Quota<1>>,
     pub(super) dials: Dials,
-    pub(super) releases: Releases,
+    pub(super) prover: Prover,
+    pub(super) incompatible: Incompatible,
     servers: RwLock<HashMap<Protocol, Server>>,
     pub(super) admits: OnceLock<Admits>,
     pub(super) alpns: RwLock<HashMap<Vec<u8>, Arc<AlpnServer>>>,
@@ -138,6 +142,11 @@ impl Links {
         limits: Limits,
         tasks: &Tasks,
     ) -> Self {
+        let prover = others.prover().cloned().unwrap_or_else(|| Prover {
+            keys: Keyring::default(),
+            network: network_id,
+            local: endpoint.id(),
+        });
         let links = Self(Arc::new(Inner {
             local_id: endpoint.id(),
             bound: endpoint
@@ -152,7 +161,8 @@ impl Links {
             tasks: tasks.clone(),
             table: Mutex::default(),
             dials: Dials::default(),
-            releases: Releases::default(),
+            prover,
+            incompatible: Incompatible::default(),
             servers: RwLock::default(),
             admits: OnceLock::new(),
             alpns: RwLock::default(),
@@ -165,6 +175,17 @@ impl Links {
             meter: Meter::new(&[label("network", &network_id)]),
             probes: Probes::default(),
         }));
+        // The links own this handler, so a strong reference would form a cycle.
+        let weak = Arc::downgrade(&links.0);
+        links.serve(Protocol::Proof, move |incoming| {
+            let links = weak.upgrade().map(Self);
+            async move {
+                if let Some(links) = links {
+                    links.answer_proof(incoming).await;
+                }
+            }
+        });
+        tasks.spawn(links.clone().follow_keys());
         tasks.spawn(links.clone().accept_loop());
         tasks.spawn(liveness::watch(links.clone()));
         links
@@ -210,7 +231,10 @@ impl Links {
 
     /// Closes every connection and returns the endpoint, which the caller must close.
     pub(crate) fn close(&self) -> Option<Endpoint> {
-        let all = std::mem::take(&mut self.0.table.lock().links);
+        let mut table = self.0.table.lock();
+        table.up.clear();
+        let all = std::mem::take(&mut table.links);
+        drop(table);
         for conn in all.values().flatten() {
             close(&conn.connection, close::GracefulShutdown::REASON);
         }
@@ -296,7 +320,7 @@ impl Links {
     }
 
     pub(crate) fn connected(&self) -> Vec<PeerId> {
-        self.0.table.lock().links.keys().copied().collect()
+        self.0.table.lock().up.iter().copied().collect()
     }
 
     /// Returns a guard that keeps an existing link open and monitored.
@@ -369,9 +393,20 @@ impl Links {
         link: LinkUse,
         header: &Header,
     ) -> Result<Opened, OpenError> {
+        if !self.await_proof(link.conn()).await {
+            return Err(ended(&link));
+        }
         let admitted = self.admit(&link, header.protocol).await;
         admitted.map_err(|reason| OpenError::Failed(LinkError::refused(reason)))?;
-        let link = link.with_window();
+        self.send_header(link.with_window(), header).await
+    }
+
+    /// Opens a sub-stream without asking whether the peer is admitted.
+    pub(super) async fn send_header(
+        &self,
+        link: LinkUse,
+        header: &Header,
+    ) -> Result<Opened, OpenError> {
         let limits = &self.0.limits;
         let exchange = async {
             let (mut send, mut recv) = link.conn().open_substream().await?;
@@ -448,22 +483,37 @@ impl Links {
             &self.0.tasks,
         );
         let conn = Conn::new(connection, dialled, share, window, routes);
-        let is_back = table.links.is_empty() && std::mem::replace(&mut table.was_connected, true);
         // If the peer is already connected, the additional connection starts out paused: it serves
         // only attestation requests until the `Hold` is dropped.
         let hold = (held > 0).then(|| Hold::new(Arc::clone(&conn)));
         let conns = table.links.entry(conn.peer()).or_default();
         conns.push(Arc::clone(&conn));
-        if held == 0 {
-            self.announce(LinkEvent::Up(conn.peer()), &table);
+        if self.has_proof(&conn) && table.up.insert(peer) {
+            self.announce(LinkEvent::Up(peer), &table);
         }
+        drop(table);
+        self.0.watchers.notify(&conn.peer(), hold.as_ref());
+        self.0.meter.opened.increment(1);
+        Some(conn)
+    }
+
+    /// Marks `conn` as proven. Only now does it wake retry loops, or two nodes that refuse each other would dial without pause.
+    pub(super) fn establish(&self, conn: &Conn) {
+        let (peer, mut table) = (conn.peer(), self.0.table.lock());
+        if !table.links.contains_key(&peer) {
+            return;
+        }
+        let is_first = !table.links.values().flatten().any(|any| any.is_proven());
+        let is_back = is_first && std::mem::replace(&mut table.was_connected, true);
+        if table.up.insert(peer) {
+            self.announce(LinkEvent::Up(peer), &table);
+        }
+        // Fails only if the peer has proven a key before.
+        let _ = conn.proven.set(());
         drop(table);
         if is_back {
             self.0.connectivity.send_modify(|count| *count += 1);
         }
-        self.0.watchers.notify(&conn.peer(), hold.as_ref());
-        self.0.meter.opened.increment(1);
-        Some(conn)
     }
 
     pub(super) fn remove(&self, conn: &Arc<Conn>, error: &ConnectionError) {
@@ -477,6 +527,9 @@ impl Links {
             return;
         }
         table.links.remove(&conn.peer());
+        if !table.up.remove(&conn.peer()) {
+            return;
+        }
         let lost =
             conn.is_lost() || matches!(error, ConnectionError::TimedOut | ConnectionError::Reset);
         let event = if lost {

@@ -181,6 +181,13 @@ kinds! {
             remedy: "Only [the refusing node](tickets.md#why-a-peer-is-refused) knows why. Run \
                 `mosaik inspect refusals` there.",
         }
+        OTHER_KEY = "other key" {
+            severity: "error or warning",
+            meaning: "A node is refused, because it has another network key, only one of the two has a key, or it is \
+                another user's. Error: the refusing node has no other peer, or does not create a group that the refused node may hold.",
+            remedy: "Give all nodes [the same key](finding-peers.md#who-is-admitted). If they are meant to stay apart, \
+                give their networks different names.",
+        }
         OTHER_RELEASE = "other release" {
             severity: "error or warning",
             meaning: "A node runs a release of mosaik that cannot work with this one, and is refused. Error: the \

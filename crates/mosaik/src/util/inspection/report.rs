@@ -32,6 +32,8 @@ reports! {
         pub version: String,
         /// The wire version of that release. Only nodes with equal ones work together. 0 up to mosaik 0.8.0.
         pub wire_version: u8,
+        /// Whom the node admits, as its [`Audience`](crate::network::Audience) is displayed.
+        pub audience: String,
         /// The abbreviated commit from which mosaik was built. Empty if unknown.
         pub commit: String,
         /// The id of the node's process.

@@ -1,10 +1,9 @@
 //! [`Settings`]: the application's DHT configuration.
 
 use {
-    super::keys::Keys,
     crate::{
         transport::Preset,
-        util::{NetworkId, impl_debug},
+        util::impl_debug,
     },
     mosaik_primitives::Digest,
     std::path::PathBuf,
@@ -58,7 +57,4 @@ impl DhtAccess {
         !self.settings.private_nodes.is_empty()
     }
 
-    pub(super) fn keys(&self, network: &NetworkId) -> Keys {
-        Keys::new(network, self.settings.secret.as_ref())
-    }
 }

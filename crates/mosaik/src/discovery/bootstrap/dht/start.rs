@@ -2,6 +2,7 @@
 
 use {
     super::{
+        keys::Keys,
         machine::{Identity, Machine, seed},
         run::Driver,
         settings::DhtAccess,
@@ -12,20 +13,53 @@ use {
         peer::version::unix_micros,
         transport::links::Links,
     },
-    futures::{Stream, StreamExt, stream},
+    futures::{Stream, StreamExt, future::join_all, stream},
     iroh::Watcher,
-    mosaik_primitives::time::{Instant, UnixMillis},
+    mosaik_primitives::{Digest, time::{Instant, UnixMillis}},
     std::sync::Arc,
     tokio::{sync::watch, time},
 };
 
+const SECRET_CONTEXT: &str = "mosaik network key dht secret v1";
+
 /// Spawns the task that looks up peers and publishes this node's record.
+///
+/// Without a DHT secret, the node does both under each of its network keys, so that nodes still find each other
+/// during a rotation.
 pub(in crate::discovery) fn start(
     links: &Links,
     introducer: &Introducer,
     access: DhtAccess,
     status: &Arc<watch::Sender<DhtStatus>>,
 ) {
+    status.send_modify(|status| status.is_used = true);
+    let secret = access.settings.secret;
+    let network_keys = links.keys().shared().filter(|_| secret.is_none());
+    let (introducer, status) = (introducer.clone(), Arc::clone(status));
+    links.tasks().spawn(async move {
+        let run = |secret| run(&introducer, &access, secret, &status);
+        let Some(mut keys) = network_keys else {
+            return run(secret).await;
+        };
+        loop {
+            let current = Arc::clone(&keys.borrow_and_update());
+            let runs = current.iter().map(|key| run(Some(key.derive(SECRET_CONTEXT))));
+            tokio::select! {
+                _ = join_all(runs) => return,
+                Ok(()) = keys.changed() => {}
+            }
+        }
+    });
+}
+
+/// Looks up and publishes under one secret, until the network closes.
+async fn run(
+    introducer: &Introducer,
+    access: &DhtAccess,
+    secret: Option<Digest>,
+    status: &Arc<watch::Sender<DhtStatus>>,
+) {
+    let links = introducer.transport.links();
     let Some(endpoint) = links.endpoint() else {
         return;
     };
@@ -33,15 +67,14 @@ pub(in crate::discovery) fn start(
     let identity = Identity {
         network,
         secret: endpoint.secret_key().clone(),
-        keys: access.keys(&network),
+        keys: Keys::new(&network, secret.as_ref()),
         publishes: !access.settings.is_silent,
         private: access.is_private(),
     };
-    status.send_modify(|status| status.is_used = true);
     let meet = introducer.clone();
     let driver = Driver {
         machine: Machine::new(Instant::ZERO, identity, seed()),
-        dht: access,
+        dht: access.clone(),
         addresses: endpoint.watch_addr().stream().boxed(),
         known: known(introducer.state.watch()).boxed(),
         meet: Box::new(move |address| meet.found(address, FoundBy::Dht)),
@@ -49,7 +82,8 @@ pub(in crate::discovery) fn start(
         origin: time::Instant::now(),
         status: Arc::clone(status),
     };
-    links.tasks().spawn(driver.run());
+    drop(endpoint);
+    driver.run().await;
 }
 
 /// Yields the number of peers in the catalog, initially and on every change.

@@ -27,7 +27,7 @@ fn refusal(stall: &consensus::Stall, io: &Io) -> Option<String> {
     let holder = stall
         .silent_holder
         .and_then(|key| PeerId::from_bytes(&key.0).ok());
-    match io.discovery.other_release_among(missing().chain(holder)) {
+    match io.discovery.incompatible_among(missing().chain(holder)) {
         Some(other) => Some(format!("{other}.")),
         None => Some(io.discovery.access()?.separation(missing())?.to_string()),
     }

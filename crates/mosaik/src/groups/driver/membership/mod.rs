@@ -16,7 +16,7 @@ mod refusals;
 mod servers;
 mod urgency;
 
-pub(super) use servers::other_release;
+pub(super) use servers::incompatible_peer;
 
 use {
     super::{

@@ -1,5 +1,5 @@
-//! Keeps a member from founding a second copy of what others may keep: servers, if the member has no role, or a node of
-//! another release. The member may still join their group.
+//! Keeps a member from founding a second copy of what others may keep: servers, if the member has no role, or a node with
+//! another release or key. The member may still join their group.
 
 use {
     crate::{
@@ -34,14 +34,14 @@ impl Servers {
     }
 }
 
-/// Returns the node of another release that may hold the group.
-pub(in crate::groups::driver) fn other_release(
+/// Returns the incompatible peer that may hold the group.
+pub(in crate::groups::driver) fn incompatible_peer(
     config: &GroupConfig,
     io: &Io,
 ) -> Option<Reservation> {
     // Only the registry founds an unlisted group, and it knows whether the group exists.
-    let other = (!config.naming.is_unlisted).then(|| io.discovery.other_release())?;
-    other.map(Reservation::OtherRelease)
+    let other = (!config.naming.is_unlisted).then(|| io.discovery.incompatible_peer())?;
+    other.map(Reservation::Incompatible)
 }
 
 impl Member {
@@ -57,7 +57,7 @@ impl Member {
         {
             known_servers::note_use(&io.discovery, stamp.cluster, group, name);
         }
-        let other = is_fresh.then(|| other_release(&self.config, io)).flatten();
+        let other = is_fresh.then(|| incompatible_peer(&self.config, io)).flatten();
         let reservation = other.or_else(|| {
             let keys = [name.unwrap_or(group), group];
             let may_found = could_copy && is_fresh && !self.membership.observes;

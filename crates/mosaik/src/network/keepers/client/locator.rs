@@ -349,15 +349,23 @@ impl Locator {
             .filter(|_| best == Rank::Silent);
         let foreign = foreign
             .map(|why| why.final_if(is_final && since.get_or_insert(started).elapsed() >= GRACE));
-        // The servers may be restarting with this release, so that refusal is not final.
-        let other_release = || {
-            let other = (best == Rank::Silent).then(|| self.discovery.other_release())??;
+        // The servers may be restarting with this release or key, so that refusal is not final.
+        let incompatible_peer = || {
+            let other = (best == Rank::Silent).then(|| self.discovery.incompatible_peer())??;
             Some(Refusal::unreachable(other.to_string()))
         };
         Located {
             answers,
-            foreign: foreign.or_else(other_release),
+            foreign: foreign.or_else(incompatible_peer),
         }
+    }
+
+    /// Adds to `text`, which says that nobody was found, how far this node looks, if the node has no peer at all.
+    pub(crate) fn with_reach(&self, text: &str) -> String {
+        if self.discovery.catalog().peers_count() > 0 {
+            return text.to_owned();
+        }
+        format!("{text}; {}", self.discovery.reach())
     }
 
     async fn ask_one(

@@ -25,10 +25,10 @@ const TIMING: Timing = Timing {
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-fn silence() -> Refusal<NoObject> {
+fn silence(locator: &Locator) -> Refusal<NoObject> {
     Refusal::new(
         Kind::Unreachable,
-        "no server answers",
+        locator.with_reach("no server answers"),
         "Start `mosaik server`, or see `mosaik doctor`.",
     )
 }
@@ -82,7 +82,7 @@ impl<E> OrderRoute<'_, E> {
         let reply = self.caller.call_peer(&server, Message(request)).await;
         let Message(reply) = reply.map_err(|error| match error {
             CallError::Application(Message(refusal)) => refusal,
-            error => refusals::not_admitted(&error).unwrap_or_else(silence),
+            error => refusals::not_admitted(&error).unwrap_or_else(|| silence(self.locator)),
         })?;
         reply.refusal.map_or(Ok(()), Err)?;
         self.locator.accept(reply.stamp)?;
@@ -109,7 +109,7 @@ impl<E> OrderRoute<'_, E> {
                 Err(foreign)
             }
             (Some((server, answer)), _) => Ok((server, answer?)),
-            (None, foreign) => Err(foreign.unwrap_or_else(silence)),
+            (None, foreign) => Err(foreign.unwrap_or_else(|| silence(self.locator))),
         }
     }
 }

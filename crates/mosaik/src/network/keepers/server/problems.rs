@@ -6,7 +6,6 @@ use {
         credentials::Refused,
         groups::{GroupStatus, Overview, Standing},
         tickets::Denial,
-        transport::OtherRelease,
         util::inspection::{node, problem_kind},
     },
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -284,14 +283,14 @@ impl Keeper {
             });
         }
         if status.leader.is_none()
-            && let Some(other) = self.node.discovery.other_release()
+            && let Some(other) = self.node.discovery.incompatible_peer()
         {
             return Err(Refusal::unavailable(
                 format!(
                     "the keepers' registry has no leader, and {}",
                     other.detail()
                 ),
-                OtherRelease::REMEDY,
+                other.remedy(),
             ));
         }
         if status.lineage.is_none()

@@ -1,11 +1,11 @@
-//! Decides which nodes of other releases may hold this network's data (ADR 73).
+//! Decides which nodes with another release or key may hold this network's data (ADR 73, 74).
 //!
 //! Only a seed counts, or a node with a live note in this user's runtime directory. If every refused peer counted,
 //! a stranger could keep the network from creating anything.
 
 use {
     super::Discovery,
-    crate::{transport::OtherRelease, util::PeerId},
+    crate::{transport::IncompatiblePeer, util::PeerId},
     core::time::Duration,
     parking_lot::Mutex,
     std::collections::{HashMap, VecDeque},
@@ -40,7 +40,7 @@ impl Vouched {
     }
 
     /// Adds the node's process, and returns whether the operator vouches for the node.
-    fn identify(&self, other: &mut OtherRelease) -> bool {
+    fn identify(&self, other: &mut IncompatiblePeer) -> bool {
         let process = self.neighbours.lock().get(&other.peer).copied();
         other.process = process.flatten();
         process.is_some() || self.seeds.lock().contains(&other.peer)
@@ -48,34 +48,42 @@ impl Vouched {
 }
 
 impl Discovery {
-    /// Returns a running node of another release that may hold this network's data or locks.
-    pub(crate) fn other_release(&self) -> Option<OtherRelease> {
-        let others = self.other_releases(REFUSAL_LIFETIME).into_iter();
+    /// Returns a running incompatible node that may hold this network's data or locks.
+    pub(crate) fn incompatible_peer(&self) -> Option<IncompatiblePeer> {
+        let others = self.incompatible_peers(REFUSAL_LIFETIME).into_iter();
         let vouched = others.filter_map(|(other, is_vouched)| is_vouched.then_some(other));
         // The choice is stable, so that a problem is not raised again for each node in turn.
         vouched.min_by_key(|other| other.peer)
     }
 
-    /// Returns the first of `peers` that is running another release.
-    pub(crate) fn other_release_among(
+    /// Returns whether a running node of another release may hold this network's data.
+    pub(crate) fn is_beside_other_release(&self) -> bool {
+        let mut others = self.incompatible_peers(REFUSAL_LIFETIME).into_iter();
+        others.any(|(other, is_vouched)| is_vouched && other.mismatch.is_release())
+    }
+
+    /// Returns the first of `peers` that is running, but incompatible.
+    pub(crate) fn incompatible_among(
         &self,
         mut peers: impl Iterator<Item = PeerId>,
-    ) -> Option<OtherRelease> {
-        let others = self.other_releases(REFUSAL_LIFETIME);
+    ) -> Option<IncompatiblePeer> {
+        let others = self.incompatible_peers(REFUSAL_LIFETIME);
         let (other, _) =
             peers.find_map(|peer| others.iter().find(|(other, _)| other.peer == peer))?;
         Some(*other)
     }
 
-    /// Returns the nodes that were refused for their release `within` this time, and whether the operator vouches for each.
-    pub(crate) fn other_releases(&self, within: Duration) -> Vec<(OtherRelease, bool)> {
+    /// Returns the nodes that were found incompatible `within` this time, and whether the operator vouches for each.
+    pub(crate) fn incompatible_peers(&self, within: Duration) -> Vec<(IncompatiblePeer, bool)> {
         let identify = |mut other| {
             let is_vouched = self.vouched().identify(&mut other);
             (other, is_vouched)
         };
-        let others = self.links().other_releases(within).into_iter();
-        // A peer in the catalog has restarted with this release.
-        let others = others.filter(|other| self.entry(&other.peer).is_none());
+        let others = self.links().incompatible_peers(within).into_iter();
+        // A peer in the catalog has restarted with this release. One with another key can stay there for a while, and
+        // the links forget its refusal themselves.
+        let has_upgraded = |other: &IncompatiblePeer| other.mismatch.is_release() && self.entry(&other.peer).is_some();
+        let others = others.filter(|other| !has_upgraded(other));
         others.map(identify).collect()
     }
 }

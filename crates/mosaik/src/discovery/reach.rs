@@ -1,0 +1,33 @@
+//! [`Reach`]: where a node looks for peers, and whom it admits.
+
+use {
+    crate::transport::{Audience, Preset, keys::HOW_TO_SHARE},
+    core::fmt,
+};
+
+/// Its `Display` explains to users why a peer may not be found.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reach {
+    pub(crate) preset: Preset,
+    pub(crate) audience: Audience,
+}
+
+impl fmt::Display for Reach {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { preset, audience } = self;
+        let place = match preset {
+            Preset::Isolated => "only at the addresses that it is given",
+            Preset::Local => "only on this machine",
+            Preset::Lan => "on this machine and the local network",
+            Preset::Internet => "on this machine, the local network and the internet",
+        };
+        write!(f, "this node looks {place} (preset `{preset}`), and admits ")?;
+        match audience {
+            Audience::ThisUser => {
+                let remedy = HOW_TO_SHARE.trim_end_matches('.');
+                write!(f, "only this user's processes. {remedy}")
+            }
+            _ => write!(f, "{audience}"),
+        }
+    }
+}
