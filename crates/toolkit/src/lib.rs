@@ -3,5 +3,6 @@
 
 pub mod files;
 pub mod logging;
+pub mod loopback;
 pub mod network;
 pub mod process;

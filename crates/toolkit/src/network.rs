@@ -1,40 +1,108 @@
 //! The options for joining a network.
 
 use {
+    clap::{Args, ValueHint},
     mosaik::{
         Network, NetworkId, PeerId,
         discovery::Seed,
         iroh::RelayUrl,
-        network::{NetworkBuilder, Preset, RelayMode},
+        network::{
+            Audience, Error, NetworkBuilder, Preset, RelayMode,
+            environment::{NETWORK_KEY, NETWORK_KEY_FILE, OPEN, anchored},
+        },
     },
     std::{
         collections::BTreeSet,
+        ffi::OsString,
         net::{SocketAddr, UdpSocket},
+        path::PathBuf,
     },
 };
 
 pub use mosaik::network::environment::parse_external_address;
 
-/// Returns the `chosen` preset, or else the one in `MOSAIK_PRESET`, or else `default`.
-pub fn preset(chosen: Option<Preset>, default: Preset) -> Result<Preset, String> {
-    match chosen {
-        Some(preset) => Ok(preset),
-        None if std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty()) => Ok(default),
-        None => Preset::from_env().map_err(|error| format!("{}: {error}", Preset::ENV)),
+/// The options that say whom a node admits.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Access {
+    /// Admit the holders of a key in this file, which `mosaik key create` makes. It is reloaded when it changes
+    /// [default: `MOSAIK_NETWORK_KEY_FILE` or `MOSAIK_NETWORK_KEY` if set, otherwise only this user on this machine]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub network_key_file: Option<PathBuf>,
+    /// Admit everybody who knows the network's name. A key, credentials or a ticket rule still applies [default: on if
+    /// `MOSAIK_OPEN` is 1]
+    #[arg(long)]
+    pub open: bool,
+}
+
+impl Access {
+    /// Passes the options on. The builder reads their variables itself.
+    pub fn apply(&self, mut builder: NetworkBuilder) -> NetworkBuilder {
+        if let Some(file) = &self.network_key_file {
+            builder = builder.with_network_key_file(file);
+        }
+        if self.open {
+            builder = builder.open_by_option();
+        }
+        builder
     }
+
+    /// Returns the variables through which a child process inherits the options. `None` removes one. `preset` is the one
+    /// that the user has chosen, and `audience` that of this process's node.
+    pub fn variables(
+        &self,
+        preset: Option<Preset>,
+        audience: Audience,
+    ) -> Vec<(&'static str, Option<OsString>)> {
+        let mut variables = Vec::new();
+        if let Some(file) = &self.network_key_file {
+            let file = anchored(file).into();
+            variables.extend([(NETWORK_KEY_FILE, Some(file)), (NETWORK_KEY, None)]);
+        }
+        // A child does not inherit the options with which this node stays closed in spite of `--open`.
+        if audience != Audience::Everybody {
+            variables.push((OPEN, None));
+        } else if self.open {
+            variables.push((OPEN, Some("1".into())));
+        }
+        // The child would otherwise default to `internet`, and reach further than this node.
+        if matches!(audience, Audience::KeyHolders | Audience::Everybody) {
+            variables.extend(preset.map(|it| (Preset::ENV, Some(it.to_string().into()))));
+        }
+        variables
+    }
+}
+
+/// Returns the `chosen` preset, or else the one in `MOSAIK_PRESET`. Without either, the node's audience decides.
+pub fn preset(chosen: Option<Preset>) -> Result<Option<Preset>, String> {
+    match chosen {
+        Some(preset) => Ok(Some(preset)),
+        None if std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty()) => Ok(None),
+        None => Preset::from_env()
+            .map(Some)
+            .map_err(|error| format!("{}: {error}", Preset::ENV)),
+    }
+}
+
+/// Returns whether a node has failed to start because of an option or a variable, which calls for exit code 2.
+pub const fn is_usage(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Exposed(_) | Error::NetworkKey(_) | Error::Environment { .. }
+    )
 }
 
 /// Returns a builder for a service's node. Empty lists leave the preset's settings.
 pub fn builder(
     network: NetworkId,
-    preset: Preset,
+    preset: Option<Preset>,
+    access: &Access,
     peers: Vec<Seed>,
     bind: &[SocketAddr],
     external: &[SocketAddr],
     relays: Vec<RelayUrl>,
 ) -> NetworkBuilder {
     let mut addresses: BTreeSet<_> = bind.iter().copied().collect();
-    if addresses.is_empty() && preset == Preset::Isolated {
+    if addresses.is_empty() && preset == Some(Preset::Isolated) {
         // This preset binds loopback, from which peers on other machines cannot be reached.
         for host in peers.iter().filter_map(Seed::host) {
             let (v4, v6) = (
@@ -55,9 +123,10 @@ pub fn builder(
         }
     }
 
-    let builder = Network::builder(network)
-        .with_preset(preset)
-        .with_addresses(addresses);
+    let builder = access.apply(Network::builder(network).with_addresses(addresses));
+    let builder = preset
+        .into_iter()
+        .fold(builder, NetworkBuilder::with_preset);
     let builder = peers.into_iter().fold(builder, NetworkBuilder::with_seed);
     let builder = external
         .iter()
