@@ -54,7 +54,7 @@ pub(crate) struct Shared {
     root: Network,
     pub(crate) config: Config,
     pub(crate) has_credentials: bool,
-    is_on_loopback: bool,
+    pub(crate) is_on_loopback: bool,
     pub(crate) rivals: Arc<Rivals>,
     pub(crate) stopping: CancellationToken,
     pub(crate) feeds: Feeds,
@@ -135,14 +135,18 @@ impl Shared {
     }
 
     /// A gateway that only reports serves exactly those requests without a token that it would serve without credentials.
-    pub(crate) fn admit_without_token(&self, head: &Parts) -> Result<(), Problem> {
+    pub(crate) fn admit_without_token(
+        &self,
+        head: &Parts,
+        is_own_user: bool,
+    ) -> Result<(), Problem> {
         if gateway::enforces_credentials(&self.root) {
             Err(missing_token(NEEDS_TOKEN))
-        } else if self.config.is_open || self.is_on_loopback && origins::has_local_host(head) {
+        } else if self.config.is_open || is_own_user && origins::has_local_host(head) {
             Ok(())
         } else {
             Err(missing_token(format_args!(
-                "{NEEDS_TOKEN}. Under `report-only`, a request needs none only if the gateway's address and the Host header are on loopback, or with --http-open"
+                "{NEEDS_TOKEN}. Under `report-only`, a request needs none only if the gateway's user sends it, and the gateway's address and the Host header are on loopback, or with --http-open"
             )))
         }
     }

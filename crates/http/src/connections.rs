@@ -13,6 +13,7 @@ use {
     core::{convert::Infallible, pin::pin, time::Duration},
     hyper::{StatusCode, server::conn::http1, service::service_fn},
     hyper_util::rt::{TokioIo, TokioTimer},
+    mosaik_toolkit::loopback,
     std::{io, net::SocketAddr, sync::Arc},
     tokio::{
         io::{AsyncRead, AsyncWrite, AsyncWriteExt},
@@ -31,6 +32,42 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(250);
 const LINGER: Duration = Duration::from_secs(5);
 /// How long a refused client may take for its handshake, its request and reading the refusal.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the gateway has found out about a connection, for all its requests.
+#[derive(Clone)]
+pub(crate) struct Client {
+    /// Whether a process of the gateway's user has connected on loopback.
+    pub(crate) is_own_user: bool,
+    /// The answer to every request, if the gateway does not serve the connection.
+    pub(crate) refusal: Option<Problem>,
+}
+
+impl Client {
+    fn identify(stream: &TcpStream, shared: &Shared, mut refusal: Option<Problem>) -> Self {
+        let ask = || loopback::is_own_user(stream.local_addr()?, stream.peer_addr()?);
+        let found = if shared.is_on_loopback && !shared.config.is_open {
+            ask()
+        } else {
+            Ok(false)
+        };
+        if shared.is_local_only() && refusal.is_none() {
+            refusal = match &found {
+                Ok(true) => None,
+                Ok(false) => Some(Kind::Denied.because(
+                    "without --credentials or --http-open, the gateway serves only the user who runs it",
+                )),
+                Err(why) => Some(Kind::Unavailable.because(format_args!(
+                    "the gateway cannot tell which user has connected: {why}"
+                ))),
+            };
+        }
+        Self {
+            // With credentials, a client whose user is unknown needs a token like any other.
+            is_own_user: found.unwrap_or(false),
+            refusal,
+        }
+    }
+}
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -133,6 +170,7 @@ async fn connection(
     shared: Arc<Shared>,
     refusal: Option<Problem>,
 ) {
+    let client = Client::identify(&stream, &shared, refusal);
     let opening = async {
         stream.set_nodelay(true)?;
         Ok::<(Box<dyn Stream>, _), io::Error>(match tls {
@@ -146,21 +184,21 @@ async fn connection(
         })
     };
     match opening.await {
-        Ok((stream, true)) => Box::pin(http2::serve(stream, shared, refusal)).await,
-        Ok((stream, false)) => serve_http1(stream, shared, refusal).await,
+        Ok((stream, true)) => Box::pin(http2::serve(stream, shared, client)).await,
+        Ok((stream, false)) => serve_http1(stream, shared, client).await,
         Err(error) => tracing::debug!(%error, "an HTTP client's handshake failed"),
     }
 }
 
-async fn serve_http1(stream: Box<dyn Stream>, shared: Arc<Shared>, refusal: Option<Problem>) {
+async fn serve_http1(stream: Box<dyn Stream>, shared: Arc<Shared>, client: Client) {
     let phase = Arc::new(Phase::default());
     let mut stream = Timed::new(stream, Arc::clone(&phase));
     let service = service_fn(|request| {
-        let (shared, phase, refusal) = (Arc::clone(&shared), Arc::clone(&phase), refusal.clone());
+        let (shared, phase, client) = (Arc::clone(&shared), Arc::clone(&phase), client.clone());
         phase.advance();
         async move {
             // Boxed, so that an idle connection does not carry the size of this future.
-            let response = Box::pin(dispatch::respond(&shared, request, refusal)).await;
+            let response = Box::pin(dispatch::respond(&shared, request, client)).await;
             phase.advance();
             Ok::<_, Infallible>(response)
         }
@@ -169,7 +207,7 @@ async fn serve_http1(stream: Box<dyn Stream>, shared: Arc<Shared>, refusal: Opti
         let mut serving = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())
-                .keep_alive(refusal.is_none())
+                .keep_alive(client.refusal.is_none())
                 .header_read_timeout(shared.config.idle_timeout)
                 .max_header_size(MAX_HEAD_BYTES)
                 .max_buf_size(2 * MAX_HEAD_BYTES)

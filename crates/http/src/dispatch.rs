@@ -4,6 +4,7 @@ use {
     crate::{
         body::RequestBody,
         caller::{Context, Shared},
+        connections::Client,
         events,
         limits::Resource,
         metrics, origins,
@@ -19,26 +20,34 @@ use {
         header::{self, HeaderValue},
         http::request::Parts,
     },
-    mosaik::{dynamic::Value, primitives::text::strip_bom},
-    std::{sync::Arc, time::Instant},
+    mosaik::{credentials::TokenInfo, dynamic::Value, primitives::text::strip_bom},
+    std::{
+        sync::Arc,
+        time::{Duration, Instant, SystemTime},
+    },
 };
 
-/// Answers a request. `refusal` is given if the gateway has no room for the request's connection.
+/// A day, and an hour for the difference between the issuer's clock and the gateway's.
+const MAX_URL_TOKEN_LIFETIME: Duration = Duration::from_hours(25);
+
+/// Answers a request.
 pub(crate) async fn respond(
     shared: &Arc<Shared>,
     request: hyper::Request<Incoming>,
-    refusal: Option<Problem>,
+    client: Client,
 ) -> Response {
     let (started, (head, body)) = (Instant::now(), request.into_parts());
     let (mut body, is_head) = (RequestBody::new(body), head.method == Method::HEAD);
     let method = if is_head { &Method::GET } else { &head.method };
     let target = Target::all(head.uri.path()).find(|it| it.route.method == *method);
     let origin = origins::check(shared, &head);
-    let outcome = match (&origin, target, refusal) {
+    let outcome = match (&origin, target, client.refusal) {
         (Err(problem), ..) => Err(problem.clone()),
         (_, None, _) => without_route(&head),
         (_, _, Some(problem)) => Err(problem),
-        (_, Some(target), None) => answer(shared, target, &head, &mut body).await,
+        (_, Some(target), None) => {
+            answer(shared, target, &head, client.is_own_user, &mut body).await
+        }
     };
     let route = target.map(|it| it.route);
     let mut response = outcome.unwrap_or_else(|problem| failed(route, &head, problem));
@@ -140,9 +149,11 @@ fn without_route(head: &Parts) -> Result<Response, Problem> {
 async fn context(
     shared: &Arc<Shared>,
     head: &Parts,
+    is_own_user: bool,
     params: Option<&Params>,
 ) -> Result<Context, Problem> {
-    let mut tokens = Vec::from_iter(params.and_then(|it| it.get(&routes::ACCESS_TOKEN)));
+    let in_url = params.and_then(|it| it.get(&routes::ACCESS_TOKEN));
+    let mut tokens = Vec::from_iter(in_url);
     for value in head.headers.get_all(header::AUTHORIZATION) {
         let parts = str::from_utf8(value.as_bytes())
             .ok()
@@ -161,21 +172,38 @@ async fn context(
         tickets.extend(all.map(str::trim).filter(|it| !it.is_empty()));
     }
     if tokens.is_empty() {
-        shared.admit_without_token(head)?;
+        shared.admit_without_token(head, is_own_user)?;
     }
     // The token may come from a file that an editor has saved.
     let token = tokens.pop().map(|it| strip_bom(it.trim()));
-    Ok(Context::new(shared, &shared.caller(token, &tickets).await?))
+    let caller = shared.caller(token, &tickets).await?;
+    in_url.map_or(Ok(()), check_short_lived)?;
+    Ok(Context::new(shared, &caller))
+}
+
+/// Proxies log URLs, so a token in one must not be useful for long.
+fn check_short_lived(token: &str) -> Result<(), Problem> {
+    let token: TokenInfo = token
+        .parse()
+        .map_err(|why| Kind::Unauthenticated.because(why))?;
+    if token.expires_at > SystemTime::now() + MAX_URL_TOKEN_LIFETIME {
+        return Err(Kind::Unauthenticated.because(
+            "a token in a URL must expire within a day; issue one with `mosaik credentials token FILE --expires-in 1h`",
+        ));
+    }
+    Ok(())
 }
 
 async fn answer(
     shared: &Arc<Shared>,
     target: Target,
     head: &Parts,
+    is_own_user: bool,
     body: &mut RequestBody,
 ) -> Result<Response, Problem> {
     let (route, params) = (target.route, Params::parse(target, head));
-    let context = match (context(shared, head, params.as_ref().ok()).await, &params) {
+    let context = context(shared, head, is_own_user, params.as_ref().ok()).await;
+    let context = match (context, &params) {
         // The token may be among the parameters.
         (Err(_), Err(problem)) if !head.headers.contains_key(header::AUTHORIZATION) => {
             return Err(problem.clone());

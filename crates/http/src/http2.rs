@@ -4,11 +4,10 @@
 use {
     crate::{
         caller::Shared,
-        connections::Stream,
+        connections::{Client, Stream},
         deadlines::{Phase, Timed},
         dispatch,
         limits::{CLIENT_TIMEOUT, MAX_CONNECTIONS, MAX_HEAD_BYTES},
-        problem::Problem,
         response::ResponseBody,
     },
     bytes::Bytes,
@@ -150,7 +149,7 @@ impl Body for Watched {
     }
 }
 
-pub(crate) async fn serve(stream: Box<dyn Stream>, shared: Arc<Shared>, refusal: Option<Problem>) {
+pub(crate) async fn serve(stream: Box<dyn Stream>, shared: Arc<Shared>, client: Client) {
     let (open, unsent, phase) = (Count::new(), Count::new(), Arc::new(Phase::default()));
     // No deadline for heads: a connection that completes none is idle.
     phase.advance();
@@ -162,11 +161,11 @@ pub(crate) async fn serve(stream: Box<dyn Stream>, shared: Arc<Shared>, refusal:
             _permit: permit,
             _open: open.add(),
         });
-        let (shared, unsent, refusal) = (Arc::clone(&shared), Arc::clone(&unsent), refusal.clone());
+        let (shared, unsent, client) = (Arc::clone(&shared), Arc::clone(&unsent), client.clone());
         async move {
             // The error resets the request's stream. Even a refusal would take memory until it is read.
             let place = Arc::new(place?);
-            let response = Box::pin(dispatch::respond(&shared, request, refusal)).await;
+            let response = Box::pin(dispatch::respond(&shared, request, client)).await;
             Ok::<_, TryAcquireError>(response.map(|body| Watched {
                 body,
                 rest: Bytes::new(),

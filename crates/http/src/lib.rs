@@ -33,6 +33,7 @@ use {
     core::time::Duration,
     mosaik::{Network, tickets::TicketValidator},
     mosaik_relay::{TlsFiles, tls::Certificate},
+    mosaik_toolkit::loopback,
     std::{io, net::SocketAddr, path::PathBuf, sync::Arc},
     tokio::net::TcpListener,
     tokio_rustls::TlsAcceptor,
@@ -46,8 +47,10 @@ pub struct Config {
     pub tls: Option<(PathBuf, PathBuf)>,
     /// The web pages that may use the API.
     pub origins: Vec<Origin>,
-    /// Lets a node that enforces no credentials serve other machines without a token.
+    /// Lets a node that enforces no credentials serve other users and machines without a token.
     pub is_open: bool,
+    /// Lets the gateway listen beyond loopback without a certificate.
+    pub allows_plain: bool,
     /// The ticket rules that are part of the ids of collections and functions.
     pub validators: Vec<Arc<dyn TicketValidator>>,
     /// The services that may answer calls of functions. If there are none, any node may.
@@ -64,6 +67,7 @@ impl Default for Config {
             tls: None,
             origins: Vec::new(),
             is_open: false,
+            allows_plain: false,
             validators: Vec::new(),
             services: Vec::new(),
             idle_timeout: Duration::from_secs(90),
@@ -81,6 +85,16 @@ pub enum Error {
         "without --credentials, the HTTP API listens only on loopback. --http-open lets everyone who reaches {0} use all data"
     )]
     Exposed(SocketAddr),
+    /// The gateway has no certificate, and the address is not on loopback.
+    #[error(
+        "tokens and data would reach {0} unencrypted. Give --http-cert and --http-key, or --http-plain if a proxy or the network encrypts them"
+    )]
+    Plain(SocketAddr),
+    /// The node has no credentials, and the system does not tell which user has connected.
+    #[error(
+        "the HTTP API cannot keep this machine's other users out: {0}. Give --credentials, or --http-open to let them use all data"
+    )]
+    UnknownUsers(#[source] io::Error),
     /// Services are required, but the node cannot recognize any.
     #[error("--require-service needs --credentials")]
     NoCredentials,
@@ -127,15 +141,16 @@ impl Gateway {
             if shared.is_local_only() {
                 return Err(Error::Exposed(address));
             }
-            if tls.is_none() {
-                tracing::warn!(
-                    "the HTTP API has no certificate, so tokens and data cross the network unencrypted"
-                );
+            if tls.is_none() && !shared.config.allows_plain {
+                return Err(Error::Plain(address));
             }
         }
         let failed = |why| Error::Listen(address, why);
         let listener = connections::listen(address).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
+        if shared.is_local_only() {
+            loopback::check_support(address).map_err(Error::UnknownUsers)?;
+        }
         Ok(Self {
             listener,
             address,

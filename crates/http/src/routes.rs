@@ -159,7 +159,7 @@ pub(crate) const NAMES: Param = query(
 pub(crate) const ACCESS_TOKEN: Param = query(
     "access_token",
     Form::Token,
-    "The bearer token, because `EventSource` cannot set headers.",
+    "The bearer token, because `EventSource` cannot set headers. It must expire within a day.",
 );
 
 pub(crate) const IF_MATCH: Param = header(
