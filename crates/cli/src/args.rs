@@ -13,7 +13,7 @@ use {
         iroh::RelayUrl,
         network::{Preset, environment::parse_external_address},
     },
-    mosaik_toolkit::network::{parse_host, parse_relay},
+    mosaik_toolkit::network::{Access, parse_host, parse_relay},
     std::{net::SocketAddr, path::PathBuf, time::SystemTime},
 };
 
@@ -24,9 +24,11 @@ pub(crate) struct NetworkArgs {
     #[arg(short, long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) network: String,
     /// How far the network reaches: isolated, local, lan or internet [default: `MOSAIK_PRESET` if
-    /// set, otherwise local, or internet for `doctor` and `dht`]
+    /// set, otherwise internet with a key or --open, lan with credentials or a ticket rule, and else local]
     #[arg(long, value_name = "PRESET", value_parser = preset(), hide_possible_values = true, ignore_case = true)]
     pub(crate) preset: Option<Preset>,
+    #[command(flatten)]
+    pub(crate) access: Access,
     /// Where to join: `HOST:PORT` for all nodes of a DNS name, or one node as `ID` or `ID@HOST:PORT`.
     /// Repeatable. Not needed between processes of the same user on one machine [default: `MOSAIK_PEERS`
     /// if set]
@@ -237,24 +239,16 @@ mod tests {
 
     #[test]
     fn beacons_take_the_documented_options() {
-        let secret = "00".repeat(32);
         let id = SecretKey::from_bytes(&[0; 32]).public();
         let line = format!(
-            "mosaik|beacon|-n|a|-s|{secret}|-p|{id}|--peers|{id}@127.0.0.1:9|-t|x|--no-relay"
+            "mosaik|beacon|-n|a|--identity-file|a.id|-p|{id}|--peers|{id}@127.0.0.1:9|-t|x|--no-relay"
         );
         let Ok(Command::Beacon(args)) = parse(&line) else {
             panic!("not a beacon: {line}")
         };
         assert_eq!(args.tags, ["x"]);
         assert!(args.no_relay);
-        assert_eq!(
-            args.network
-                .admission
-                .identity
-                .secret
-                .map(|secret| secret.0.public()),
-            Some(id)
-        );
+        assert_eq!(args.network.admission.identity.file(), Some("a.id".into()));
         let peers: Vec<_> = args
             .network
             .peers
@@ -272,13 +266,7 @@ mod tests {
 
     #[test]
     fn old_option_names_still_work() {
-        for old in [
-            "mosaik|sub|-n|a|--secret|text|s",
-            "mosaik|sub|-n|a|-s|text|s",
-            "mosaik|peers|-n|a|--wait|0.5",
-        ] {
-            assert!(parse(old).is_ok(), "{old}");
-        }
+        assert!(parse("mosaik|peers|-n|a|--wait|0.5").is_ok());
     }
 
     #[test]
@@ -288,7 +276,6 @@ mod tests {
             "mosaik|sub|-n|a| ",
             "mosaik|pub|-n|a|",
             "mosaik|beacon|-n|a|-t|",
-            "mosaik|beacon|-n|a|--identity|",
         ] {
             let error = parse(wrong).expect_err(wrong).to_string();
             assert!(error.contains("empty"), "{wrong}: {error}");

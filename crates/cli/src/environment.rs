@@ -40,6 +40,7 @@ const OF_ONE_NODE: [&str; 6] = [
 static IGNORED: OnceLock<&[&str]> = OnceLock::new();
 /// The role that credentials imply.
 static DEFAULT_ROLE: OnceLock<Role> = OnceLock::new();
+static PASSED_ON: OnceLock<Vec<(&str, Option<OsString>)>> = OnceLock::new();
 
 pub(crate) fn choose(matches: &ArgMatches) {
     let path = core::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
@@ -133,8 +134,19 @@ pub(crate) fn credentials_file() -> Result<Option<PathBuf>, Failure> {
     read(library::CREDENTIALS_FILE, library::credentials_file)
 }
 
-/// Keeps a child process from inheriting this node's secret, and what only one process can use.
-pub(crate) fn withhold(child: &mut Command) {
+/// Sets the variables that stand for this command's options in its child processes. `None` removes one.
+pub(crate) fn pass_on(variables: Vec<(&'static str, Option<OsString>)>) {
+    PASSED_ON.get_or_init(|| variables);
+}
+
+/// Gives a child process this node's access to the network, but not its identity, or what only one process can use.
+pub(crate) fn prepare(child: &mut Command) {
+    for (name, value) in PASSED_ON.get().into_iter().flatten() {
+        match value {
+            Some(value) => child.env(name, value),
+            None => child.env_remove(name),
+        };
+    }
     for name in OF_ONE_NODE {
         child.env_remove(name);
     }

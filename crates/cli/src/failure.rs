@@ -1,7 +1,7 @@
 //! The error type of all commands.
 
 use {
-    crate::session::complain,
+    crate::{reach, session::complain},
     std::{fmt, io},
 };
 
@@ -82,6 +82,14 @@ impl Failure {
         self
     }
 
+    /// Adds how far the node looks to a timeout, if the node has found no peer.
+    pub(crate) fn with_reach(mut self) -> Self {
+        if self.code == 124 && !self.message.is_empty() && reach::is_alone() {
+            self.message = reach::explain(&self.message);
+        }
+        self
+    }
+
     pub(crate) fn replacing(mut self, text: &str, with: &str) -> Self {
         self.message = self.message.replace(text, with);
         self
@@ -106,6 +114,7 @@ impl From<mosaik::network::Error> for Failure {
     fn from(error: mosaik::network::Error) -> Self {
         match error {
             mosaik::network::Error::Role(why) => Self::usage(why.to_string()),
+            other if mosaik_toolkit::network::is_usage(&other) => Self::usage(other.to_string()),
             other => Self::new(other.to_string()),
         }
     }

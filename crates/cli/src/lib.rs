@@ -22,6 +22,7 @@ mod manual_tests;
 mod names;
 mod offsite;
 mod process;
+mod reach;
 mod secrets;
 mod session;
 mod terminal;
@@ -75,7 +76,7 @@ fn run(mut arguments: Vec<OsString>) -> u8 {
     runtime.shutdown_background();
     let code = match outcome {
         Ok(()) => 0,
-        Err(failure) => secrets::hide_in_failure(failure, &matches).report(),
+        Err(failure) => secrets::hide_in_failure(failure.with_reach(), &matches).report(),
     };
     io::stderr::flush();
     code

@@ -8,7 +8,7 @@ use {
         failure::Failure,
         files,
         io::stderr::Stderr,
-        names,
+        names, reach,
     },
     clap::ArgMatches,
     core::{
@@ -22,7 +22,10 @@ use {
         discovery::{self, Event, Seed},
         network::{NetworkBuilder, Preset, RelayMode},
     },
-    mosaik_toolkit::{logging, network},
+    mosaik_toolkit::{
+        logging,
+        network::{self, Access},
+    },
     std::{
         fs::File,
         io::{IsTerminal, Write},
@@ -125,6 +128,16 @@ pub(crate) async fn meanwhile<T>(work: impl Future<Output = T>, what: &str) -> T
     work.await
 }
 
+/// Like [`meanwhile`], for a wait for other nodes. The message also says how far this node looks.
+pub(crate) async fn searching<T>(work: impl Future<Output = T>, what: &str) -> T {
+    let mut work = pin!(work);
+    if let Ok(done) = timeout(PROGRESS_DELAY, &mut work).await {
+        return done;
+    }
+    say!("{}", reach::explain(what));
+    work.await
+}
+
 pub(crate) fn warn_odd_names<'n>(names: impl IntoIterator<Item = &'n str>) {
     for oddity in names.into_iter().filter_map(names::oddity) {
         say!("{oddity}");
@@ -132,15 +145,9 @@ pub(crate) fn warn_odd_names<'n>(names: impl IntoIterator<Item = &'n str>) {
 }
 
 impl NetworkArgs {
-    /// Returns the preset from `--preset` or the environment. Defaults to `local`.
-    pub(crate) fn preset(&self) -> Result<Preset, Failure> {
-        network::preset(self.preset, Preset::Local).map_err(Failure::usage)
-    }
-
-    /// Like [`Self::preset`], but falls back to the library's default preset instead of
-    /// `local`, so that diagnostic commands see the network as an application would.
-    pub(crate) fn preset_of_programs(&self) -> Result<Preset, Failure> {
-        network::preset(self.preset, Preset::default()).map_err(Failure::usage)
+    /// Returns the preset from `--preset` or the environment. Without one, the node's audience decides.
+    pub(crate) fn preset(&self) -> Result<Option<Preset>, Failure> {
+        network::preset(self.preset).map_err(Failure::usage)
     }
 
     /// Returns the discovery settings, without bootstrap peers and tags.
@@ -169,8 +176,11 @@ impl NetworkArgs {
         let name = self.node_name.as_ref().or(COMMAND.get());
         let builder = Network::builder(self.network.as_str())
             .with_name(name.map_or("mosaik", String::as_str))
-            .with_preset(self.preset()?)
             .with_discovery(discovery);
+        let preset = self.preset()?;
+        let builder = preset
+            .into_iter()
+            .fold(self.access.apply(builder), NetworkBuilder::with_preset);
         let location = self
             .location
             .clone()
@@ -208,6 +218,8 @@ impl NetworkArgs {
         Ok(Joining {
             builder,
             network: self.network.as_str().into(),
+            preset,
+            access: self.access.clone(),
             admission: self.admission.clone(),
             data_dir: None,
         })
@@ -243,6 +255,8 @@ impl NetworkArgs {
 pub(crate) struct Joining {
     builder: NetworkBuilder,
     network: NetworkId,
+    preset: Option<Preset>,
+    access: Access,
     admission: AdmissionArgs,
     data_dir: Option<PathBuf>,
 }
@@ -264,10 +278,10 @@ pub(crate) async fn start(node: Joining) -> Result<Network, Failure> {
     let started = node
         .admission
         .start(node.builder, node.network, node.data_dir.as_deref());
-    tokio::select! {
-        network = Box::pin(started) => network,
-        () = interrupted() => Err(Failure::interrupted()),
-    }
+    let network = unless_interrupted(Box::pin(started)).await?;
+    environment::pass_on(node.access.variables(node.preset, network.audience()));
+    reach::follow(&network);
+    Ok(network)
 }
 
 impl TimeoutArgs {

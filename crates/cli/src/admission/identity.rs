@@ -5,15 +5,15 @@ use {
     crate::{
         environment::variable,
         failure::Failure,
-        files::{in_file, read},
+        files::{in_file, read_secret},
         session::meanwhile,
     },
     clap::{Args, ValueHint},
-    core::{fmt, time::Duration},
+    core::{convert::Infallible, fmt, time::Duration},
     mosaik::{
         NetworkId, PeerId, SecretKey,
         discovery::Discovery,
-        network::environment::{IDENTITY, IDENTITY_FILE, Mistake, derive_identity, parse_identity},
+        network::environment::{IDENTITY, IDENTITY_FILE, Mistake, parse_identity},
     },
     std::{
         fs::{File, TryLockError},
@@ -28,14 +28,12 @@ const TURN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct IdentityArgs {
-    /// This node's identity: a secret key as 64 hex digits, or any text to derive one from. Other
-    /// users can see it in the process list, so prefer --identity-file [default: `MOSAIK_IDENTITY`
-    /// if set, otherwise a new one]
-    #[arg(short = 's', long = "identity", alias = "secret", value_name = "SECRET", value_parser = parse_secret, help_heading = HEADING)]
-    pub(crate) secret: Option<Secret>,
+    /// Exists only to be refused with advice, and without being quoted.
+    #[arg(short = 's', long = "identity", alias = "secret", hide = true, allow_hyphen_values = true, value_parser = |_: &str| Ok::<_, Infallible>(()))]
+    secret: Option<()>,
     /// A file with this node's identity, as `mosaik id --create` writes it. Nodes that run at the
-    /// same time need different identities [default: `MOSAIK_IDENTITY_FILE` if set]
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "secret", help_heading = HEADING)]
+    /// same time need different identities [default: `MOSAIK_IDENTITY_FILE` or `MOSAIK_IDENTITY` if set, otherwise a new one]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = HEADING)]
     identity_file: Option<PathBuf>,
 }
 
@@ -60,6 +58,12 @@ impl IdentityArgs {
 
     /// Reads the identity of the node that uses `data_dir`.
     pub(crate) fn read(&self, data_dir: Option<&Path>) -> Result<Option<Identity>, Failure> {
+        if self.secret.is_some() {
+            return Err(Failure::usage(format!(
+                "other users can read --identity in the process list. Put the same text into \
+                 {IDENTITY}, or into a private file for --identity-file; the peer id stays the same"
+            )));
+        }
         let text = variable(IDENTITY).filter(|_| !self.is_explicit());
         let file = self.file();
         let parse = |text: &str, source: &dyn fmt::Display| {
@@ -68,27 +72,22 @@ impl IdentityArgs {
                 .check(source, data_dir)
                 .map(|()| key)
         };
-        let key = match (&self.secret, &file, text) {
-            (Some(Secret(key, mistake)), ..) => {
-                let checked = mistake.check(&"--identity", data_dir);
-                checked.map_err(|why| Failure::usage(format!("--identity: {why}")))?;
-                key.clone()
-            }
-            (None, Some(_), Some(_)) => {
+        let key = match (&file, text) {
+            (Some(_), Some(_)) => {
                 let both = format!("{IDENTITY} and {IDENTITY_FILE} are both set; unset one");
                 return Err(Failure::usage(both));
             }
-            (None, Some(file), None) => {
-                parse(&read(file)?, &file.display()).map_err(|why| in_file(file, why))?
+            (Some(file), None) => {
+                parse(&read_secret(file)?, &file.display()).map_err(|why| in_file(file, why))?
             }
-            (None, None, Some(text)) => {
+            (None, Some(text)) => {
                 let key = text
                     .to_str()
                     .ok_or("not UTF-8")
                     .and_then(|text| parse(text, &IDENTITY));
                 key.map_err(|why| Failure::usage(format!("{IDENTITY}: {why}")))?
             }
-            (None, None, None) => return Ok(None),
+            (None, None) => return Ok(None),
         };
         Ok(Some(Identity { key, file }))
     }
@@ -148,18 +147,4 @@ fn in_use(peer: PeerId) -> Failure {
          same time each need their own identity and ticket; see `mosaik id --help`",
         peer.fmt_short()
     ))
-}
-
-/// A secret key that is redacted in `Debug` output.
-#[derive(Clone)]
-pub(crate) struct Secret(pub(crate) SecretKey, Mistake);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret")
-    }
-}
-
-fn parse_secret(text: &str) -> Result<Secret, &'static str> {
-    derive_identity(text).map(|key| Secret(key, Mistake::in_identity(text)))
 }

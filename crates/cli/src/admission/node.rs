@@ -117,10 +117,7 @@ impl AdmissionArgs {
         let presented = Presented::read(self.ticket_files(), own)?;
         let mut turn = None;
         if let Some(identity) = identity {
-            // With `--identity` alone, a new process may overlap with the one that it replaces.
-            if self.identity.secret.is_none() || presented.tickets().next().is_some() {
-                turn = identity.wait_for_turn(network).await?;
-            }
+            turn = identity.wait_for_turn(network).await?;
             builder = builder.with_secret_key(identity.key);
         }
         let builder = presented

@@ -6,12 +6,12 @@ use {
     super::{HEADING, Rule},
     crate::failure::Failure,
     clap::Args,
-    mosaik::{Network, collections::CollectionConfig, discovery::PeerInfo, tickets::Jwt, topics},
+    mosaik::{collections::CollectionConfig, tickets::Jwt, topics},
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct Services {
-    /// Admit only peers with the credentials of this service. Repeatable; a peer then needs those of any one.
+    /// Admit only peers with the credentials of this service, whatever their grants. Repeatable; a peer then needs those of any one.
     #[arg(long, value_name = "NAME", help_heading = HEADING, value_parser = crate::names::parse_service)]
     require_service: Vec<String>,
 }
@@ -26,12 +26,8 @@ impl Services {
             .ok_or_else(|| Failure::usage("--require-service needs --credentials"))
     }
 
-    pub(crate) fn predicate(
-        &self,
-        network: &Network,
-    ) -> Option<impl Fn(&PeerInfo) -> bool + Send + Sync + use<>> {
-        let names: Vec<_> = self.require_service.iter().map(String::as_str).collect();
-        (!names.is_empty()).then(|| network.services(&names))
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.require_service.iter().map(String::as_str)
     }
 }
 
@@ -102,6 +98,15 @@ impl CollectionTickets {
         Self {
             require_ticket: members.to_vec(),
             require_writer_ticket: writers.to_vec(),
+        }
+    }
+
+    /// Returns these rules, with those of `other` for each kind of which there is none.
+    pub(crate) fn or(&self, other: &Self) -> Self {
+        let or = |own: &[Rule], other: &[Rule]| if own.is_empty() { other } else { own }.to_vec();
+        Self {
+            require_ticket: or(&self.require_ticket, &other.require_ticket),
+            require_writer_ticket: or(&self.require_writer_ticket, &other.require_writer_ticket),
         }
     }
 

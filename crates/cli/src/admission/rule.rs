@@ -2,10 +2,10 @@
 
 use {
     crate::{
-        admission::Trust,
+        admission::{Trust, trust::read_keys},
         args::parse_time,
         failure::Failure,
-        files::{in_file, read},
+        files::in_file,
         io::numbers,
     },
     core::str::FromStr,
@@ -80,7 +80,7 @@ fn parse(settings: &[(String, Option<String>)]) -> Result<Rule, Failure> {
     let trust = Trust::read(keys, name, all("revocations").next().map(Path::new))?;
     let fixed = all("key").map(|file| {
         let file = Path::new(file);
-        VerifyingKey::from_text(&read(file)?).map_err(|why| in_file(file, why))
+        VerifyingKey::from_text(&read_keys(file)?).map_err(|why| in_file(file, why))
     });
     let mut validator = trust.policy(fixed.collect::<Result<_, _>>()?)?;
     for (name, value) in settings {

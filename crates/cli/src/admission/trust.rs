@@ -20,6 +20,18 @@ pub(crate) struct Trust {
     revocations: Option<(PathBuf, Revocations)>,
 }
 
+/// Reads the keys that verify tickets. An HMAC's key also signs them, so a file with one must be private.
+pub(super) fn read_keys(path: &Path) -> Result<String, Failure> {
+    let text = read(path)?;
+    // Text that is not JSON is PEM, which has no such keys.
+    let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let mut keys = json["keys"].as_array().into_iter().flatten().chain([&json]);
+    if keys.any(|key| key["kty"] == "oct") {
+        mosaik::network::environment::check_private(path).map_err(|why| in_file(path, why))?;
+    }
+    Ok(text)
+}
+
 impl Trust {
     /// Reads the files. The key set's `name` defaults to its file's name without the extension.
     pub(crate) fn read(
@@ -29,7 +41,7 @@ impl Trust {
     ) -> Result<Self, Failure> {
         let keys = keys.map(|path| {
             let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-            let keys = KeySet::new(name.unwrap_or(&stem), &read(path)?);
+            let keys = KeySet::new(name.unwrap_or(&stem), &read_keys(path)?);
             Ok::<_, Failure>((anchored(path), keys.map_err(|why| in_file(path, why))?))
         });
         let keys = keys.transpose()?;

@@ -12,15 +12,16 @@ use {
     mosaik::{
         Network, Tag,
         discovery::Seed,
-        network::{Preset, RelayMode},
+        network::{Audience, Preset, RelayMode, keys::HOW_TO_SHARE},
     },
     std::collections::BTreeSet,
 };
 
 pub(crate) const HELP: &str = "\
-With --identity and --port, the node has the same id and port each time it starts, so that you can
+With --identity-file and --port, the node has the same id and port each time it starts, so that you can
 configure others with its address:
-  mosaik beacon -n weather --preset lan --identity \"$SECRET\" --port 4433";
+  mosaik id --create --identity-file beacon.id
+  mosaik beacon -n weather --network-key-file weather.key --identity-file beacon.id --port 4433";
 
 #[derive(Debug, Args)]
 pub(crate) struct BeaconArgs {
@@ -45,7 +46,6 @@ pub(crate) struct BeaconArgs {
 pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     session::warn_odd_names(args.tags.iter().map(String::as_str));
     let tags = args.tags.iter().map(|tag| Tag::from(tag.as_str()));
-    let preset = args.network.preset()?;
     let mut builder = args.network.builder(tags.collect())?;
     if args.no_relay {
         builder = builder.with(|it| it.with_relay_mode(RelayMode::Disabled));
@@ -55,11 +55,15 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     let network = session::start(builder.with(|it| it.with_addresses(addresses))).await?;
     names::announce(&network, args.tags.iter().map(String::as_str));
     output::announce(describe(&network, &args, &args.network.seeds()?));
-    if matches!(preset, Preset::Isolated | Preset::Local) {
+    if network.audience() == Audience::ThisUser {
+        say!("only your processes on this machine can join. {HOW_TO_SHARE}");
+    } else if matches!(network.preset(), Preset::Isolated | Preset::Local) {
         say!("only local processes can join; use --preset lan or internet for other machines");
     }
     if !args.network.admission.identity.is_given() || !is_fixed {
-        say!("the --peer value changes at every start, unless --identity and --port are given");
+        say!(
+            "the --peer value changes at every start, unless --identity-file and --port are given"
+        );
     }
     tokio::select! {
         () = report_peers(&network) => {}

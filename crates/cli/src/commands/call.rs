@@ -7,7 +7,7 @@ use {
         failure::Failure,
         io::json::{self, TypeArgs},
         names,
-        session::{self, interrupted, meanwhile, say},
+        session::{self, interrupted, meanwhile, say, searching},
     },
     clap::Args,
     core::{convert::Infallible, time::Duration},
@@ -116,9 +116,8 @@ impl Function<'_> {
         let tickets = &self.args.tickets;
         let builder = tickets
             .services
-            .predicate(self.network)
-            .into_iter()
-            .fold(builder, Builder::require);
+            .names()
+            .fold(builder, Builder::require_service);
         let builder = tickets
             .of_callers()
             .fold(builder, Builder::require_caller_ticket);
@@ -135,7 +134,7 @@ impl Function<'_> {
     async fn run(&self, request: &str) -> Result<(), Failure> {
         let asking = self.caller(Shapes::default());
         let shapes = tokio::select! {
-            shapes = meanwhile(asking.handler_shapes(), "waiting for an answer") => shapes,
+            shapes = searching(asking.handler_shapes(), "waiting for an answer") => shapes,
             never = name_ticket_flags(&asking) => match never {},
         };
         let shapes = shapes.map_err(|error| self.failure(error, false))?;

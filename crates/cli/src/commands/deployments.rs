@@ -73,7 +73,10 @@ fn list(catalog: &Catalog, json: bool) -> io::Result<()> {
     }
     out.flush()?;
     match catalog.peers_count() {
-        0 => say!("no other peers found in this network"),
+        0 => say!(
+            "{}",
+            crate::reach::explain("no other peers found in this network")
+        ),
         peers if deployments.is_empty() => say!("no deployments found; other peers: {peers}"),
         _ => {}
     }

@@ -13,6 +13,7 @@ use {
     mosaik::{
         Network,
         discovery::{DhtPeer, DhtStatus, Obstacle, PeerEntry},
+        network::Preset,
     },
     serde_json::json,
     std::{
@@ -24,7 +25,7 @@ use {
 
 pub(crate) const HELP: &str = "\
 Nodes whose preset is internet publish themselves. They stay in the list for up to two hours, so some of them may have
-ended since. The command publishes nothing itself.";
+ended since. The command publishes nothing itself. Give it the network's key, because the list depends on that.";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The list counts as complete once no new node has been found for this long.
@@ -59,7 +60,7 @@ pub(crate) async fn run(args: DhtArgs) -> Result<(), Failure> {
     }
     let discovery = args.network.discovery().with_dht_publishing(false);
     let builder = args.network.builder(Vec::new())?;
-    let preset = args.network.preset_of_programs()?;
+    let preset = args.network.preset()?.unwrap_or(Preset::Internet);
     let builder = builder.with(|it| it.with_preset(preset).with_discovery(discovery));
     let network = session::start(builder).await?;
     let outcome = tokio::select! {

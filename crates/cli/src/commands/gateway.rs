@@ -5,6 +5,7 @@ use {
         admission::{RoleArgs, Rule},
         args::{NetworkArgs, parse_time},
         failure::Failure,
+        files::in_file,
         health::{self, Health},
         session::{self, interrupted, say},
     },
@@ -14,6 +15,7 @@ use {
         CollectionConfig, Network,
         collections::dynamic::Search,
         keepers::{self, Cluster, Role},
+        network::environment::check_private,
     },
     mosaik_http::{Config, Error, Gateway, Origin},
     std::{
@@ -34,7 +36,7 @@ A gateway keeps no data, so run as many as you like. `mosaik server --http` has 
   curl 127.0.0.1:8080/topics/orders/items -d '{\"item\": \"tea\", \"count\": 2}'
   curl 127.0.0.1:8080/openapi.json
 With --credentials, every request needs a token from `mosaik credentials token`.
-Under `report-only`, a request needs none on loopback, or with --http-open.";
+Under `report-only`, this user's requests on loopback need none, and nobody's do with --http-open.";
 
 const HEADING: &str = "HTTP API";
 const DEFAULT_DRAIN: Duration = Duration::from_secs(5);
@@ -46,7 +48,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct HttpArgs {
-    /// Serve the HTTP API. Without --credentials, the address must be on loopback.
+    /// Serve the HTTP API. Without --credentials, the address must be on loopback, and only this user is served.
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = HEADING, value_parser = parse_address)]
     http: Option<SocketAddr>,
     /// A PEM file with the certificate chain for HTTPS. It is reloaded when it changes.
@@ -55,16 +57,19 @@ pub(crate) struct HttpArgs {
     /// A PEM file with the certificate's private key.
     #[arg(long, value_name = "FILE", help_heading = HEADING, value_hint = ValueHint::FilePath, requires = "http_cert")]
     http_key: Option<PathBuf>,
+    /// Listen beyond loopback without a certificate, because a proxy or the network encrypts the traffic.
+    #[arg(long, help_heading = HEADING, requires = "http", conflicts_with = "http_cert")]
+    http_plain: bool,
     /// Let the web pages from this origin, such as `https://shop.example`, use the API. Repeatable.
     #[arg(long, value_name = "ORIGIN", help_heading = HEADING, requires = "http")]
     http_origin: Vec<Origin>,
-    /// Without --credentials, or under `report-only`, serve any address and Host without a token. Everyone who reaches the port can then use all data.
+    /// Without --credentials, or under `report-only`, serve any user, address and Host without a token. Everyone who reaches the port can then use all data.
     #[arg(long, help_heading = HEADING, requires = "http")]
     http_open: bool,
     /// Close a connection that has had no request for this long. It should exceed the time for which a proxy reuses one [default: 90s]
     #[arg(long, value_name = "TIME", help_heading = HEADING, requires = "http", value_parser = parse_idle)]
     http_idle: Option<Duration>,
-    /// Send HTTP calls of functions only to handlers of this service. Repeatable. Otherwise, any service can serve any name.
+    /// Send HTTP calls of functions only to handlers of this service. Repeatable. Otherwise, any service with the right `work` on a function may answer.
     #[arg(long, value_name = "NAME", help_heading = HEADING, requires = "http", value_parser = parse_service)]
     require_service: Vec<String>,
 }
@@ -101,7 +106,11 @@ impl HttpArgs {
         let Some(address) = self.http else {
             return Ok(None);
         };
+        if let Some(key) = &self.http_key {
+            check_private(key).map_err(|why| in_file(key, why))?;
+        }
         let mut config = Config::default();
+        config.allows_plain = self.http_plain;
         config.tls = self.http_cert.zip(self.http_key);
         (config.origins, config.is_open) = (self.http_origin, self.http_open);
         config.services = self.require_service;
@@ -113,9 +122,12 @@ impl HttpArgs {
             .collect();
         match Gateway::bind(network, address, config) {
             Ok(gateway) => Ok(Some(gateway)),
-            Err(why @ (Error::Exposed(_) | Error::NoCredentials)) => {
-                Err(Failure::usage(why.to_string()))
-            }
+            Err(
+                why @ (Error::Exposed(_)
+                | Error::Plain(_)
+                | Error::UnknownUsers(_)
+                | Error::NoCredentials),
+            ) => Err(Failure::usage(why.to_string())),
             Err(why) => Err(Failure::new(why.to_string())),
         }
     }

@@ -60,7 +60,7 @@ fn of_identity(args: &IdentityArgs, create: bool) -> Result<Digest, Failure> {
     let identity = args
         .read(crate::environment::data_dir().as_deref())?
         .ok_or_else(|| {
-            Failure::usage("name an identity with --identity-file, --data-dir or --identity")
+            Failure::usage("name an identity with --identity-file, --data-dir or MOSAIK_IDENTITY")
         })?;
     Ok(Digest::from_bytes(*identity.key.public().as_bytes()))
 }

@@ -241,7 +241,8 @@ async fn types(machine: &Machine) -> Result<Types, Error> {
     let explain = async {
         // The real request may have no timeout, so a shorter one finds the cause of the wait.
         if let Err(Error::Unavailable(why)) = machine.with_timeout(PROGRESS_DELAY).types().await {
-            say!("waiting for the machine: {}", safe(&why));
+            let what = format!("waiting for the machine: {}", safe(&why));
+            say!("{}", crate::reach::explain(&what));
         }
         core::future::pending().await
     };

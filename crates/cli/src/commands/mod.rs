@@ -18,6 +18,7 @@ pub(crate) mod group;
 pub(crate) mod id;
 pub(crate) mod inspect;
 pub(crate) mod keeper;
+pub(crate) mod key;
 pub(crate) mod lock;
 pub(crate) mod machine;
 pub(crate) mod map;
@@ -83,6 +84,9 @@ pub(crate) enum Command {
     /// Watch running nodes in a browser, until interrupted.
     #[command(after_help = dashboard::HELP)]
     Dashboard(dashboard::DashboardArgs),
+    /// Create the key that admits other machines and users to a network.
+    #[command(subcommand, after_help = key::HELP)]
+    Key(key::KeyCommand),
     /// List the nodes in a network and what they offer.
     Peers(peers::PeersArgs),
     /// List the deployments that the nodes in a network serve.
@@ -224,6 +228,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Inspect(args) => Box::pin(inspect::run(args)).await,
         Command::Top(args) => Box::pin(top::run(args)).await,
         Command::Dashboard(args) => Box::pin(dashboard::run(args)).await,
+        Command::Key(command) => key::run(&command),
         Command::Peers(args) => Box::pin(peers::run(args)).await,
         Command::Deployments(args) => Box::pin(deployments::run(args)).await,
         Command::Doctor(args) => Box::pin(doctor::run(args)).await,

@@ -9,7 +9,7 @@ use {
         failure::Failure,
         io::{confirm::confirm, units},
         names,
-        session::{self, meanwhile, say, unless_interrupted},
+        session::{self, meanwhile, say, searching, unless_interrupted},
         terminal::text::safe,
     },
     clap::{
@@ -194,7 +194,7 @@ impl Client {
                 "this command needs --credentials FILE or MOSAIK_CREDENTIALS_FILE; see `mosaik credentials --help`",
             ));
         }
-        meanwhile(Box::pin(self.run(work)), "waiting for a server").await
+        searching(Box::pin(self.run(work)), "waiting for a server").await
     }
 }
 
@@ -284,7 +284,7 @@ pub(super) fn aligned<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
 pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
     args.client
         .run(async |cluster| {
-            let listing = meanwhile(
+            let listing = searching(
                 cluster.list(args.filter.of(&args.names)),
                 "waiting for a server",
             )

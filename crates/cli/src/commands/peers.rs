@@ -75,7 +75,10 @@ async fn list(network: &Network, args: &PeersArgs) -> io::Result<()> {
     out.flush()?;
     drop(out);
     if catalog.peers_count() == 0 && !args.watch {
-        say!("no other peers found in this network");
+        say!(
+            "{}",
+            crate::reach::explain("no other peers found in this network")
+        );
     }
     if args.watch {
         watch(events, args.json, names).await

@@ -223,9 +223,8 @@ async fn publish<I: Datum>(
     let builder = args
         .tickets
         .services
-        .predicate(network)
-        .into_iter()
-        .fold(builder, Builder::require);
+        .names()
+        .fold(builder, Builder::require_service);
     let builder = args
         .tickets
         .validators()
@@ -255,6 +254,7 @@ async fn publish<I: Datum>(
                 1 => "no subscriber connected".to_owned(),
                 wait => format!("fewer than {wait} subscribers connected"),
             };
+            let subscribed = session::searching(subscribed, "still waiting");
             args.timeout.bound(subscribed, || 0, standstill).await?;
         }
         let framing = args.frames.map_or(Framing::Lines, Framing::Frames);

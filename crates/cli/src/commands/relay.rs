@@ -1,15 +1,10 @@
 //! `mosaik relay`: forwards traffic between nodes that cannot connect directly.
 
 use {
-    crate::{
-        admission::Trust,
-        failure::Failure,
-        io::output,
-        session::{interrupted, say},
-    },
+    crate::{admission::Trust, failure::Failure, files::in_file, io::output, session::interrupted},
     clap::{Args, ValueHint},
     core::num::{NonZeroU32, NonZeroUsize},
-    mosaik::{NetworkId, tickets::Jwt},
+    mosaik::{NetworkId, network::environment::check_private, tickets::Jwt},
     mosaik_relay::{Access, Config, Limits, Relay, TlsFiles},
     std::{
         net::{Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -27,7 +22,7 @@ On this machine, to try it:
 On a server, for the members of two networks:
   mosaik relay --cert chain.pem --key key.pem --url https://relay.example.com -n weather -n shop
 Only for nodes with a ticket (`mosaik ticket`), until it expires:
-  mosaik relay --cert chain.pem --key key.pem --tickets office.jwks -n weather
+  mosaik relay --cert chain.pem --key key.pem --url https://relay.example.com --tickets office.jwks -n weather
   mosaik ticket issue --key office.key --peer ID --audience weather
 
 Programs use it with `with_relay_mode(RelayMode::custom([\"https://relay.example.com\".parse()?]))`, and show
@@ -44,10 +39,19 @@ pub(crate) struct RelayArgs {
     /// A file with the certificate's private key, in PEM.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "cert")]
     key: Option<PathBuf>,
+    /// Listen beyond loopback without a certificate, because a proxy or the network encrypts the traffic.
+    #[arg(long, conflicts_with = "cert")]
+    plain: bool,
     /// A public URL of this relay. If set, the relay rejects handshakes that were signed for
     /// another relay's URL, so they cannot be replayed here. Repeatable.
     #[arg(long = "url", value_name = "URL")]
     urls: Vec<String>,
+    /// Listen beyond loopback without --url. Another relay that a client uses can then pose as that client here.
+    #[arg(long, conflicts_with = "urls")]
+    any_url: bool,
+    /// Listen beyond loopback without --network or --tickets, and relay for everybody.
+    #[arg(long, conflicts_with_all = ["networks", "tickets"])]
+    open: bool,
     /// A network to serve: its name, or its id as 64 hex digits. Repeatable [default: all]
     #[arg(short, long = "network", value_name = "NAME", value_parser = crate::names::parse)]
     networks: Vec<String>,
@@ -97,7 +101,37 @@ fn at_least_one(text: &str) -> Result<usize, String> {
     Ok(number.get())
 }
 
+/// Refuses to serve other machines without a protection that no option has waived.
+fn check_exposure(args: &RelayArgs, address: SocketAddr) -> Result<(), Failure> {
+    let protections = [
+        (
+            args.open || args.tickets.is_some() || !args.networks.is_empty(),
+            "--network NAME or --tickets FILE, or --open to relay for everybody",
+        ),
+        (
+            args.plain || args.cert.is_some(),
+            "--cert and --key, or --plain to receive access tokens unencrypted",
+        ),
+        (
+            args.any_url || !args.urls.is_empty(),
+            "--url with its public URL, or --any-url to accept handshakes that were signed for other relays",
+        ),
+    ];
+    let missing = protections.into_iter().filter(|(is_given, _)| !is_given);
+    let missing: Vec<_> = missing.map(|(_, options)| options).collect();
+    if address.ip().is_loopback() || missing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "other machines can reach {address}, so the relay needs:\n  {}",
+        missing.join("\n  ")
+    )))
+}
+
 pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
+    if let Some(key) = &args.key {
+        check_private(key).map_err(|why| in_file(key, why))?;
+    }
     let tickets = read_trust(&args)?;
     let mut config = Config::default();
     let files = args.cert.clone().zip(args.key.clone());
@@ -107,10 +141,9 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
         (None, None) => (Ipv4Addr::LOCALHOST, PLAIN_PORT).into(),
         (None, Some(_)) => (Ipv6Addr::UNSPECIFIED, 443).into(),
     };
+    check_exposure(&args, config.address)?;
     if config.tls.is_some() {
         config.address_discovery = Some((config.address.ip(), args.address_port).into());
-    } else if !config.address.ip().is_loopback() {
-        say!("without --cert, nodes send their access tokens to this relay unencrypted");
     }
     config.metrics = args.metrics;
     config.urls.clone_from(&args.urls);

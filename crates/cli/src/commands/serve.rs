@@ -63,8 +63,8 @@ pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     let network = args.network.join().await?;
     let command = Arc::new(args.command);
     let mut handler = network.functions().handler_of(definition(&args.function));
-    if let Some(services) = args.tickets.services.predicate(&network) {
-        handler = handler.require(services);
+    for name in args.tickets.services.names() {
+        handler = handler.require_service(name);
     }
     for validator in args.tickets.of_callers() {
         handler = handler.require_caller_ticket(validator);

@@ -35,7 +35,9 @@ Without --role, this is a single server:
 Or start three, each with its own directory. Any one of them may then fail, and a new one replaces it:
   mosaik server -n shop --role server:3 --data-dir a --node-name a
 Programs and commands use them in the role of a client:
-  mosaik map set -n shop --role client prices tea 250";
+  mosaik map set -n shop --role client prices tea 250
+For other machines, give all nodes one key; see `mosaik key --help`. Without a rule for keepers, every
+holder of the key can gain a vote, and with --open, so can every node that the network admits.";
 
 /// How long HTTP requests get to finish. The cluster should not wait long for a server that is stopping.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,9 +54,6 @@ pub(crate) struct ServerArgs {
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     listen: ListenArgs,
-    /// Under server:N, run beyond this machine without a rule for keepers, so that any node of the network can gain a vote.
-    #[arg(long)]
-    open: bool,
     /// Under server:N, replace a server that has been missing for this long, or for 10s beside a new server without data [default: 60s]
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     replace_after: Option<Duration>,
@@ -139,7 +138,7 @@ async fn serve(
         if let Some(location) = args.leader_location.clone() {
             builder = builder.with_leader_location(location);
         }
-        if args.open {
+        if args.network.access.open {
             builder = builder.allow_any_server();
         }
         args.replace_after

@@ -109,9 +109,8 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
     let consumer = args
         .tickets
         .services
-        .predicate(network)
-        .into_iter()
-        .fold(consumer, Builder::require);
+        .names()
+        .fold(consumer, Builder::require_service);
     let validators = args.tickets.validators();
     let mut consumer = validators.fold(consumer, Builder::require_ticket).build();
     say!("subscribing as {}", network.local().id());

@@ -142,6 +142,8 @@ pub(crate) struct Node {
     pub(crate) version: Option<String>,
     pub(crate) commit: Option<String>,
     pub(crate) uptime_s: Option<u64>,
+    /// Whom the node admits, in words.
+    pub(crate) admits: Option<String>,
     pub(crate) location: Option<String>,
     pub(crate) tags: Vec<String>,
     pub(crate) addresses: Vec<String>,

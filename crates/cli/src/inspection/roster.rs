@@ -200,6 +200,9 @@ impl Roster {
                 .map(|report| clean_name(&report.commit))
                 .filter(|commit| !commit.is_empty()),
             uptime_s: report.map(|report| report.uptime_ms / 1_000),
+            admits: report
+                .map(|it| clean_name(&it.audience))
+                .filter(|it| !it.is_empty()),
             location: report
                 .map(|it| clean_name(&it.location))
                 .filter(|it| !it.is_empty()),

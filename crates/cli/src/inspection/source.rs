@@ -5,9 +5,10 @@ use {
     crate::{
         args::NetworkArgs,
         failure::Failure,
-        session::{interrupted, meanwhile},
+        session::{interrupted, searching},
     },
     clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, parser::ValueSource},
+    mosaik::network::Preset,
 };
 
 const NETWORK_HELP: &str = "Only this network [default: all networks on this machine]";
@@ -40,10 +41,12 @@ impl FromArgMatches for SourceArgs {
         let network = matches.contains_id("network");
         let network = network.then(|| NetworkArgs::from_arg_matches(matches));
         let mut network = network.transpose()?;
-        // The tool's usual preset would not reach other machines. If the environment names an
-        // invalid preset, joining reports that.
-        if let (Some(args), true) = (&mut network, is_given("remote")) {
-            args.preset = args.preset_of_programs().ok();
+        // The usual preset may not reach other machines. If the environment names an invalid
+        // preset, joining reports that.
+        if let (Some(args), true) = (&mut network, is_given("remote"))
+            && args.preset() == Ok(None)
+        {
+            args.preset = Some(Preset::Internet);
         }
         Ok(Self {
             network,
@@ -68,7 +71,7 @@ impl SourceArgs {
         };
         let search = Watcher::remote(args.join().await?);
         tokio::select! {
-            watcher = meanwhile(search, "looking for the network's nodes") => Ok(watcher),
+            watcher = searching(search, "looking for the network's nodes") => Ok(watcher),
             () = interrupted() => Err(Failure::interrupted()),
         }
     }

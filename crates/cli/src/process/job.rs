@@ -36,7 +36,7 @@ pub(crate) fn command(line: &[OsString]) -> Command {
     let (program, args) = line.split_first().expect("clap requires a command");
     let mut command = Command::new(program);
     command.args(args);
-    environment::withhold(&mut command);
+    environment::prepare(&mut command);
     command
 }
 

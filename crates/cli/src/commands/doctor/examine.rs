@@ -6,7 +6,7 @@ use {
     mosaik::{
         Network, PeerId,
         discovery::{Attempt, Discovery, FoundBy, Obstacle, Seed},
-        network::{PeerPath, Preset},
+        network::PeerPath,
     },
     std::collections::{BTreeMap, BTreeSet},
     tokio::{
@@ -75,12 +75,7 @@ impl Dials {
     }
 }
 
-pub(super) async fn examine(
-    network: &Network,
-    args: &DoctorArgs,
-    preset: Preset,
-    seeds: &[Seed],
-) -> Facts {
+pub(super) async fn examine(network: &Network, args: &DoctorArgs, seeds: &[Seed]) -> Facts {
     let wanted: Vec<_> = seeds.iter().filter_map(Seed::id).collect();
     let collect = |dials: &Dials, here| {
         let discovery = network.discovery();
@@ -102,7 +97,8 @@ pub(super) async fn examine(
         Facts {
             name: args.network.network.clone(),
             id: *network.network_id(),
-            preset,
+            preset: network.preset(),
+            audience: network.audience(),
             own: network.local().addr(),
             reached: dials
                 .answered

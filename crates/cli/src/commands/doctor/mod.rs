@@ -10,7 +10,7 @@ use {
         failure::Failure,
         io::output,
         names,
-        session::{self, interrupted},
+        session::interrupted,
     },
     clap::Args,
     core::time::Duration,
@@ -19,7 +19,7 @@ use {
         NetworkId, PeerId,
         discovery::{Attempt, DhtStatus, FoundBy, Obstacle, SeedStatus},
         iroh::EndpointAddr,
-        network::Preset,
+        network::{Audience, Preset, keys::HOW_TO_SHARE},
     },
     serde_json::json,
     std::{
@@ -30,7 +30,7 @@ use {
 
 pub(crate) const HELP: &str = "\
 Joins the network as a separate node. Run it on both machines while your programs are running.
-Unlike most commands, it defaults to the same preset as programs do; --preset overrides this.
+Give it the same key, credentials and preset as your programs.
 
 Exits with 0 if at least one peer was reached, including every peer given with --peer.";
 
@@ -55,12 +55,10 @@ pub(crate) struct DoctorArgs {
 
 /// Joins the network and prints the diagnosis.
 pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
-    let preset = args.network.preset_of_programs()?;
     let seeds = args.network.seeds()?;
-    let builder = args.network.builder(Vec::new())?;
-    let network = session::start(builder.with(|it| it.with_preset(preset))).await?;
+    let network = args.network.join().await?;
     let facts = tokio::select! {
-        facts = examine(&network, &args, preset, &seeds) => Ok(facts),
+        facts = examine(&network, &args, &seeds) => Ok(facts),
         () = output::reader_left() => Err(Failure::unread()),
         () = interrupted() => Err(Failure::interrupted()),
     };
@@ -85,6 +83,7 @@ struct Facts {
     name: String,
     id: NetworkId,
     preset: Preset,
+    audience: Audience,
     own: EndpointAddr,
     /// The peers in the catalog.
     known: BTreeSet<PeerId>,
@@ -214,6 +213,7 @@ struct Diagnosis {
 fn diagnose(facts: &Facts) -> Diagnosis {
     let mut steps = vec![
         look_at_name(facts),
+        step("admits", State::Works, facts.audience.to_string()),
         look_at_own_addresses(facts),
         look_at_machine(facts),
         look_at_multicast(facts),
@@ -455,6 +455,10 @@ fn advice(obstacle: &Obstacle) -> &'static str {
         }
         Obstacle::OtherNetwork => "Use exactly the same network name on both nodes",
         Obstacle::OtherRelease => "Stop all nodes, and start them with one release of mosaik",
+        Obstacle::OtherKey => {
+            "Give both nodes the same key, with --network-key-file or MOSAIK_NETWORK_KEY_FILE"
+        }
+        Obstacle::OtherUser => HOW_TO_SHARE,
         Obstacle::TicketRefusedHere(_) => "Give the peer a ticket that this network accepts",
         Obstacle::TicketRefusedThere => {
             "The peer requires a valid ticket (--ticket); its log gives the reason for the refusal"
@@ -535,9 +539,14 @@ fn conclude(facts: &Facts) -> String {
             .to_owned();
     }
     let shown = names::shown(&facts.name);
+    if facts.audience == Audience::ThisUser {
+        return format!(
+            "no peer was found in the network {shown} among your processes on this machine. {HOW_TO_SHARE}"
+        );
+    }
     format!(
         "no peer was found in the network {shown}. Check that another program is running with \
-         exactly this network name, and that both use a preset that reaches the other"
+         exactly this network name and the same key or credentials, and that both use a preset that reaches the other"
     )
 }
 
@@ -614,6 +623,7 @@ mod tests {
             name: "weather".to_owned(),
             id: NetworkId::from("weather"),
             preset: Preset::Internet,
+            audience: Audience::KeyHolders,
             own,
             known: BTreeSet::new(),
             reached: BTreeSet::new(),

@@ -10,7 +10,7 @@ use {
     crate::{
         admission::{Trust, bare_token},
         failure::Failure,
-        files::{self, create_secret_file, in_file, read},
+        files::{self, create_secret_file, in_file, read_secret},
     },
     args::{InspectArgs, IssueArgs, KeyArgs, Lifetime, VerifyArgs},
     mosaik::{
@@ -56,7 +56,7 @@ fn known_key(args: &KeyArgs) -> Result<(), Failure> {
         let path = args.file.display();
         Failure::new(format!("{path} exists and was not changed: {why}"))
     };
-    let text = read(&args.file)?;
+    let text = read_secret(&args.file)?;
     let key = SigningKey::from_text(&text).map_err(|why| failed(&why.to_string()))?;
     let Ok(Value::Object(mut fields)) = serde_json::from_str(&text) else {
         return Err(failed(
@@ -80,7 +80,7 @@ fn known_key(args: &KeyArgs) -> Result<(), Failure> {
 }
 
 fn issue(args: &IssueArgs) -> Result<(), Failure> {
-    let key = SigningKey::from_text(&read(&args.key)?);
+    let key = SigningKey::from_text(&read_secret(&args.key)?);
     let key = key.map_err(|why| in_file(&args.key, why))?;
     let mut tickets = JwtTicketBuilder::new(key);
     if let Lifetime(Some(lifetime)) = args.expires_in {

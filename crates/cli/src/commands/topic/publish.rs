@@ -260,7 +260,7 @@ pub(super) async fn run(args: &PubArgs) -> Result<(), Failure> {
     let tally = Tally::default();
     let outcome = args.target.run(async |topic| {
         let publisher = topic.publisher();
-        publisher.online().await?;
+        crate::session::searching(publisher.online(), "waiting for the servers").await?;
         if args.id.is_some() || args.id_field.is_some() {
             tally.next.set(Some(topic.status().await?.next));
         }

@@ -9,7 +9,7 @@ use {
             output::{self, Output},
             shown::escape_controls,
         },
-        session::{complain, interrupted, meanwhile},
+        session::{complain, interrupted, searching},
     },
     bytes::Bytes,
     chrono::{DateTime, SecondsFormat},
@@ -113,7 +113,7 @@ impl ReadArgs {
         });
         timeout
             .bound(
-                meanwhile(
+                searching(
                     reader.online(),
                     "waiting for the servers, or for the topic to be created",
                 ),

@@ -86,7 +86,7 @@ async fn work(topic: &Topic, args: &WorkArgs) -> Result<(), Failure> {
         worker
     };
     tokio::select! {
-        online = worker.online() => online?,
+        online = crate::session::searching(worker.online(), "waiting for the servers") => online?,
         () = interrupted() => return Ok(()),
     }
     say!("waiting for items");

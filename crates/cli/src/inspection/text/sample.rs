@@ -50,6 +50,7 @@ pub(crate) fn overview(count: usize) -> Overview {
         version: Some("0.1.0".into()),
         commit: Some("0123abcd".into()),
         uptime_s: Some(300),
+        admits: Some("this user".into()),
         location: None,
         tags: vec![HOSTILE.into()],
         addresses: vec!["127.0.0.1:4433".into()],

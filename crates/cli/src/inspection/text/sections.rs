@@ -122,6 +122,7 @@ fn nodes(overview: &Overview) -> Table {
         .number("PID", |n| known(n.process, |id| id.to_string()))
         .text("NETWORK", |n| network(overview, &n.network))
         .prose("NOTE", |n| n.note.as_deref().unwrap_or_default())
+        .text("ADMITS", |n| n.admits.as_deref().unwrap_or_default())
         .text("LOCATION", |n| n.location.as_deref().unwrap_or_default())
         .text("TAGS", |n| n.tags.join(", "))
         .text("VERSION", |n| n.version.as_deref().unwrap_or_default())

@@ -313,6 +313,7 @@ function nodes(view) {
         "Peer id",
         (node) => h("code", {}, (view.selected ? node.id : node.id.slice(0, 10)) || NONE),
       ],
+      ["Admits", (node) => node.admits ?? NONE],
       ["Location", (node) => node.location ?? NONE],
       ["Tags", (node, key) => list(view, key, node.tags, item)],
       ["Addresses", (node, key) => list(view, key, node.addresses, item)],

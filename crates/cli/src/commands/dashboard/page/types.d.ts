@@ -59,6 +59,7 @@ export interface Peer {
   version: string | null;
   commit: string | null;
   uptime_s: number | null;
+  admits: string | null;
   location: string | null;
   tags: string[];
   addresses: string[];

@@ -1,0 +1,33 @@
+//! Adds to the messages of waits and timeouts how far the command's node looks for peers.
+
+use {
+    core::sync::atomic::{AtomicBool, Ordering},
+    mosaik::Network,
+    std::sync::OnceLock,
+};
+
+static REACH: OnceLock<String> = OnceLock::new();
+static HAS_FOUND_PEER: AtomicBool = AtomicBool::new(false);
+
+/// Notes the node's reach, which is still needed after the node has closed.
+pub(crate) fn follow(network: &Network) {
+    REACH.get_or_init(|| network.discovery().reach());
+    let mut catalog = network.discovery().catalog_watch();
+    tokio::spawn(async move {
+        let found = catalog.wait_for(|it| it.peers().next().is_some()).await;
+        HAS_FOUND_PEER.fetch_or(found.is_ok(), Ordering::Relaxed);
+    });
+}
+
+/// Returns `message` and the reach, unless the library has already put that in.
+pub(crate) fn explain(message: &str) -> String {
+    match REACH.get() {
+        Some(reach) if !message.contains(reach) => format!("{message}; {reach}"),
+        _ => message.to_owned(),
+    }
+}
+
+/// Returns whether the node has never found a peer.
+pub(crate) fn is_alone() -> bool {
+    !HAS_FOUND_PEER.load(Ordering::Relaxed)
+}
