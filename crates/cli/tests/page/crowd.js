@@ -35,6 +35,7 @@ export function crowd(size, problems) {
       process: 1000 + index,
       version: "0.5.0",
       commit: null,
+      admits: null,
       location: null,
       uptime_s: 60,
       tags: [],

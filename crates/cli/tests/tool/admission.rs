@@ -39,7 +39,7 @@ impl Office {
     fn new() -> Self {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
-        let place = Place::new();
+        let place = Place::keyed();
         let office = Self { place, runtime };
         office.save("office.jwks", office.done("ticket key --id 1 office.key"));
         office
@@ -94,8 +94,13 @@ impl Office {
     }
 
     fn node(&self, builder: NetworkBuilder) -> Network {
-        self.wait(builder.with_preset(Preset::Isolated).build())
-            .unwrap()
+        self.wait(
+            builder
+                .with_preset(Preset::Isolated)
+                .with_network_key(testkit::NETWORK_KEY)
+                .build(),
+        )
+        .unwrap()
     }
 
     /// Starts a program's node with a ticket, and returns the options that join it.
@@ -155,7 +160,6 @@ fn an_identity_has_the_same_id_from_every_source() {
     for line in [
         "id --create --identity-file a.id",
         "id --identity-file windows.id",
-        &format!("id --identity {}", secret.trim()),
     ] {
         assert_eq!(office.done(line), id, "{line}");
     }
@@ -194,10 +198,11 @@ fn useless_tickets_and_rules_are_refused_at_startup() {
     let expired = office.issuer().expires_in(ChronoDuration::minutes(-5));
     office.save("old.jwt", text(&expired.build(&id.parse().unwrap())));
     office.save("empty", "\n");
+    office.save("other.id", "other");
     let other = format!("is for the peer {id}, but this node is");
     for (options, why) in [
         ("--ticket a.jwt", "new identity at each start"),
-        ("--ticket a.jwt --identity other", &other),
+        ("--ticket a.jwt --identity-file other.id", &other),
         ("--ticket old.jwt --identity-file a.id", "expired at"),
         ("--ticket a.id --identity-file a.id", "a.id: not a ticket"),
         ("--ticket empty", "empty: the file is empty"),
@@ -474,7 +479,7 @@ fn a_member_fetches_the_current_entry_before_it_refuses_a_peer() {
 
 #[test]
 fn a_command_is_inspected_from_elsewhere_only_with_the_ticket_that_it_allows() {
-    let (office, elsewhere) = (Office::new(), Place::new());
+    let (office, elsewhere) = (Office::new(), Place::keyed());
     let allow = format!("--allow-inspection {RULE},claim=role=operator");
     let beacon = office.run(&format!("beacon -n office --node-name gate {allow}"));
     let lines = beacon.wait_lines(7);
@@ -508,7 +513,10 @@ fn every_command_works_in_a_network_that_requires_tickets() {
     let start = |name: &str, line: &str| {
         let key = SecretKey::from_bytes(Digest::from(name).as_bytes());
         office.save(name, text(&office.issuer().build(&key.public())));
-        let options = format!("{join} -s {name} --ticket {name} --require-network-ticket {RULE}");
+        let identity = office.place.identity(name);
+        let options = format!(
+            "{join} --identity-file {identity} --ticket {name} --require-network-ticket {RULE}"
+        );
         office.run(&line.replace("JOIN", &options))
     };
     let news = network

@@ -48,8 +48,10 @@ fn fixture(name: &str) -> String {
 
 /// Starts a relay with TLS, a plain one, and a proxy that knows both.
 fn servers(place: &Place) -> ([Process; 2], Proxy) {
-    let (certificate, key) = (fixture("certificate.pem"), fixture("key.pem"));
-    let tls = ["--cert", &certificate, "--key", &key];
+    // The relay refuses a key that everybody can read.
+    let (certificate, key) = (fixture("certificate.pem"), place.file("key.pem"));
+    fs::copy(fixture("key.pem"), &key).expect("a copy");
+    let tls = ["--cert", &certificate, "--key", key.to_str().unwrap()];
     let relays = [
         place.run(&[&["relay", "--listen", "127.0.0.1:8443"], &tls[..]].concat()),
         place.run(&["relay", "--listen", "127.0.0.1:3340"]),
@@ -68,7 +70,7 @@ fn servers(place: &Place) -> ([Process; 2], Proxy) {
 #[test]
 fn nodes_meet_at_a_relay_that_only_the_proxy_reaches() {
     in_namespace("nodes_meet_at_a_relay_that_only_the_proxy_reaches", || {
-        let place = Place::new();
+        let place = Place::keyed();
         let (_relays, proxy) = servers(&place);
         // Save the authority as Windows PowerShell would.
         let authority = place.file("authority.pem");
@@ -103,7 +105,7 @@ fn nodes_meet_at_a_relay_that_only_the_proxy_reaches() {
 #[test]
 fn doctor_names_the_obstacle_and_never_the_password() {
     in_namespace("doctor_names_the_obstacle_and_never_the_password", || {
-        let place = Place::new();
+        let place = Place::keyed();
         let (_relays, proxy) = servers(&place);
         let (_peer, peer) = peer_for_doctor(&place, "office");
         let at = proxy.address.to_string();
@@ -168,7 +170,7 @@ fn doctor_names_the_obstacle_and_never_the_password() {
 
 #[test]
 fn a_file_without_an_authority_is_named() {
-    let place = Place::new();
+    let place = Place::keyed();
     let (der, missing) = (place.file("authority.cer"), place.file("missing.pem"));
     fs::write(&der, [0x30, 0x82, 0x01, 0xff]).expect("a file");
     for (file, expected) in [(der, "-inform der"), (missing, "No such file")] {
@@ -193,7 +195,7 @@ fn only_the_internet_preset_asks_public_name_servers() {
         let pause = core::time::Duration::from_millis(20);
         servers.set_read_timeout(Some(pause)).expect("a timeout");
         let system = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-        let place = Place::new();
+        let place = Place::keyed();
         let (_peer, peer) = peer_for_doctor(&place, "office");
         // The last preset shows that this test can see such queries.
         for preset in ["isolated", "local", "lan", "internet"] {

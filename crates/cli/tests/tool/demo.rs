@@ -132,8 +132,8 @@ fn peers_are_listed_with_what_they_offer() {
         "list",
         "-t",
         "harbour",
-        "-s",
-        "a lighthouse",
+        "--identity-file",
+        &place.identity("a lighthouse"),
     ]);
     let lines = beacon.wait_lines(6);
     let id = lines
@@ -202,12 +202,13 @@ fn a_restarted_beacon_keeps_its_id_and_address() {
         let free = std::net::UdpSocket::bind(("127.0.0.1", 0)).expect("a free port");
         free.local_addr().expect("bound").port().to_string()
     };
+    let identity = place.identity("the harbour's");
     let args = [
         "beacon",
         "-n",
         "fixed",
-        "--identity",
-        "the harbour's",
+        "--identity-file",
+        identity.as_str(),
         "--port",
         port.as_str(),
     ];

@@ -190,7 +190,7 @@ const ALL: &[&str] = &["map", "queue", "lock", "topic", "topic.dead"];
 #[test]
 fn work_goes_on_while_the_leaders_syncs_hang_take_long_or_fail() {
     survives(
-        &Shell(Place::new()),
+        &Shell(Place::keyed()),
         &[
             (
                 Fault::Sync(Syncs::Hung, "/a/"),
@@ -225,7 +225,7 @@ fn work_goes_on_while_the_leaders_syncs_hang_take_long_or_fail() {
 /// The server's tasks share one future, so one that spins on the stopped registry silences the rest.
 #[test]
 fn a_server_whose_registry_has_stopped_says_why() {
-    let (shell, disk) = (Shell(Place::new()), BadDisk::build());
+    let (shell, disk) = (Shell(Place::keyed()), BadDisk::build());
     let runtime = Runtime::new().unwrap();
     let server = Process::start(disk.under(&mut server_command(&shell, "a", 1)));
     let (_entered, node) = (runtime.enter(), program(&runtime, &server));
@@ -242,7 +242,7 @@ fn a_server_whose_registry_has_stopped_says_why() {
 #[test]
 fn work_goes_on_while_the_leaders_disk_is_low_or_full() {
     if may_mount("work_goes_on_while_the_leaders_disk_is_low_or_full") {
-        let shell = Shell(Place::new());
+        let shell = Shell(Place::keyed());
         mount(&shell, "a", "-t tmpfs -o size=300m,mode=700");
         // This file system reports no size.
         mount(&shell, "b", "-t ramfs -o mode=700");
@@ -267,7 +267,7 @@ fn items_need_a_majority_with_room_and_clients_learn_why() {
     if !may_mount("items_need_a_majority_with_room_and_clients_learn_why") {
         return;
     }
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     for name in NAMES {
         mount(&shell, name, "-t tmpfs -o size=300m,mode=700");
     }

@@ -32,7 +32,9 @@ fn words(text: &str) -> Vec<String> {
 
 /// Starts an isolated node in the network `weather`, and returns it with its `id@address`.
 async fn program(discovery: ConfigBuilder) -> (Network, String) {
-    let builder = Network::builder("weather").with_preset(Preset::Isolated);
+    let builder = Network::builder("weather")
+        .with_preset(Preset::Isolated)
+        .with_network_key(testkit::NETWORK_KEY);
     let network = builder.with_discovery(discovery).build().await;
     let network = network.expect("a network");
     let addr = network.local().addr();
@@ -90,7 +92,7 @@ async fn doctor_explains_why_a_peer_is_unreachable() {
         ("weather", &gone_peer, 1, "was not reached: no connection"),
     ] {
         let args = format!("--wait 12 --preset isolated -n {name} --peer {peer}");
-        let (last, steps) = doctor(Place::new(), words(&args), code).await;
+        let (last, steps) = doctor(Place::keyed(), words(&args), code).await;
         assert!(last.contains(expected), "{last}\n{steps}");
     }
     open.close().await;
@@ -105,9 +107,9 @@ async fn doctor_resolves_a_peer_id_through_other_peers() {
     let id = wanted.local().id();
     let args = |peers: &str| words(&format!("--wait 12 --preset isolated -n weather {peers}"));
     let both = args(&format!("--peer {id} --peer {address}"));
-    let (last, steps) = doctor(Place::new(), both, 0).await;
+    let (last, steps) = doctor(Place::keyed(), both, 0).await;
     assert_eq!(last, "reached: 2 nodes", "{steps}");
-    let (last, steps) = doctor(Place::new(), args(&format!("--peer {id}")), 1).await;
+    let (last, steps) = doctor(Place::keyed(), args(&format!("--peer {id}")), 1).await;
     assert!(last.contains("no address is known for"), "{last}\n{steps}");
     known.close().await;
     wanted.close().await;
@@ -124,14 +126,14 @@ async fn peers_published_in_a_dht_are_listed_and_reached() {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     let args = format!("--preset isolated -n weather --private-dht {node}");
-    let (last, steps) = doctor(Place::new(), words(&format!("--wait 30 {args}")), 0).await;
+    let (last, steps) = doctor(Place::keyed(), words(&format!("--wait 30 {args}")), 0).await;
     assert_eq!(last, "reached: 1 node", "{steps}");
     assert!(steps.contains("1 node found"), "{steps}");
     let list = |options: &str| {
         let args = words(&format!("dht {args} --timeout 30 {options}"));
         tokio::task::spawn_blocking(move || {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
-            let mut tool = Place::new().run(&args);
+            let mut tool = Place::keyed().run(&args);
             tool.succeed(seconds(60));
             tool.lines()
         })

@@ -173,7 +173,9 @@ fn serve_refuses_a_program_that_cannot_run() {
 #[test]
 fn call_says_that_a_handler_requires_tickets() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let network = Network::builder("office").with_preset(Preset::Isolated);
+    let network = Network::builder("office")
+        .with_preset(Preset::Isolated)
+        .with_network_key(testkit::NETWORK_KEY);
     let network = runtime.block_on(network.build()).expect("a network");
     let handler = network.functions().handler::<String, String, String>();
     let handler = handler.require_caller_ticket(Jwt::with_key(Hs256::new([7; 32])));
@@ -182,7 +184,7 @@ fn call_says_that_a_handler_requires_tickets() {
     let addr = network.local().addr();
     let address = addr.ip_addrs().next().expect("an address");
     let peer = format!("--peer={}@{address}", addr.id);
-    let place = Place::new();
+    let place = Place::keyed();
     let args = [
         "call",
         "-n",

@@ -99,15 +99,11 @@ fn unresolved_settings_are_refused_unless_data_or_tickets_may_depend_on_them() {
         format!("${{ID_{}}}", mosaik::Digest::random()),
     );
     let [old, new] = ["old", "new"].map(|it| format!("{server} --data-dir {it}"));
-    runs(start(&old, "--identity", &secret_of(&variable)), "");
+    runs(start(&old, "--identity-file", &secret_of(&variable)), "");
     let quoted = format!("{:?}", "ab".repeat(32));
-    let id = shell.output(&format!("id --identity {}", secret_of(&quoted)));
-    for source in [
-        "--identity",
-        "--identity-file",
-        "MOSAIK_IDENTITY",
-        "MOSAIK_IDENTITY_FILE",
-    ] {
+    let file = shell.0.identity(&secret_of(&quoted));
+    let id = shell.output(&format!("id --identity-file {file}"));
+    for source in ["--identity-file", "MOSAIK_IDENTITY", "MOSAIK_IDENTITY_FILE"] {
         refused(start(&new, source, &variable), "anybody can derive");
         runs(start(&old, source, &variable), "anybody can derive");
         let tool = start("id", source, &quoted);

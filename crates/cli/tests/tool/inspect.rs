@@ -122,12 +122,16 @@ fn suspended_and_killed_nodes_are_marked_and_affect_only_their_network() {
 #[test]
 fn nodes_elsewhere_answer_only_to_the_right_ticket() {
     let (place, runtime) = (
-        Place::new(),
+        Place::keyed(),
         tokio::runtime::Runtime::new().expect("a runtime"),
     );
     let (key, other_key) = (EdDsaSigningKey::random(), EdDsaSigningKey::random());
     // These nodes do not use the tool's runtime directory, as if they ran on another machine.
-    let builder = || Network::builder("far").with_preset(Preset::Isolated);
+    let builder = || {
+        Network::builder("far")
+            .with_preset(Preset::Isolated)
+            .with_network_key(testkit::NETWORK_KEY)
+    };
     let open = builder()
         .with_name("open")
         .allow_inspection(Jwt::with_key(key.verifying_key()));
@@ -150,14 +154,23 @@ fn nodes_elsewhere_answer_only_to_the_right_ticket() {
         let ticket = tickets.build(&SecretKey::from_bytes(&[number; 32]).public());
         let (file, identity) = (
             place.file(&format!("{number}.jwt")),
-            format!("{number:02x}").repeat(32),
+            place.identity(&format!("{number:02x}").repeat(32)),
         );
         std::fs::write(&file, ticket.data()).expect("a file");
         let file = file.to_str().expect("UTF-8");
         watch(
             &place,
             &[
-                "-n", "far", "--preset", "isolated", "-p", &peer, "-s", &identity, "--ticket", file,
+                "-n",
+                "far",
+                "--preset",
+                "isolated",
+                "-p",
+                &peer,
+                "--identity-file",
+                &identity,
+                "--ticket",
+                file,
             ],
         )
     };

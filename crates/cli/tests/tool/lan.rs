@@ -11,7 +11,7 @@ fn machines() -> Result<[Namespace; 2], String> {
 }
 
 #[test]
-fn machines_of_one_local_network_find_each_other_by_name_alone() {
+fn machines_of_one_local_network_find_each_other_by_name_and_key() {
     let Some(machines) = or_skip("network namespaces", machines()) else {
         return;
     };
@@ -19,7 +19,7 @@ fn machines_of_one_local_network_find_each_other_by_name_alone() {
 }
 
 #[test]
-fn machines_without_ipv4_find_each_other_by_name_alone() {
+fn machines_without_ipv4_find_each_other_by_name_and_key() {
     let Some(machines) = or_skip("network namespaces", machines()) else {
         return;
     };
@@ -48,7 +48,7 @@ fn machines_find_each_other_on_an_interface_without_the_default_route() {
 
 fn meet(machines: &[Namespace; 2]) {
     // Separate runtime directories rule out discovery through the file system.
-    let places = [Place::new(), Place::new()];
+    let places = [Place::keyed(), Place::keyed()];
     let start = |machine: usize, args: &[&str]| {
         let tool = places[machine].command(args);
         let mut command = machines[machine].enter();

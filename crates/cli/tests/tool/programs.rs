@@ -24,7 +24,9 @@ struct Reading {
 }
 
 pub(crate) async fn program() -> (Network, [String; 5]) {
-    let builder = Network::builder(NETWORK).with_preset(Preset::Isolated);
+    let builder = Network::builder(NETWORK)
+        .with_preset(Preset::Isolated)
+        .with_network_key(testkit::NETWORK_KEY);
     let network = builder.build().await.expect("a network");
     let addr = network.local().addr();
     let address = addr.ip_addrs().next().expect("an address");
@@ -36,7 +38,7 @@ pub(crate) async fn program() -> (Network, [String; 5]) {
 
 /// Publishes `items` and returns the lines that `mosaik sub` prints.
 async fn shown<D: Datum>(items: Vec<D>, options: &[&str]) -> Vec<String> {
-    let place = Place::new();
+    let place = Place::keyed();
     let (network, join) = program().await;
     let stream = StreamId::from("items");
     let producer = network.streams().producer::<D>().with_stream_id(stream);
@@ -87,7 +89,7 @@ async fn a_subscriber_shows_streams_of_programs_as_text_and_json() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_program_reads_published_lines_as_texts_or_bytes() {
-    let place = Place::new();
+    let place = Place::keyed();
     let (network, join) = program().await;
     let stream = StreamId::from("lines");
     let streams = network.streams();

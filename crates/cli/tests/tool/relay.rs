@@ -105,7 +105,7 @@ fn relay_reports_an_invalid_revocation_even_while_its_keys_are_unreadable() {
 
 #[test]
 fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
-    let place = Place::new();
+    let place = Place::keyed();
     let key = place.file("office.key");
     let mut made = place.run(&["ticket", "key", "--id", "1", path(&key)]);
     made.succeed(seconds(10));
@@ -129,9 +129,10 @@ fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
         let args = [
             command, "-n", "office", "--preset", "isolated", "--relay", &url,
         ];
+        let identity = place.identity(name);
         let args = [
             &args[..],
-            &["--relay-token", ticket, "--identity", name],
+            &["--relay-token", ticket, "--identity-file", &identity],
             more,
         ]
         .concat();
@@ -148,7 +149,7 @@ fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
 
 #[test]
 fn doctor_calls_a_relay_ok_only_if_it_admits_the_node() {
-    let place = Place::new();
+    let place = Place::keyed();
     let (_peer, peer) = peer_for_doctor(&place, "office");
     for (options, state, reason) in [
         (["-n", "office"], "ok ", ""),

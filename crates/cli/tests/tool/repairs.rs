@@ -99,7 +99,10 @@ fn topics_and_queues_are_repaired_and_scheduled_with_the_same_words() {
 #[test]
 fn errors_stay_text_and_reports_only_lead_to_them() {
     const HOSTILE: &str = "secret\u{1b}]0;owned\u{7}\n<b>";
-    let (shell, runtime) = (Shell(Place::new()), tokio::runtime::Runtime::new().unwrap());
+    let (shell, runtime) = (
+        Shell(Place::keyed()),
+        tokio::runtime::Runtime::new().unwrap(),
+    );
     let server = server(&shell, "a", 1);
     let (_entered, node) = (runtime.enter(), crate::servers::program(&runtime, &server));
     let topic = mosaik::topics::Topic::<u8>::new(&node, "t");

@@ -13,6 +13,7 @@ mod oversight;
 #[cfg(unix)]
 mod placement;
 mod platforms;
+mod restored;
 mod spread_backups;
 mod steering;
 mod surroundings;
@@ -49,7 +50,8 @@ pub(crate) fn server(shell: &Shell, name: &str, of: usize) -> Process {
 pub(crate) fn server_command(shell: &Shell, name: &str, of: usize) -> Command {
     // A node's port derives from its identity, so tests that shared identities would meet.
     let secret = mosaik::Digest::hash(shell.0.file(name).as_os_str().as_encoded_bytes());
-    shell.command(&format!("server -n shop --role keeper:{of} --data-dir {name} --node-name {name} --identity secret-{secret} \
+    let identity = shell.0.identity(&format!("secret-{secret}"));
+    shell.command(&format!("server -n shop --role keeper:{of} --data-dir {name} --node-name {name} --identity-file {identity} \
          --health 127.0.0.1:0"
     ))
 }
@@ -212,6 +214,7 @@ pub(crate) fn program(runtime: &Runtime, server: &Process) -> Network {
     let seed = EndpointAddr::new(id.parse().unwrap()).with_ip_addr(address.parse().unwrap());
     let node = Network::builder("shop")
         .with_preset(Preset::Isolated)
+        .with_network_key(testkit::NETWORK_KEY)
         .with_role(Role::Client);
     let node = succeeds(runtime, node.build());
     runtime.block_on(async { node.discovery().dial(seed).await });
@@ -230,7 +233,7 @@ pub(crate) fn succeeds<T, E: core::fmt::Debug>(
 
 #[test]
 fn a_client_keeps_its_lock_although_the_leader_is_killed() {
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
     let (_entered, node) = (runtime.enter(), program(&runtime, &servers[0]));
     let lock = Lock::client(&node, "report").with_lease(seconds(20));
@@ -248,7 +251,7 @@ fn a_client_keeps_its_lock_although_the_leader_is_killed() {
 
 #[test]
 fn the_tool_prefers_a_programs_map_to_one_that_it_has_only_read_and_lists_groups_without_a_role() {
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     let server = server(&shell, "a", 1);
     shell.fails(&format!("map get {CLIENT} prices tea"), 1, "there is no");
     let (_entered, node) = (runtime.enter(), program(&runtime, &server));
@@ -329,7 +332,7 @@ fn a_server_applies_its_rules_and_its_limit() {
 
 #[test]
 fn the_tool_follows_a_migrated_lock() {
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     let server = server(&shell, "a", 1);
     shell.output(&format!("lock {CLIENT} report -- true"));
     let (_entered, node) = (runtime.enter(), program(&runtime, &server));

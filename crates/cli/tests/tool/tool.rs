@@ -7,32 +7,73 @@ use {
         path::{Path, PathBuf},
         process::Command,
     },
-    testkit::{Process, TempDir, piped, without_proxies},
+    testkit::{NETWORK_KEY, Process, TempDir, piped, without_proxies},
 };
 
 /// A temporary directory with a test's files and the runtime directory that its processes share.
-pub(crate) struct Place(TempDir);
+pub(crate) struct Place {
+    directory: TempDir,
+    has_key: bool,
+}
 
 impl Place {
     pub(crate) fn new() -> Self {
         let directory = TempDir::new("cli");
         fs::create_dir_all(directory.file("run")).expect("a directory");
-        fs::set_permissions(directory.file("run"), fs::Permissions::from_mode(0o700))
-            .expect("its owner's only");
-        Self(directory)
+        for private in ["", "run"] {
+            fs::set_permissions(directory.file(private), fs::Permissions::from_mode(0o700))
+                .expect("its owner's only");
+        }
+        Self {
+            directory,
+            has_key: false,
+        }
+    }
+
+    /// A place whose commands hold [`NETWORK_KEY`], and so meet the nodes of other places and of the test's own process.
+    pub(crate) fn keyed() -> Self {
+        Self {
+            has_key: true,
+            ..Self::new()
+        }
+    }
+
+    /// Writes an identity, and returns the path for `--identity-file`.
+    pub(crate) fn identity(&self, secret: &str) -> String {
+        let name = mosaik::Digest::hash(secret.as_bytes());
+        let file = self.file(&format!("{name}.identity"));
+        // Another process may be reading the file.
+        if !file.exists() {
+            fs::write(&file, secret).expect("a file");
+        }
+        file.to_str().expect("plain text").to_owned()
+    }
+
+    /// Makes a command's nodes run in this place, and keeps them on loopback.
+    pub(crate) fn settle<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+        const KEY: &str = "MOSAIK_NETWORK_KEY";
+        if self.has_key {
+            command.env(KEY, NETWORK_KEY);
+        } else if std::env::var_os(KEY).is_some() {
+            // Not removed otherwise, so that a namespace's key survives `launch`.
+            command.env_remove(KEY);
+        }
+        command
+            .env("MOSAIK_RUNTIME_DIR", self.file("run"))
+            .env("MOSAIK_PRESET", "local")
+            .env_remove("MOSAIK_NETWORK_KEY_FILE")
+            .env_remove("MOSAIK_OPEN")
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.0.file(name)
+        self.directory.file(name)
     }
 
     /// Builds a command that runs the tool with this test's runtime directory.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik"));
-        command
+        self.settle(&mut command)
             .args(args)
-            .env("MOSAIK_RUNTIME_DIR", self.0.file("run"))
-            .env_remove("MOSAIK_PRESET")
             .env_remove("MOSAIK_RELAY_CA")
             .env_remove("MOSAIK_COLLECTION_SECRET_FILE")
             .env_remove("MOSAIK_IDENTITY")

@@ -128,7 +128,7 @@ fn a_programs_items_are_json() {
     }
     mosaik::topic!(Orders = Order, "orders");
 
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     let server = server(&shell, "a", 1);
     let (_entered, node) = (runtime.enter(), program(&runtime, &server));
     succeeds(

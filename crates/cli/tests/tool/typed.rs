@@ -79,7 +79,7 @@ struct Program {
 impl Program {
     async fn new() -> Self {
         let (network, join) = program().await;
-        let place = Place::new();
+        let place = Place::keyed();
         Self {
             network,
             join,
@@ -271,7 +271,9 @@ async fn pub_sends_json_to_subscribers_that_read_anything() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dynamic_and_typed_nodes_cannot_tell_each_other_apart() {
     let (typed, _) = program().await;
-    let dynamic = Network::builder(*typed.network_id()).with_preset(Preset::Isolated);
+    let dynamic = Network::builder(*typed.network_id())
+        .with_preset(Preset::Isolated)
+        .with_network_key(testkit::NETWORK_KEY);
     let dynamic = dynamic.build().await.expect("a network");
     let synced = dynamic.discovery().sync_with(typed.local().addr());
     soon(synced).await.expect("the nodes meet");

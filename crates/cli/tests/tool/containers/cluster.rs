@@ -52,7 +52,7 @@ host.ip(&format!("addr del 10.79.{at}.2/24 dev eth0\naddr add {own}/64 dev eth0 
 }
 host
 }).collect();
-        let shell = Shell(Place::new());
+        let shell = Shell(Place::keyed());
         fs::write(
             shell.0.file("resolv.conf"),
             format!("nameserver {name_server}\nsearch other.test shop.test\noptions ndots:5\n"),

@@ -150,7 +150,10 @@ fn a_seed_is_followed_to_another_address_and_identity() {
     else {
         return;
     };
-    let id = cluster.shell.output("id -s seed").remove(0);
+    let id = cluster
+        .shell
+        .output("id --create --identity-file seed.id")
+        .remove(0);
     let pinned = cluster.start(
         4,
         "p",
@@ -163,7 +166,7 @@ fn a_seed_is_followed_to_another_address_and_identity() {
         !check.wait(seconds(60)).success() && check.lines().concat().contains("unreachable seed")
     });
     for (follower, line) in [
-        (pinned, "beacon -n pinned -s seed"),
+        (pinned, "beacon -n pinned --identity-file seed.id"),
         (open, "beacon -n open"),
     ] {
         for host in 0..2 {
@@ -195,7 +198,11 @@ fn doctor_reaches_a_published_port_only_if_it_is_announced() {
     cluster.publish(&[0]);
     let seed = cluster.start(0, "s", "PORT=4433", "beacon -n shop");
     for (name, external, wait) in [("hidden", "", 5), ("shown", "10.79.2.1:5000", 60)] {
-        let id = cluster.shell.output(&format!("id -s {name}")).remove(0);
+        let file = cluster.shell.0.identity(name);
+        let id = cluster
+            .shell
+            .output(&format!("id --identity-file {file}"))
+            .remove(0);
         let mut peer = cluster.start(
             1,
             "p",

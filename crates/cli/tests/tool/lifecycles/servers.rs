@@ -16,7 +16,7 @@ fn a_wiped_server_and_a_client_that_start_while_cut_off_grant_no_second_lock() {
 
 fn cut_off(world: &World) {
     let server = |machine: usize, directory: &str| {
-        let (identity, directory) = (format!("secret-of-server-{machine}"), world.path(directory));
+        let (identity, directory) = (world.identity(machine), world.path(directory));
         world.tool(
             machine,
             &[
@@ -25,7 +25,7 @@ fn cut_off(world: &World) {
                 NETWORK,
                 "--role",
                 "keeper:3",
-                "--identity",
+                "--identity-file",
                 &identity,
                 "--data-dir",
                 &directory,

@@ -59,8 +59,8 @@ fn server(world: &World, machine: usize) -> Process {
         NETWORK,
         "--role",
         "keeper:3",
-        "--identity",
-        &format!("secret-of-server-{machine}"),
+        "--identity-file",
+        &world.identity(machine),
     ]);
     command
         .args(["--data-dir", &world.path(&machine.to_string())])

@@ -71,6 +71,11 @@ impl World {
         self.place.file(name).to_string_lossy().into_owned()
     }
 
+    /// The path of a server's identity, which outlives its data directory.
+    pub(super) fn identity(&self, machine: usize) -> String {
+        self.place.identity(&format!("secret-of-server-{machine}"))
+    }
+
     fn machine(&self, switch: &Namespace, number: usize) -> &(Namespace, Place) {
         self.machines[number].get_or_init(|| {
             let host = switch.inner().expect("a namespace");

@@ -19,7 +19,7 @@ use {
 
 /// Unpacks an archive, whose path is relative to `fixtures`.
 pub(crate) fn unpack(archive: &str) -> Shell {
-    let shell = Shell(Place::new());
+    let shell = Shell(Place::keyed());
     sh(&shell, &format!(r#"tar xzf "$FIXTURES/{archive}.tgz""#));
     shell
 }

@@ -24,12 +24,10 @@ const TEST: &str = "released::table::collections_without_servers_open_whole";
 /// Returns the command that runs the program `name` on a data directory.
 pub(super) fn command(shell: &Shell, name: &str, directory: &str) -> Command {
     let mut command = test_command(None, TEST);
-    piped(&mut command)
+    piped(shell.0.settle(&mut command))
         .stdin(Stdio::piped())
         .current_dir(shell.0.file(""))
         .env(VARIABLE, name)
-        .env("MOSAIK_PRESET", "local")
-        .env("MOSAIK_RUNTIME_DIR", shell.0.file("run"))
         .env("MOSAIK_DATA_DIR", directory);
     if name == "greeter" {
         command.env("MOSAIK_ROLE", "server:1");

@@ -118,6 +118,9 @@ impl Fixture {
             says(node, self.ready_text());
         }
         let client = self.client;
+        if self.archive == SECURED.archive && matches!(source, Backup(_)) && round == 0 {
+            shell.output("grants --confirm -n shop --credentials test-only-keys/server");
+        }
         if source == Export && round == 0 {
             shell.output(&format!("import {client} export"));
         }

@@ -101,7 +101,7 @@ impl Written {
 // Guarantees: G6
 #[test]
 fn servers_keep_their_data_when_all_stop_and_start_with_this_release() {
-    let (shell, released) = (Shell(Place::new()), testkit::released(TOOL));
+    let (shell, released) = (Shell(Place::keyed()), testkit::released(TOOL));
     let (old, new) = (Tool(&shell, &released), Tool(&shell, TOOL));
     let is_mixed = released != TOOL;
     let mut written = Written::default();
@@ -167,7 +167,7 @@ fn servers_keep_their_data_when_all_stop_and_start_with_this_release() {
 
 #[test]
 fn a_map_and_a_lock_without_servers_keep_their_data_when_all_stop_and_start_with_this_release() {
-    let (shell, released) = (Shell(Place::new()), testkit::released(TOOL));
+    let (shell, released) = (Shell(Place::keyed()), testkit::released(TOOL));
     let (old, new) = (Tool(&shell, &released), Tool(&shell, TOOL));
     let keep = |tool: Tool<'_>| {
         [
@@ -286,10 +286,13 @@ fn assert_is_unfounded(tool: Tool<'_>, directory: &str) {
 
 fn old_clients_are_named(old: Tool<'_>, new: Tool<'_>, servers: &[Process]) {
     // One keeps running like a program, and one ends by itself.
-    let client = old.start("topic sub * log --identity secret-of-client");
-    let mut tool = old.start("map set * prices stray 1 --timeout 10 --identity secret-of-tool");
-    for identity in ["secret-of-client", "secret-of-tool"] {
-        let id = old.run(&format!("id --identity {identity}")).remove(0);
+    let ids = ["client", "tool"].map(|name| {
+        old.run(&format!("id --create --identity-file {name}.id"))
+            .remove(0)
+    });
+    let client = old.start("topic sub * log --identity-file client.id");
+    let mut tool = old.start("map set * prices stray 1 --timeout 10 --identity-file tool.id");
+    for id in ids {
         let node = format!("the node {}", &id[..10]);
         until("a server's log names the node", || {
             let mut lines = servers.iter().flat_map(Process::said);

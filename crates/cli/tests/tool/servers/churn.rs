@@ -86,7 +86,7 @@ fn every_server_is_replaced_without_a_command_while_clients_outlive_their_seed()
     let mut fleet = Fleet {
         servers: VecDeque::new(),
         started: 0,
-        shell: Shell(Place::new()),
+        shell: Shell(Place::keyed()),
     };
     for _ in 0..3 {
         fleet.start_blank();

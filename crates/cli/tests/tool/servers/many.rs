@@ -25,7 +25,7 @@ fn wait_ready(servers: &[Process]) {
 
 #[test]
 fn idle_objects_survive_the_loss_and_return_of_one_server_or_all() {
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     let mut servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
     let (_entered, node) = (runtime.enter(), program(&runtime, &servers[2]));
     // Each write shows that its object has all earlier ones.

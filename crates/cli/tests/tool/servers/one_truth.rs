@@ -43,7 +43,7 @@ fn assert_no_private_copy(shell: &Shell, why: &str) {
 
 #[test]
 fn a_stopped_servers_names_stay_reserved_until_they_are_dropped_erased_or_forgotten() {
-    let [shell, client, cron] = [(); 3].map(|()| Shell(Place::new()));
+    let [shell, client, cron] = [(); 3].map(|()| Shell(Place::keyed()));
     let running = server(&shell, "a", 1);
     let peer = peer(&running);
     client.output(&format!("lock {CLIENT} {peer} dropped -- true"));
@@ -87,7 +87,7 @@ fn a_node_that_the_servers_refuse_creates_no_private_copy() {
 
 #[test]
 fn a_strict_check_fails_unless_it_has_seen_a_server() {
-    let [shell, container] = [(); 2].map(|()| Shell(Place::new()));
+    let [shell, container] = [(); 2].map(|()| Shell(Place::keyed()));
     let servers = [server(&shell, "a", 1)];
     wait_kept(&shell, &servers, 1);
     let peer = peer(&servers[0]);

@@ -51,7 +51,7 @@ fn a_broken_lock_goes_to_the_next_holder_with_a_higher_token() {
 
 #[test]
 fn one_key_of_a_set_of_locks_can_be_broken() {
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     let server = server(&shell, "a", 1);
     let (_entered, node) = (runtime.enter(), program(&runtime, &server));
     let locks = Locks::client(&node, "users").with_lease(seconds(600));

@@ -300,12 +300,17 @@ fn only_a_valid_token_counts_and_its_end_ends_streams() {
         brief.ask("GET /maps/m/entries/k").status == 401
     });
 
+    api.ask(&format!("GET /maps/m/events?access_token={token}"))
+        .refused(401, "within a day");
+    let for_urls = shell
+        .output("credentials token web --expires-in 1d")
+        .remove(0);
     for (revocation, status) in [
         ("revoke % web --all", 403),
         ("credentials revoke % web", 401),
     ] {
         let mut streams = ["/maps/m/events", "/topics/t/events"]
-            .map(|path| api.follow(&format!("{path}?access_token={token}")));
+            .map(|path| api.follow(&format!("{path}?access_token={for_urls}")));
         for events in &mut streams {
             events.expect("ready");
         }

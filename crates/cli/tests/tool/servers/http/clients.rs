@@ -95,7 +95,7 @@ fn a_generated_client_and_a_page_miss_nothing_while_a_gateway_and_a_server_are_k
     else {
         return;
     };
-    let shell = Shell(Place::new());
+    let shell = Shell(Place::keyed());
     let (mut servers, apis): (Vec<_>, Vec<_>) = ["a", "b", "c"]
         .into_iter()
         .map(|name| server(&shell, name, 3, ""))

@@ -104,13 +104,14 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn start() -> Self {
-        let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+        let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
         shell.output("credentials init root");
         save(&shell, "server", "credentials issue root --server");
         save(&shell, "admin", "credentials issue root --admin Ada");
         let node = Network::builder("shop")
             .with_name("host")
             .with_preset(Preset::Isolated)
+            .with_network_key(testkit::NETWORK_KEY)
             .with_addresses(BTreeSet::from(["127.0.0.1:0".parse().unwrap()]))
             .with_role(Role::Keeper { of: 1 })
             .with_data_dir(shell.0.file("data"))

@@ -336,7 +336,7 @@ fn server(shell: &Shell, name: &str, of: usize, options: &str) -> (Process, Api)
 }
 
 fn single() -> (Shell, Process, Api) {
-    let shell = Shell(Place::new());
+    let shell = Shell(Place::keyed());
     let (server, api) = server(&shell, "a", 1, "");
     says(&server, "the server is ready");
     (shell, server, api)

@@ -11,7 +11,10 @@ use {
         map::{Shell, says, stop},
         tool::Place,
     },
-    std::{collections::BTreeSet, fs, net::TcpListener},
+    std::{
+        collections::BTreeSet, fs, net::TcpListener, os::unix::process::CommandExt,
+        process::Command,
+    },
     testkit::{Process, until},
 };
 
@@ -57,8 +60,10 @@ fn calls_reach_only_the_named_services_and_rivals_are_reported_otherwise() {
     let (_server, strict) = ready(&shell, "--require-service Billing");
     let (process, open) = gateway(&shell, "--credentials web");
     let [strict, open] = [strict, open].map(|api| as_holder(&api, &shell, "web"));
+    shell.output(&format!("grant {ADMIN} web --write charge"));
     let serve = |service: &str| {
         issue(&shell, service);
+        shell.output(&format!("grant {ADMIN} {service} --work charge"));
         shell.start(&format!(
             "serve -n shop --credentials {service} charge -- echo {service}"
         ))
@@ -137,6 +142,24 @@ fn report_only_serves_local_callers_without_a_token_until_the_line_is_removed() 
     }
     says(&server, "would refuse: a gateway's caller");
     foreign.send(PUT, 2).refused(401, "--http-open");
+    // Only root can start a process as another user.
+    if rustix::process::geteuid().is_root() && testkit::programs::has("curl") {
+        for (api, status) in [(&local, "401"), (&open, "200")] {
+            let mut curl = Command::new("curl");
+            curl.args([
+                "-qs",
+                "--noproxy",
+                "*",
+                "-o",
+                "/dev/null",
+                "-w",
+                "%{http_code}",
+            ])
+            .arg(format!("http://{}/maps/prices/entries/tea", api.address));
+            let output = curl.uid(65_534).current_dir("/").output().unwrap();
+            assert_eq!(String::from_utf8_lossy(&output.stdout), status);
+        }
+    }
     local
         .with("Authorization: Bearer wrong")
         .send(PUT, 2)
