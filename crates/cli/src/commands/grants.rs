@@ -29,13 +29,13 @@ pub(crate) struct GrantArgs {
     /// The name in the service's credentials.
     #[arg(value_parser = parse_service)]
     service: String,
-    /// To read, watch, replicate and export.
+    /// To read, watch, replicate and export, and to consume a stream.
     #[arg(long, group = "rights", value_name = "NAME")]
     read: Vec<String>,
-    /// To publish to a topic, to read and change a collection, and to take a lock.
+    /// To publish to a topic, to read and change a collection, to take a lock, to produce a stream and to call a function.
     #[arg(long, group = "rights", value_name = "NAME")]
     write: Vec<String>,
-    /// To work in a topic's consumer group, and to read a queue and claim its jobs.
+    /// To work in a topic's consumer group, to read a queue and claim its jobs, and to serve a function.
     #[arg(long, group = "rights", value_name = "NAME")]
     work: Vec<String>,
     /// All other rights, and to configure, reset, migrate, import and drop.
@@ -68,7 +68,7 @@ pub(crate) struct ListArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// After a restore or recovery, state that no revocation is missing. This ends the warning.
+    /// After a restore or recovery, state that no revocation is missing. The servers then accept older files again.
     #[arg(long, conflicts_with_all = ["service", "on"])]
     confirm: bool,
     #[command(flatten)]
@@ -281,7 +281,7 @@ impl ListArgs {
         if listed.may_be_rolled_back {
             say!(
                 "warning: the cluster has been restored or recovered, which may have rolled back grants and revocations. \
-                 Repeat all that are missing; a revocation or `mosaik grants --confirm` ends this warning"
+                 The servers refuse older files of services and admins. Repeat all missing revocations, and then run `mosaik grants --confirm`"
             );
         }
         Ok(())

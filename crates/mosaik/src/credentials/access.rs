@@ -20,7 +20,10 @@ use {
     bytes::Bytes,
     chrono::{DateTime, Utc},
     core::{
-        sync::atomic::{AtomicBool, Ordering::{AcqRel, Acquire, Relaxed}},
+        sync::atomic::{
+            AtomicBool,
+            Ordering::{AcqRel, Acquire, Relaxed},
+        },
         time::Duration,
     },
     mosaik_primitives::{Digest, ShortFmtExt},

@@ -241,10 +241,10 @@ impl Access {
         {
             return Err(Refused::denied(
                 format_args!(
-                    "{:?} has the outputs of the machine {machine:?}, which no service may write or manage",
+                    "{:?} has the outputs of the machine {machine:?}, which only servers publish",
                     target.label()
                 ),
-                "Send commands to the machine, or manage the topic as an admin.",
+                "Send commands to the machine instead.",
             ));
         }
         if !self.grants(|it| it.allows(service, need, target)) {

@@ -316,7 +316,13 @@ impl FromStr for Credentials {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let keywords = ["certificate", "key", REPORT_ONLY, REPORT_EXCHANGES, NO_SERVERS];
+        let keywords = [
+            "certificate",
+            "key",
+            REPORT_ONLY,
+            REPORT_EXCHANGES,
+            NO_SERVERS,
+        ];
         let [tokens, keys, report_only, report_exchanges, no_servers] = fields(text, keywords)?;
         let key = keys
             .first()

@@ -84,7 +84,8 @@ impl Terms {
         let name = self.name.or_else(|| Some(id.name()?.to_string()));
         let name = name.unwrap_or_default();
         let is_library = matches!(side, Side::Handler | Side::Caller)
-            && (LIBRARY.contains(&&*name) || LIBRARY_PREFIXES.iter().any(|it| name.starts_with(it)))
+            && (LIBRARY.contains(&&*name)
+                || LIBRARY_PREFIXES.iter().any(|it| name.starts_with(it)))
             && Digest::hash(name.as_bytes()) == id;
         if owner.access.is_none() && !self.services.is_empty() {
             tracing::error!(
@@ -150,9 +151,9 @@ impl Gate {
             );
         }
         (code == NotGranted::REASON).then(|| match (&self.access, &self.holder) {
-            (Some(access), Some(Holder::Service(service))) => {
-                access.lacks_permit(&self.question(service, self.side)).reason()
-            }
+            (Some(access), Some(Holder::Service(service))) => access
+                .lacks_permit(&self.question(service, self.side))
+                .reason(),
             _ => "the peer admits only services that have a grant".to_owned(),
         })
     }

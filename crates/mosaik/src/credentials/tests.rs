@@ -91,6 +91,7 @@ fn a_service_signs_neither_for_another_nor_beyond_its_certificate() {
     );
     access.learn(&Notice {
         revision: 2,
+        is_complete: true,
         revoked: [file.certificate.id()].into(),
     });
     access.learn(&Notice::default());
@@ -130,6 +131,7 @@ fn damage_never_changes_what_a_file_or_ticket_means_and_reveals_no_key() {
     let key = &text[text.len() - 40..text.len() - 20];
     let notice = Notice {
         revision: 1,
+        is_complete: true,
         revoked: [file.certificate.id()].into(),
     }
     .ticket();

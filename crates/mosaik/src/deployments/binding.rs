@@ -55,7 +55,8 @@ impl Plan {
     /// say who may serve it.
     pub(super) fn check_operators(&self) -> Result<(), NoOperatorsRule> {
         // A `read_write` collection cannot have an `operators` rule.
-        let is_unstated = |it: &&Item| !it.states_operators && it.kind != ItemKind::ReadWriteCollection;
+        let is_unstated =
+            |it: &&Item| !it.states_operators && it.kind != ItemKind::ReadWriteCollection;
         let unstated = self.items.iter().find(is_unstated);
         match self.fingerprint.operator().and(unstated) {
             Some(item) => Err(NoOperatorsRule { item: item.name }),
@@ -91,7 +92,11 @@ impl<D> Binding<D> {
             surface: Surface {
                 node,
                 deployment: observer.fingerprint.id(),
-                path: format!("{}/{}", observer.fingerprint.service(), observer.fingerprint.name()),
+                path: format!(
+                    "{}/{}",
+                    observer.fingerprint.service(),
+                    observer.fingerprint.name()
+                ),
                 items,
             },
             observer,

@@ -27,7 +27,10 @@ use {
     },
     core::time::Duration,
     parking_lot::RwLock,
-    std::{collections::HashMap, sync::{Arc, OnceLock}},
+    std::{
+        collections::HashMap,
+        sync::{Arc, OnceLock},
+    },
     tokio::time::timeout,
 };
 

@@ -20,7 +20,10 @@ use {
     core::any::TypeId,
     mosaik_primitives::ShortFmtExt,
     parking_lot::Mutex,
-    std::{collections::HashMap, sync::{Arc, OnceLock}},
+    std::{
+        collections::HashMap,
+        sync::{Arc, OnceLock},
+    },
     tokio_util::{sync::CancellationToken, task::TaskTracker},
 };
 

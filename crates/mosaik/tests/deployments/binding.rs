@@ -1,7 +1,7 @@
 //! Binding finds a server or explains why there is none.
 
 use {
-    super::{Config, Desk, FRONT, Window, bound, capture_log, clerks, make_clerk, refusal, sees},
+    super::{Config, Desk, FRONT, Window, bound, clerks, make_clerk, refusal, sees},
     crate::support::{
         network_id, node, node_knowing, succeeds, tickets::Clerks, two_nodes, until, within,
     },
@@ -285,32 +285,33 @@ mosaik::declare::deployment! {
     collection read_write notes = mosaik::collections::Map<u8, u8>;
 }
 
-#[tokio::test]
-async fn binding_warns_if_anybody_may_serve_an_operators_instance() {
-    async fn warning<D>(node: &Network, config: &Config) -> Option<String>
-    where
-        D: Deployment<Config = Config>,
-    {
-        let (_server, log) = (D::serve(node, config).unwrap(), capture_log());
-        succeeds("binding", D::bind(node, config)).await;
-        let log = log();
-        let (_, rest) = log.split_once("anybody may serve ")?;
-        Some(rest.split_once(':')?.0.to_owned())
-    }
+mosaik::declare::deployment! {
+    Unstated for Config, "restricted", schema: 1;
+    function double = u32 -> u32, operators: Config::servers;
+    stream from_users orders = u32;
+    collection read_write notes = mosaik::collections::Map<u8, u8>;
+}
 
+#[tokio::test]
+async fn an_operators_instance_must_say_who_may_serve_each_item() {
     let node = node(network_id()).await;
-    make_clerk(&node);
-    assert_eq!(warning::<Restricted>(&node, &FRONT).await, None);
-    let config = |name, servers| Config {
-        instance: Instance::new(name).with_operator([7; 32]),
-        servers,
+    let _server = Unstated::serve(&node, &FRONT).unwrap();
+    succeeds("no operator", Unstated::bind(&node, &FRONT)).await;
+
+    let config = Config {
+        instance: Instance::new("owned").with_operator([7; 32]),
         ..FRONT
     };
-    let (open, closed) = (config("open", Access::OPEN), config("closed", clerks()));
+    let Err(ServeError::NoOperatorsRule(error)) = Unstated::serve(&node, &config) else {
+        panic!("the deployment is served");
+    };
+    assert_eq!(error.item, "orders");
+    assert_eq!(refusal::<Unstated>(&node, &config).await, error.into());
+
     assert_eq!(
-        warning::<Restricted>(&node, &open).await.unwrap(),
-        "`double`, `orders`"
+        Restricted::deployment_id(&config),
+        Unstated::deployment_id(&config)
     );
-    assert_eq!(warning::<Restricted>(&node, &closed).await, None);
-    assert_eq!(warning::<Desk>(&node, &closed).await.unwrap(), "`idle`");
+    let _server = Restricted::serve(&node, &config).unwrap();
+    succeeds("an open rule", Restricted::bind(&node, &config)).await;
 }

@@ -85,7 +85,7 @@ mosaik::declare::deployment! {
     function double = u32 -> Result<u32, String>,
         users: |config| config.clients(), operators: |config| config.servers(),
         idempotent: true, timeout: seconds(60), max_concurrent: 64;
-    function idle = () -> ();
+    function idle = () -> (), operators: |_| Access::OPEN;
     stream to_users news = String, users: Config::clients, operators: Config::servers;
     stream from_users orders = u32, users: Config::clients, operators: Config::servers,
         buffer_size: 8,;

@@ -84,6 +84,7 @@ async fn wrong_settings_are_refused_by_name() {
     let (derive, key) = (|| parent.derive("other"), parent.local().secret_key());
     for (builder, expected) in [
         (derive().with_secret(""), DeriveError::EmptySecret),
+        (derive().with_secret("a guess"), DeriveError::ShortSecret),
         (derive().with_secret(" \r\n"), DeriveError::EmptySecret),
         (
             derive().with_secret(Digest::from("")),
@@ -101,6 +102,28 @@ async fn wrong_settings_are_refused_by_name() {
     ] {
         assert_eq!(refusal(builder).await, expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ticket_rule_demands_a_secret_or_an_open_network() {
+    let node = || isolated(network_id());
+    let ruled = start_node(node().require_ticket(Clerks::only())).await;
+    let open = start_node(node().open()).await;
+    let builders = || {
+        [
+            ruled.derive(Digest::random()),
+            open.derive(Digest::random()).require_ticket(Clerks::only()),
+        ]
+    };
+    for builder in builders() {
+        assert_eq!(refusal(builder).await, DeriveError::Unprotected);
+    }
+    join_all(builders().map(|it| start(it.open()))).await;
+    let members = join_all(builders().map(|it| start(it.with_secret(SECRET)))).await;
+    assert_eq!(
+        refusal(members[0].derive("nested")).await,
+        DeriveError::Unprotected
+    );
 }
 
 // Guarantees: T1
@@ -161,7 +184,7 @@ fn only_a_wrong_secret_causes_a_warning_and_it_admits_nobody() {
         }
         assert_eq!(logged().lines().count(), 1, "{}", logged());
 
-        let wrong = start(parents[2].derive("inner").with_secret("a guess")).await;
+        let wrong = start(parents[2].derive("inner").with_secret([7; 32])).await;
         let without = start(parents[3].derive("inner")).await;
         let warnings = || logged().matches("it has a different secret").count();
         until("each warns of the two others", || warnings() == 6).await;

@@ -227,7 +227,9 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// Creates the caller. It finds every handler, including those that appear later.
     pub fn build(mut self) -> Caller<Req, Res, E> {
         let functions = self.functions;
-        let gate = self.terms.gate(Side::Caller, self.config.function_id, &functions.owner());
+        let gate = self
+            .terms
+            .gate(Side::Caller, self.config.function_id, &functions.owner());
         let rules = gate.rules(&self.config.handler_auth);
         let network = functions.0.links.network_id();
         let policy = Policy::sharing(network, "a caller", &mut self.config.require, &rules);

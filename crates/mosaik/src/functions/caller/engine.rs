@@ -99,7 +99,10 @@ impl Failure {
     /// Returns whether no handler accepted the call, so that none has counted it.
     fn is_unserved(&self) -> bool {
         match self {
-            Self::Unavailable | Self::DifferentTickets(_) | Self::NotGranted(_) | Self::Transport(_) => true,
+            Self::Unavailable
+            | Self::DifferentTickets(_)
+            | Self::NotGranted(_)
+            | Self::Transport(_) => true,
             Self::Rejected(reason) => *reason != HandlerFailure::REASON,
             _ => false,
         }
@@ -324,7 +327,9 @@ impl Pool {
         let attempt = self.attempt(candidate, &slot, encoded_call, &is_sent);
         match tokio::time::timeout_at(encoded_call.deadline, attempt).await {
             Ok(Ended::Settled(settled)) => settled,
-            Ok(Ended::NotRun(NotRunCause::Rejected(reason))) => Err(self.explained(Failure::Rejected(reason))),
+            Ok(Ended::NotRun(NotRunCause::Rejected(reason))) => {
+                Err(self.explained(Failure::Rejected(reason)))
+            }
             Ok(Ended::NotRun(NotRunCause::Unreachable(error))) => Err(Failure::Transport(error)),
             Ok(Ended::Unknown(error)) => Err(Failure::Unknown(error)),
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),

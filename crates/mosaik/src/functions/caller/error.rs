@@ -2,7 +2,10 @@
 
 use {
     super::engine::Failure,
-    crate::transport::close::{Reason, functions::{HandlerFailure, NotAllowed}},
+    crate::transport::close::{
+        Reason,
+        functions::{HandlerFailure, NotAllowed},
+    },
     core::error::Error,
     iroh::endpoint::{ApplicationClose, VarInt},
 };

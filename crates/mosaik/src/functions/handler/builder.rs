@@ -235,7 +235,9 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
         let network = self.functions.0.links.network_id();
         let base = self.config.function_id.unwrap_or_else(by_types::<Req, Res>);
-        let gate = self.terms.gate(Side::Handler, base, &self.functions.owner());
+        let gate = self
+            .terms
+            .gate(Side::Handler, base, &self.functions.owner());
         let rules = gate.rules(&self.config.caller_auth);
         let policy = Policy::sharing(network, "a handler", &mut self.config.require, &rules);
         let config = &self.config;

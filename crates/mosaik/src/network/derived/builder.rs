@@ -10,7 +10,8 @@ use {
         discovery::Validators,
         functions::Functions,
         network::{
-            DamagedData, Error, Network, NetworkBuilder, NetworkConfig, admission::Admission, builder::Guard, relay,
+            DamagedData, Error, Network, NetworkBuilder, NetworkConfig, admission::Admission,
+            builder::Guard, relay,
         },
         peer::Location,
         tickets::TicketValidator,
@@ -32,6 +33,9 @@ pub enum DeriveError {
     /// The secret is empty, or consists of whitespace.
     #[error("the secret is empty")]
     EmptySecret,
+    /// The secret is a text that a node could guess.
+    #[error("the secret has fewer than 32 characters; make one with `mosaik key create`")]
+    ShortSecret,
     /// The secret key, or the data directory that holds it, is the parent's.
     #[error("it needs its own secret key and data directory, and was given the parent's")]
     KeyOfParent,
@@ -187,7 +191,7 @@ impl DerivedBuilder {
     /// [refuse](NetworkBuilder::require_ticket) them if they learn one in another way. A node with
     /// a different secret causes a warning on both sides.
     ///
-    /// Use 32 random bytes. A node that poses as a member can test guesses offline.
+    /// A text needs at least 32 characters, because a node that poses as a member can test guesses offline.
     pub fn with_secret(mut self, secret: impl Into<Secret>) -> Self {
         self.secret = Some(secret.into());
         self
@@ -271,7 +275,8 @@ impl DerivedBuilder {
         if self.parent.closed().now_or_never().is_some() {
             return Err(DeriveError::ParentClosed.into());
         }
-        let has_tickets = !self.validators.0.is_empty() && self.admission.audience != Audience::ThisUser;
+        let has_tickets =
+            !self.validators.0.is_empty() && self.admission.audience != Audience::ThisUser;
         let is_decided = self.secret.is_some() || self.guard.is_some() || self.is_open;
         if (self.parent_has_rule || has_tickets) && !is_decided {
             return Err(DeriveError::Unprotected.into());
@@ -282,13 +287,21 @@ impl DerivedBuilder {
             self.admission
         };
         // A zone's members are attested, and its host must not decide what they may do.
-        let access = self.parent.owner().access.cloned().filter(|_| self.guard.is_none());
+        let access = self
+            .parent
+            .owner()
+            .access
+            .cloned()
+            .filter(|_| self.guard.is_none());
         let key = self.secret.map(|secret| Key::new(&secret, &self.id));
         let key = key.transpose()?;
         let mut config = self
             .location
             .into_iter()
-            .fold(self.network.inheriting(admission), NetworkBuilder::with_location)
+            .fold(
+                self.network.inheriting(admission),
+                NetworkBuilder::with_location,
+            )
             .config()?;
         if config.secret_key.public() == self.parent_node {
             return Err(DeriveError::KeyOfParent.into());
@@ -310,7 +323,9 @@ impl DerivedBuilder {
         };
         let member = config.secret_key.public();
         let presented = access.map(|access| (access.ticket(&member), access));
-        config.tickets.extend(presented.as_ref().map(|((ticket, _), _)| ticket.clone()));
+        config
+            .tickets
+            .extend(presented.as_ref().map(|((ticket, _), _)| ticket.clone()));
         // Boxed to keep the caller's future small.
         let network = Box::pin(Network::start(config)).await?;
         let discovery = network.discovery();

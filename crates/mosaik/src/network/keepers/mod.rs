@@ -31,7 +31,12 @@ pub(crate) use {
     server::{CollectionHost, Keeper},
     wire::{Named, Order, Outcome},
 };
-pub(super) use {copies::Copies, role::Settings, server::{offsite, revocations}, wire::function};
+pub(super) use {
+    copies::Copies,
+    role::Settings,
+    server::{offsite, revocations},
+    wire::function,
+};
 pub use {
     operator::{KeeperNode, KeepersOverview, KeptGroup},
     role::{Role, RoleError},

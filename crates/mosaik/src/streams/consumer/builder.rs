@@ -338,8 +338,11 @@ impl Shared {
         let rules = gate.rules(&config.ticket_validators);
         let probes = streams.0.links.probes();
         let subject = Subject::of(config.stream_id);
-        let policy = Policy::sharing(network, "a consumer", &mut config.require, &rules)
-            .recording(probes, "stream", subject.clone());
+        let policy = Policy::sharing(network, "a consumer", &mut config.require, &rules).recording(
+            probes,
+            "stream",
+            subject.clone(),
+        );
         let labels = streams.labels(&config.stream_id);
         let channels = ChannelsSender::new();
         let conditions = (config.online_when)(ChannelConditions::new(channels.subscribe(), 1));

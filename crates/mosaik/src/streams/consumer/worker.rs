@@ -111,7 +111,11 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
     // Whether a type mismatch has already been reported.
     let mut differs = false;
     let mut has_everything = false;
-    let mut grants = shared.streams.owner().access.map(|it| it.changed.subscribe());
+    let mut grants = shared
+        .streams
+        .owner()
+        .access
+        .map(|it| it.changed.subscribe());
     loop {
         let target = targets.borrow_and_update().clone();
         if !target.advertised && reconnecting_since.is_none() {

@@ -249,7 +249,10 @@ impl<'s, D: Datum> Builder<'s, D> {
         );
         let (stream_id, streams) = (self.config.stream_id, self.streams);
         let gate = self.terms.gate(Side::Producer, stream_id, &streams.owner());
-        let (network, rules) = (&self.config.network_id, gate.rules(&self.config.ticket_validators));
+        let (network, rules) = (
+            &self.config.network_id,
+            gate.rules(&self.config.ticket_validators),
+        );
         let policy = Policy::sharing(network, "a producer", &mut self.config.require, &rules);
 
         // `Offered::new` runs application code that may be slow, so call it before locking.

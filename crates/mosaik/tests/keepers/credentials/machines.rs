@@ -61,6 +61,29 @@ async fn each_request_needs_its_right_and_ids_belong_to_a_service() {
         assert_eq!(receipt.sender.as_deref(), Some(sender));
     }
 
+    // No grant lets a service forge outputs, even before the machine exists.
+    network.grant("shop", Right::Write, "bank*").await;
+    for topic in ["banker.outputs", "banker.outputs.3"] {
+        let early = Topic::<u8>::new(&shop, topic).publisher();
+        comes_to(Some(LACKS), async || early.publish(0).await).await;
+    }
+    for topic in ["bank.outputs", "bank-jobs.outputs"] {
+        network.grant("shop", Right::Write, topic).await;
+    }
+    let ordinary = Topic::<u8>::new(&shop, "bank-jobs.outputs").publisher();
+    comes_to(None, async || ordinary.publish(0).await).await;
+    let forger = Topic::<Receipt>::new(&shop, "bank.outputs").publisher();
+    let receipt = Receipt {
+        number: 3,
+        balance: 1_000,
+        sender: None,
+        is_from_leader: false,
+    };
+    comes_to(Some("only servers publish"), async || {
+        forger.publish(receipt.clone()).await
+    })
+    .await;
+
     // A drop takes the right to manage both the machine and its outputs.
     drop(member);
     network.grant("till", Right::Manage, "bank.outputs").await;

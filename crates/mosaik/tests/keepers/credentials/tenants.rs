@@ -487,34 +487,3 @@ async fn idle_workers_learn_that_they_may_only_read() {
     fails(LACKS, replica.claim(LEASE)).await;
     fails(LACKS, remote.claim(LEASE)).await;
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams_and_functions_can_require_a_service() {
-    let secured = Secured::new(false).await;
-    let (shop, billing, other) = (
-        secured.service("shop").await,
-        secured.service("billing").await,
-        secured.service("other").await,
-    );
-    let handler = shop
-        .functions()
-        .handler::<u8, u8, ()>()
-        .require(shop.services(&["billing", "ada"]));
-    let _handler = handler
-        .serve(|number, _| async move { Ok(number) })
-        .unwrap();
-    for (node, is_admitted) in [(&billing, true), (&other, false), (secured.admin(), false)] {
-        let caller = node
-            .functions()
-            .caller::<u8, u8, ()>()
-            .require(node.services(&["shop"]))
-            .build();
-        within("a handler", caller.when().online()).await;
-        assert_eq!(caller.call(1).await.is_ok(), is_admitted);
-        let catalog = node.discovery().catalog();
-        assert_eq!(
-            node.holder_of(catalog.get(&shop.local().id()).unwrap()),
-            Some(super::holder("shop"))
-        );
-    }
-}

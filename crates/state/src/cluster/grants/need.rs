@@ -160,10 +160,10 @@ impl Target {
         }
     }
 
-    /// Returns the machine whose outputs a request with this need could forge, if such a machine exists.
+    /// Returns the machine whose outputs a request with this need could forge. That machine need not exist.
     pub fn machine_forged_by(&self, need: Need) -> Option<&str> {
         let is_topic = self.kind == Kind::Topic && self.id.is_empty();
-        if !is_topic || !matches!(need, Need::Write | Need::Grow | Need::Manage | Need::Fill) {
+        if !is_topic || !matches!(need, Need::Write | Need::Grow) {
             return None;
         }
         let (machine, shard) = self.name.rsplit_once(".outputs")?;

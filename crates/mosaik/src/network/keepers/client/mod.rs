@@ -17,10 +17,10 @@ use super::{
     ClusterId, Copies, INTERVAL, Named, Refusal, Role, Settings, copies, kept, positional,
     refusals, role, server::advertised_by, wire,
 };
-pub(super) use {permits::follow_permits, registration::start};
 pub(crate) use {
     driver::{Route, request},
     locator::{Located, Locator},
     orders::send_order,
     registration::Registrar,
 };
+pub(super) use {permits::follow_permits, registration::start};

@@ -124,7 +124,9 @@ impl Keeper {
         }
         self.refresh().await?;
         if !self.has_all_revocations() {
-            return Err(Refusal::temporary("the server has not confirmed the grants"));
+            return Err(Refusal::temporary(
+                "the server has not confirmed the grants",
+            ));
         }
         let grants = &self.state.borrow().grants;
         let is_granted = |it: &Question| grants.allows(&it.service, it.need, &it.target());
