@@ -50,10 +50,9 @@ pub(crate) fn read_secret_file<T, E: ToString>(
     path: &Path,
     parse: impl Fn(&str) -> core::result::Result<T, E>,
 ) -> Result<T> {
-    check_private(path).map_err(Failure::invalid)?;
-    let text = File::open(path).and_then(|file| mosaik_toolkit::files::read_text(file, 1));
-    let parsed = text
-        .map_err(|why| why.to_string())
+    let read = || File::open(path).and_then(|file| mosaik_toolkit::files::read_text(file, 1));
+    let parsed = check_private(path)
+        .and_then(|()| read().map_err(|why| why.to_string()))
         .and_then(|text| parse(&text).map_err(|why| why.to_string()));
     parsed.map_err(|why| Failure::invalid(format_args!("{}: {why}", shown_path(path))))
 }
