@@ -118,6 +118,10 @@ pub(super) async fn permit(
         Request::Check(head) | Request::Begin(head) => {
             let target = Target::described(&head.id, &head.description);
             keeper.permit(peer, Need::Manage, &target).await?;
+            // An import would forge a machine's outputs.
+            if target.machine_forged_by(Need::Write).is_some() {
+                keeper.permit(peer, Need::Write, &target).await?;
+            }
             check_room(keeper, &target, 0)?;
         }
         Request::Import((id, _), commands) => {
