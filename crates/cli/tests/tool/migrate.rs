@@ -64,7 +64,7 @@ fn a_migration_removes_no_protection_unless_it_is_told_to() {
     fs::write(shell.0.file("secret"), "a long and random secret").unwrap();
     fs::write(
         shell.0.file("keys"),
-        shell.output("ticket key key").concat(),
+        shell.output("ticket key --id first key").concat(),
     )
     .unwrap();
     let ticket = shell.output(&format!("ticket issue --key key --peer {own}"));

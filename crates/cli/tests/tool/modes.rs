@@ -50,7 +50,7 @@ fn every_secret_file_is_created_private_and_refused_once_everybody_can_reach_it(
     redirect(&shell, "credentials issue root --admin", "admin");
     redirect(&shell, "credentials token admin", "token");
     shell.output("backup keygen backup");
-    shell.output("ticket key signing");
+    shell.output("ticket key --id first signing");
     let peer = &shell.output("id --create --identity-file identity")[0];
     shell.output("id --create --data-dir data");
     set_mode(&shell, "data", 0o755);
@@ -90,6 +90,19 @@ fn every_secret_file_is_created_private_and_refused_once_everybody_can_reach_it(
             "map migrate MAP --role client --old-collection-secret-file secret",
             1,
             nobody,
+        ),
+        #[cfg(feature = "relay")]
+        (
+            "secret",
+            "relay --listen 127.0.0.1:0 --cert token --key secret",
+            1,
+            "BEGIN CERTIFICATE",
+        ),
+        (
+            "secret",
+            "gateway -n shop --http 0 --http-cert token --http-key secret",
+            1,
+            "BEGIN CERTIFICATE",
         ),
     ] {
         assert_eq!(mode(&shell, file), 0o600, "{file}");

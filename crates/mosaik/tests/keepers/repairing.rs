@@ -191,15 +191,22 @@ async fn settings_that_would_be_unsafe_or_ignored_are_refused() {
     let plain = || server(&site, "a", 3);
     // None of these nodes binds a socket.
     for (builder, cause) in [
-        (plain().with_preset(Preset::Lan), "--open"),
-        (plain().with_preset(Preset::Internet), "--open"),
+        (plain().open().with_preset(Preset::Lan), "could gain a vote"),
         (
-            plain().with_addresses(["0.0.0.0:0".parse().unwrap()]),
-            "--open",
+            plain().open().with_preset(Preset::Internet),
+            "could gain a vote",
         ),
         (
-            plain().with_external_address("192.0.2.1:1".parse().unwrap()),
-            "--open",
+            plain()
+                .open()
+                .with_addresses(["0.0.0.0:0".parse().unwrap()]),
+            "could gain a vote",
+        ),
+        (
+            plain()
+                .open()
+                .with_external_address("192.0.2.1:1".parse().unwrap()),
+            "could gain a vote",
         ),
         (
             plain().with_replace_after(Duration::ZERO),

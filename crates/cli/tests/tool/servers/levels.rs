@@ -33,7 +33,7 @@ fn level(shell: &Shell) -> String {
 
 #[test]
 fn a_new_cluster_starts_at_the_newest_level() {
-    let shell = Shell(Place::new());
+    let shell = Shell(Place::keyed());
     let servers = ["a", "b", "c"].map(|name| server(&shell, name, 3));
     wait_kept(&shell, &servers, 1);
     assert_eq!(level(&shell), "feature level 3 of 3");
@@ -92,7 +92,7 @@ async fn write_numbers(node: Network, written: watch::Sender<u64>) -> (Network, 
 // Guarantees: R6, L1
 #[test]
 fn the_next_level_rolls_out_and_back_under_load_until_it_is_raised() {
-    let (shell, runtime) = (Shell(Place::new()), Runtime::new().unwrap());
+    let (shell, runtime) = (Shell(Place::keyed()), Runtime::new().unwrap());
     let _entered = runtime.enter();
     let start = |name: &str, level: &str| {
         Process::start(server_command(&shell, name, 3).env("MOSAIK_PRETEND_LEVEL", level))
