@@ -91,6 +91,8 @@ pub(crate) struct Access {
     /// Whether the node has read a complete notice.
     is_informed: AtomicBool,
     started: Instant,
+    /// Whether nothing but the credentials keeps strangers out.
+    must_enforce: AtomicBool,
     /// Fires when peers must be validated again.
     pub(super) changes: Changes,
     /// Fires then too, and when the grants have changed.
@@ -113,6 +115,7 @@ impl Access {
             has_admitted_server: AtomicBool::new(false),
             is_informed: AtomicBool::new(false),
             started: Instant::now(),
+            must_enforce: AtomicBool::new(false),
             changes: Changes::new(),
             changed: watch::Sender::default(),
             ledger: Ledger::default(),
@@ -126,6 +129,11 @@ impl Access {
 
     pub(crate) fn enforces(&self) -> bool {
         !self.own.read().is_report_only()
+    }
+
+    /// Refuses reloaded files that only report, because the node would then admit everybody.
+    pub(crate) fn keep_enforcing(&self) {
+        self.must_enforce.store(true, Relaxed);
     }
 
     /// Returns whether the peers of streams and functions need grants.
@@ -168,6 +176,11 @@ impl Access {
             return Ok(false);
         }
         self.check_file(&new)?;
+        if new.is_report_only() && self.must_enforce.load(Relaxed) {
+            return Err(Error(
+                "with `report-only`, this node would admit everybody; restart it with a network key or --open".into(),
+            ));
+        }
         if new.holder() != old.holder() {
             return Err(Error(format!(
                 "the new credentials are for {}, not for {}",

@@ -2,7 +2,7 @@
 
 use {
     super::{super::problem, DAY, Secured, comes_to, holder},
-    crate::support::{succeeds, until, within},
+    crate::support::{start_node, succeeds, until, within},
     core::time::Duration,
     futures::{SinkExt, StreamExt, future::join_all},
     mosaik::{
@@ -248,6 +248,16 @@ async fn reporting_missing_grants_turns_nothing_else_off() {
             .with_report_streams_and_functions(false),
     );
     calls(Some("mosaik grant till --write charge"), &charge).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reloaded_file_cannot_open_a_node_that_only_its_credentials_close() {
+    let secured = Secured::new(false).await;
+    let open = secured.site.builder().open();
+    let open = start_node(open.with_credentials_file(secured.file("admin"))).await;
+    secured.write("admin", &secured.read("admin").with_report_only(true));
+    problem(secured.admin(), "would admit everybody").await;
+    problem(&open, "credentials refuse nothing").await;
 }
 
 #[derive(Configuration)]
