@@ -254,7 +254,6 @@ async fn publish<I: Datum>(
                 1 => "no subscriber connected".to_owned(),
                 wait => format!("fewer than {wait} subscribers connected"),
             };
-            let subscribed = session::searching(subscribed, "still waiting");
             args.timeout.bound(subscribed, || 0, standstill).await?;
         }
         let framing = args.frames.map_or(Framing::Lines, Framing::Frames);

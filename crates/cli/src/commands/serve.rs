@@ -27,8 +27,8 @@ writes to its standard output is the answer, which must be text of less than 64 
 the caller gets what it wrote to its standard error.
   mosaik serve -n office upper -- tr a-z A-Z
   mosaik call -n office upper 'hello'
-The command runs directly, without a shell. Unless it requires a ticket, anyone who knows the
-network's name can call it.
+The command runs directly, without a shell. Every node that the network admits can call it,
+unless the function requires a ticket, or credentials require a grant.
 If a caller gives up, the command and its child processes are killed. On SIGTERM, SIGINT or SIGHUP,
 running commands get 10 s to finish and deliver their answers. Another signal, a second or more
 later, kills them at once.";
