@@ -3,7 +3,8 @@
 use {
     crate::support::{
         groups::together,
-        isolated, named_consumer, network_id, node, node_knowing,
+        named_consumer, network_id, node_knowing,
+        open::{isolated, node},
         raw::{self, MOSAIK, RecvStream},
         start_node, succeeds, two_nodes, within,
     },

@@ -558,6 +558,12 @@ impl NetworkBuilder {
         let credentials = self.open_credentials()?;
         let is_gated = self.is_gated();
         let is_secured = credentials.as_ref().is_some_and(|file| file.access.enforces());
+        if let Some(file) = credentials.as_ref().filter(|_| is_secured)
+            && self.admission.audience(is_gated)? == Audience::ThisUser
+        {
+            // Nothing but the credentials keeps strangers out.
+            file.access.keep_enforcing();
+        }
         let admission = core::mem::take(&mut self.admission).resolve(is_gated || is_secured)?;
         self.keepers.validate(self.data_dir.is_some(), is_gated)?;
         self.from_env

@@ -119,7 +119,7 @@ pub(super) fn has_network_key() -> bool {
 }
 
 pub(super) fn network_key() -> Result<Option<String>, String> {
-    let text = env::var_os(NETWORK_KEY).map(|value| value.into_string());
+    let text = env::var_os(NETWORK_KEY).map(std::ffi::OsString::into_string);
     text.transpose().map_err(|_| "not UTF-8".to_owned())
 }
 
@@ -169,7 +169,7 @@ pub fn check_data_dir(directory: &Path) -> Result<(), Error> {
     checked.map_err(|why| invalid(DATA_DIR, format_args!("{why}: {}", directory.display())))
 }
 
-pub fn derive_identity(text: &str) -> Result<SecretKey, &'static str> {
+fn derive_identity(text: &str) -> Result<SecretKey, &'static str> {
     if text.trim().is_empty() {
         // Reject empty text, or all nodes started with an unset shell variable would share a key.
         return Err("an identity cannot be empty; is a variable unset?");

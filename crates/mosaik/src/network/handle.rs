@@ -218,7 +218,9 @@ impl Network {
                 return Err(error.into());
             }
         };
-        discovery.restrict_links(&config.validators.0);
+        let informed = config.credentials.iter().map(|file| file.access.validator(credentials::Required::Informed));
+        let rules: Vec<_> = config.validators.0.iter().cloned().chain(informed).collect();
+        discovery.restrict_links(&rules);
         if let Some((ticket, file)) = credentials {
             file.start(&discovery, ticket);
         }
@@ -308,7 +310,9 @@ impl Network {
         &self.inherited
     }
 
-    pub(crate) fn preset(&self) -> crate::transport::Preset {
+    /// Returns the preset with which the node runs.
+    #[doc(hidden)]
+    pub fn preset(&self) -> crate::transport::Preset {
         self.inherited.preset
     }
 

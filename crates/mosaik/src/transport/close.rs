@@ -146,6 +146,8 @@ pub(crate) mod functions {
 
     close_reasons! {
         FUNCTIONS:
+        /// The peer lacks a grant. Producers send this too, and programs see it as `NotAllowed`.
+        NotGranted = 11402;
         /// The handler does not accept calls from this peer.
         NotAllowed = 11403;
         /// The function has no handler here.
@@ -160,6 +162,8 @@ pub(crate) mod functions {
         RequestTooLarge = 11413;
         /// The handler panicked, or its answer cannot be encoded.
         HandlerFailure = 11500;
+        /// No server has said whether the peer has a grant. Used like [`NotGranted`].
+        Unconfirmed = 11503;
         /// The handler's concurrency limit or the caller's quota has been reached.
         NoCapacity = 11509;
         /// The response exceeds the handler's frame size limit.

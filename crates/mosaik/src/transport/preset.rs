@@ -52,7 +52,7 @@ impl Preset {
     #[doc(hidden)]
     pub fn default_for(audience: Audience) -> Result<Self, UnknownPreset> {
         match (std::env::var(Self::ENV), audience) {
-            (Ok(name), _) => name.parse(),
+            (Ok(name), _) if !name.trim().is_empty() => name.parse(),
             (Err(std::env::VarError::NotUnicode(name)), _) => {
                 Err(UnknownPreset(name.to_string_lossy().into_owned()))
             }

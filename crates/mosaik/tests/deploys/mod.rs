@@ -4,7 +4,7 @@ mod service;
 mod versions;
 
 use {
-    crate::support::{data_dirs, named_consumer, network_id, node, succeeds, until, within},
+    crate::support::{data_dirs, isolated, named_consumer, network_id, start_node, succeeds, until, within},
     futures::StreamExt,
     mosaik::{
         Network,
@@ -81,7 +81,7 @@ fn call(client: &Network, seen: &Arc<Mutex<Seen>>, stop: &CancellationToken) -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_deploy_and_a_rollback_lose_no_write_job_or_answer() {
     let id = network_id();
-    let client = node(id).await;
+    let client = start_node(isolated(id).with_network_key(testkit::NETWORK_KEY)).await;
     let (directories, runtime) = (data_dirs::<3>(), TempDir::new("run"));
     let start = |replica: usize, is_new| {
         let settings = Settings {

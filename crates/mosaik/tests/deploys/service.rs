@@ -67,6 +67,7 @@ async fn serve<V: Version>(settings: Settings) {
         signalled.cancel();
     });
     let builder = Network::builder(settings.network.as_str())
+        .with_network_key(testkit::NETWORK_KEY)
         .with_preset(Preset::Local)
         .with_discovery(discovery::Config::builder().with_bootstrap(settings.client))
         .with_data_dir(settings.data);

@@ -107,6 +107,27 @@ async fn discovery_needs_the_secret_and_skips_non_publishing_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_network_key_hides_a_record_from_those_who_know_only_the_name() {
+    let (dht, network) = (dht().await, network_id());
+    let [old, new] = ["o", "n"].map(|letter| letter.repeat(32));
+    let builder = || isolated(network).with_discovery(using(&dht));
+    let outsider = start_node(builder().open()).await;
+    let rotating = start_node(builder().with_network_key(&old).with_network_key(&new)).await;
+    for key in [old, new] {
+        // This node publishes nothing, so the record under its key must be the other node's.
+        let silent = using(&dht).with_dht_publishing(false);
+        let node = start_node(builder().with_discovery(silent).with_network_key(key)).await;
+        let finds = || node.discovery().catalog().get(&rotating.local().id()).is_some();
+        until("a holder of one key finds the holder of both", finds).await;
+        node.close().await;
+    }
+    let status = outsider.discovery().dht();
+    let before = status.borrow().looked_at;
+    until("the outsider has looked again", || status.borrow().looked_at > before).await;
+    assert!(status.borrow().peers.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unreachable_dht_is_reported_and_does_not_block_startup() {
     // This socket reserves an address that never responds.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");

@@ -2,7 +2,7 @@
 
 use {
     crate::support::{
-        network_id, nodes,
+        network_id, open::nodes,
         raw::{FUNCTION, MOSAIK, connect, header, refusal, say, stranger},
         succeeds, until,
     },

@@ -2,7 +2,8 @@
 
 use {
     crate::support::{
-        isolated, lossless_producer, network_id, node, node_knowing,
+        lossless_producer, network_id, node_knowing,
+        open::{isolated, node},
         raw::{
             self, DISCOVERY, MOSAIK, RecvStream, STREAM, connect, header, refusal, say, stranger,
         },

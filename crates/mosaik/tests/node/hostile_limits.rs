@@ -3,7 +3,8 @@
 
 use {
     crate::support::{
-        isolated, network_id, node, node_knowing,
+        network_id, node_knowing,
+        open::{isolated, node},
         raw::{self, DISCOVERY, GOSSIP, MOSAIK, bare_header, connect, stranger},
         start_node, succeeds, until, within,
     },

@@ -43,6 +43,7 @@ async fn invalid_configurations_are_errors() {
 
     let elsewhere: BTreeSet<_> = ["203.0.113.1:1".parse().unwrap()].into();
     let error = isolated(id)
+        .open()
         .with_addresses(elsewhere)
         .build()
         .await

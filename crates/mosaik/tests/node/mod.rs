@@ -7,6 +7,7 @@ mod derived;
 mod ending;
 mod hostile;
 mod hostile_limits;
+mod keys;
 mod lifecycle;
 #[cfg(target_os = "linux")]
 mod offline;

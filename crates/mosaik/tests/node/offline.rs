@@ -1,4 +1,4 @@
-//! Tests the default preset without internet access. Each node is this test binary, started as a
+//! Tests the default preset of nodes with a network key without internet access. Each node is this test binary, started as a
 //! child process in a network namespace.
 
 use {

@@ -2,7 +2,8 @@
 
 use {
     crate::support::{
-        isolated, knowing, network_id, node, node_knowing,
+        knowing, network_id, node_knowing,
+        open::{isolated, node},
         raw::{
             self, DISCOVERY, GOSSIP, MOSAIK, RecvStream, STREAM, bare_header, connect,
             stranger_with,

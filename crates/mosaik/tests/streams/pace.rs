@@ -2,7 +2,7 @@
 
 use {
     crate::support::{
-        isolated, network_id, node,
+        network_id, open::{isolated, node},
         raw::{self, MOSAIK, RecvStream, STREAM, connect, header, stranger_with},
         start_node, within,
     },

@@ -8,6 +8,7 @@
 
 pub mod groups;
 pub mod machines;
+pub mod open;
 pub mod raw;
 pub mod tickets;
 

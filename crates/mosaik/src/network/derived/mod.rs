@@ -14,3 +14,4 @@ pub use {
     builder::{DeriveError, DerivedBuilder},
     secret::Secret,
 };
+pub(super) use secret::MIN_SECRET_CHARACTERS;

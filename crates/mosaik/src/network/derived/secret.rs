@@ -15,6 +15,8 @@ use {
     mosaik_primitives::{Digest, UniqueId, text::strip_bom},
 };
 
+/// A shorter text could be guessed from a proof.
+pub(in crate::network) const MIN_SECRET_CHARACTERS: usize = 32;
 /// The number of hashes that it takes to test one guess of a secret against a proof or a ticket.
 const STRETCH_ROUNDS: u32 = 1 << 16;
 /// The class of members' tickets. It differs from that of [`Jwt`], so that a program can replace
@@ -27,15 +29,19 @@ const TICKET_CLASS: TicketClass = TicketClass::from_bytes(*b"mosaik.derived.memb
 /// Text is used without its byte order mark and surrounding whitespace, so it can come straight
 /// from a file. 64 hexadecimal digits are the same secret as the 32 bytes that they spell.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Digest);
+pub struct Secret {
+    digest: Digest,
+    /// Whether this is a text with fewer than [`MIN_SECRET_CHARACTERS`].
+    is_short: bool,
+}
 
 impl Secret {
     /// Derives a key, which takes some milliseconds. Returns `None` if the secret is empty.
     pub(crate) fn stretch(&self, salt: &Digest) -> Option<Digest> {
-        if self.0 == of_text("") {
+        if *self == Self::from("") {
             return None;
         }
-        let mut key = *self.0.as_bytes();
+        let mut key = *self.digest.as_bytes();
         for _ in 0..STRETCH_ROUNDS {
             key = *blake3::keyed_hash(&key, salt.as_bytes()).as_bytes();
         }
@@ -46,11 +52,11 @@ impl Secret {
 impl_debug! { Secret {} }
 
 macro_rules! secret_from {
-    ($($type:ty => $digest:expr;)*) => { $(
+    ($($type:ty => $convert:expr;)*) => { $(
         impl From<$type> for Secret {
             fn from(secret: $type) -> Self {
-                let digest: fn($type) -> Digest = $digest;
-                Self(digest(secret))
+                let convert: fn($type) -> Self = $convert;
+                convert(secret)
             }
         }
     )* };
@@ -60,15 +66,26 @@ secret_from! {
     &str => of_text;
     &String => |text| of_text(text);
     String => |text| of_text(&text);
-    [u8; 32] => Digest::from_bytes;
-    &[u8; 32] => |bytes| Digest::from_bytes(*bytes);
-    Digest => |digest| digest;
-    &Digest => |digest| *digest;
-    GroupKey => |key| *key.secret();
+    [u8; 32] => |bytes| of_digest(Digest::from_bytes(bytes));
+    &[u8; 32] => |bytes| of_digest(Digest::from_bytes(*bytes));
+    Digest => of_digest;
+    &Digest => |digest| of_digest(*digest);
+    GroupKey => |key| of_digest(*key.secret());
 }
 
-fn of_text(text: &str) -> Digest {
-    Digest::from(strip_bom(text).trim().as_bytes())
+const fn of_digest(digest: Digest) -> Secret {
+    Secret {
+        digest,
+        is_short: false,
+    }
+}
+
+fn of_text(text: &str) -> Secret {
+    let text = strip_bom(text).trim();
+    Secret {
+        digest: Digest::from(text.as_bytes()),
+        is_short: text.chars().count() < MIN_SECRET_CHARACTERS,
+    }
 }
 
 /// A secret that has been stretched and bound to one network.
@@ -87,6 +104,9 @@ impl Key {
     /// Takes some milliseconds.
     pub(super) fn new(secret: &Secret, network: &NetworkId) -> Result<Self, DeriveError> {
         let key = secret.stretch(network).ok_or(DeriveError::EmptySecret)?;
+        if secret.is_short {
+            return Err(DeriveError::ShortSecret);
+        }
         Ok(Self(*key.as_bytes()))
     }
 

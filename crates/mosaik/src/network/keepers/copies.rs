@@ -107,6 +107,7 @@ async fn load_grants(settings: &Settings, mut store: DiskStore) -> Result<(), Er
         Some(access) => access.learn(&Notice {
             revision: grants.revision,
             revoked: grants.revoked,
+            is_complete: false,
         }),
         None if grants.are_in_use() => {
             let why = "the data directory has grants, so the server needs --credentials (MOSAIK_CREDENTIALS_FILE)";

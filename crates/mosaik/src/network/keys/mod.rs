@@ -6,12 +6,10 @@ mod user;
 pub use crate::transport::keys::HOW_TO_SHARE;
 pub(super) use {file::KeyFile, user::user_keys};
 use {
-    super::Secret,
+    super::{Secret, derived::MIN_SECRET_CHARACTERS},
     crate::transport::keys::MAX_KEYS,
     mosaik_primitives::{Digest, text::strip_bom},
 };
-
-const MIN_CHARACTERS: usize = 32;
 
 /// Returns a new random key.
 pub fn generate() -> String {
@@ -48,9 +46,9 @@ fn parse_one(key: &str) -> Result<Secret, String> {
     let characters = key.chars().count();
     if is_unexpanded {
         Err("the key looks like a variable or placeholder that was not expanded".to_owned())
-    } else if characters < MIN_CHARACTERS {
+    } else if characters < MIN_SECRET_CHARACTERS {
         Err(format!(
-            "the key is too short: it has {characters} characters, and needs {MIN_CHARACTERS}; make one with \
+            "the key is too short: it has {characters} characters, and needs {MIN_SECRET_CHARACTERS}; make one with \
              `mosaik key create FILE`"
         ))
     } else if key.contains(|character: char| character.is_whitespace() || character.is_control()) {

@@ -23,6 +23,7 @@ use {
                 Success, TooManyConnections,
             },
             identify,
+            keys::MAX_OFFER_BYTES,
         },
         util::PeerId,
     },
@@ -451,7 +452,7 @@ impl Links {
         recv: &mut RecvStream,
     ) -> Result<(Header, OwnedSemaphorePermit), Unserved> {
         let max = self.0.limits.greeting_bytes;
-        let (mut header, greeting) = match Header::read_start(recv, max).await {
+        let (mut header, greeting) = match Header::read_start(recv, max.max(MAX_OFFER_BYTES)).await {
             Err(ReadHeaderError::Header(HeaderError::Version { version, network })) => {
                 if network != self.0.network_id {
                     return Err(Unserved::Refused(DifferentNetwork::REASON));
@@ -464,6 +465,9 @@ impl Links {
         };
         if header.network != self.0.network_id {
             return Err(Unserved::Refused(DifferentNetwork::REASON));
+        }
+        if greeting > max && header.protocol != Protocol::Proof {
+            return Err(Unserved::Refused(ProtocolViolation::REASON));
         }
         link.conn().set_greeted();
         let may_go_on = match header.protocol {

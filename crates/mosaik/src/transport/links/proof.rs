@@ -148,7 +148,7 @@ impl Links {
         self.has_proof(conn)
             || tokio::select! {
                 biased;
-                _ = conn.proven.wait() => true,
+                () = conn.proven.wait() => true,
                 _ = conn.connection.closed() => false,
             }
     }
