@@ -17,6 +17,6 @@ pub(crate) fn read(what: &str, path: &Path) -> Result<String, Failure> {
 /// Like [`read`], but refuses a file that every user of the machine can reach.
 pub(crate) fn read_secret(what: &str, path: &Path) -> Result<String, Failure> {
     let text = read(what, path)?;
-    check_private(path).map_err(|why| format!("{what}: {why}"))?;
+    check_private(path).map_err(|why| format!("{what} in {}: {why}", path.display()))?;
     Ok(text)
 }

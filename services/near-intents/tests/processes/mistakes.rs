@@ -52,11 +52,11 @@ fn secret_files_that_everybody_can_read_are_refused() {
     use std::{fs, os::unix::fs::PermissionsExt};
 
     let mut market = Market::configured("public-files", "main", "simulated");
-    let file = market.directory.file("public");
-    fs::write(&file, crate::market::SECRET).unwrap();
-    for (path, mode) in [(market.directory.path(), 0o755), (&file, 0o644)] {
-        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-    }
+    // Other users must be able to reach the file, so not below `TMPDIR`.
+    let public = tempfile::NamedTempFile::new_in("/tmp").unwrap();
+    let file = public.path();
+    fs::write(file, crate::market::SECRET).unwrap();
+    fs::set_permissions(file, fs::Permissions::from_mode(0o644)).unwrap();
     for (role, option) in [
         ("auctioneer", "--group-secret"),
         ("gateway", "--api-keys"),

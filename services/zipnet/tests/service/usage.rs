@@ -85,6 +85,7 @@ fn a_configuration_error_names_its_line() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn unsafe_settings_are_refused_with_their_remedy() {
     let tool = Tool::init("--servers 1");
@@ -100,12 +101,13 @@ fn unsafe_settings_are_refused_with_their_remedy() {
         ("cover --metrics 192.0.2.1:0", 1, "--allow-remote-metrics"),
         ("cover --bind 192.0.2.1:0", 2, "mosaik key create"),
     ];
-    #[cfg(unix)]
-    for (path, mode) in [("", 0o755), ("server-1.key", 0o644)] {
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
-        std::fs::set_permissions(tool.path(path), mode).unwrap();
-    }
-    cases.extend(cfg!(unix).then_some(("server --key server-1.key", 1, "chmod")));
+    // Other users must be able to reach the file, so not below `TMPDIR`.
+    let public = tempfile::NamedTempFile::new_in("/tmp").unwrap();
+    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o644);
+    std::fs::write(&public, tool.read("server-1.key")).unwrap();
+    std::fs::set_permissions(&public, mode).unwrap();
+    let server = format!("server --key {}", public.path().display());
+    cases.push((&server, 1, "chmod"));
     for (command, code, remedy) in cases {
         let mut process = tool.start(command);
         let (found, said) = (process.wait(seconds(60)).code(), process.said().concat());

@@ -53,7 +53,7 @@ pub(crate) fn describe(receipt: &Receipt) -> Result<String, Failure> {
 }
 
 fn read_opening_key(path: &Path) -> Result<[u8; 32], Failure> {
-    check_private(path)?;
+    check_private(path).map_err(|why| format!("{}: {why}", path.display()))?;
     let text = File::open(path).and_then(|file| files::read_text(file, 1));
     let key = Digest::from_hex(text.map_err(at(path))?.trim());
     let malformed = || {

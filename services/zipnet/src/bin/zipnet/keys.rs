@@ -20,7 +20,7 @@ use {
 pub(crate) fn read(path: &Path) -> Result<SecretKey, Failure> {
     let secret = text::read_file(path)?.parse::<Hex>();
     let secret = secret.map_err(|why| format!("{} is not a key file: {why}", path.display()))?;
-    check_private(path)?;
+    check_private(path).map_err(|why| format!("{}: {why}", path.display()))?;
     Ok(SecretKey::from_bytes(&secret.0))
 }
 
