@@ -1,6 +1,6 @@
 //! Tells which user has connected to a TCP port on loopback, which every user of a machine can reach.
 //!
-//! Only Linux is supported, through sock_diag(7). Root counts as another user.
+//! Only Linux is supported, through `sock_diag(7)`. Root counts as another user.
 
 use std::{io, net::SocketAddr};
 
