@@ -53,7 +53,7 @@ macro_rules! identify {
         let builder = $signature
             .services
             .iter()
-            .fold(builder, |builder, name| builder.require_service(name));
+            .fold(builder, Builder::require_service);
         let builder = require(builder, &$signature.tickets, Builder::require_ticket);
         let builder = require(
             builder,

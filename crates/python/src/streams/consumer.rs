@@ -66,7 +66,7 @@ impl Settings {
         let builder = self
             .services
             .iter()
-            .fold(builder, |builder, name| builder.require_service(name));
+            .fold(builder, mosaik::streams::consumer::Builder::require_service);
         let consumer = require(builder, &self.require_ticket, Builder::require_ticket)
             .with_stream_id(&*self.name)
             .with_criteria(criteria)

@@ -49,7 +49,7 @@ impl Settings {
         let builder = self
             .services
             .iter()
-            .fold(builder, |builder, name| builder.require_service(name));
+            .fold(builder, mosaik::streams::producer::Builder::require_service);
         let built = require(builder, &self.require_ticket, Builder::require_ticket).build();
         let producer = built.map_err(|_| {
             Failure::invalid(format_args!(
