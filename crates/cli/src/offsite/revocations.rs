@@ -76,9 +76,13 @@ struct Progress {
 
 impl Backups {
     pub(super) async fn follow_revocations(&self, network: &Network) -> Infallible {
-        let Some(rights) = Rights::of(network) else {
-            return pending().await;
-        };
+        match Rights::of(network) {
+            Some(rights) => self.follow_rights(network, rights).await,
+            None => pending().await,
+        }
+    }
+
+    async fn follow_rights(&self, network: &Network, rights: Rights) -> Infallible {
         let (mut progress, mut reported) = (Progress::default(), None);
         loop {
             let step = self.exchange_revocations(network, &rights, &mut progress);

@@ -44,6 +44,7 @@ impl Site {
             every: None,
             keep: Some(keep),
             public_key: None,
+            unencrypted: false,
         };
         Self {
             backups: args.open(&place.file("data")).unwrap().unwrap(),

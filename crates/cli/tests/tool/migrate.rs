@@ -67,10 +67,12 @@ fn a_migration_removes_no_protection_unless_it_is_told_to() {
         shell.output("ticket key --id first key").concat(),
     )
     .unwrap();
-    let ticket = shell.output(&format!("ticket issue --key key --peer {own}"));
-    fs::write(shell.0.file("ticket"), ticket.concat()).unwrap();
+    for (file, peer) in [("ticket", &own), ("servers-ticket", &id)] {
+        let ticket = shell.output(&format!("ticket issue --key key --peer {peer}"));
+        fs::write(shell.0.file(file), ticket.concat()).unwrap();
+    }
     let server = shell.start(&format!(
-        "server -n shop --data-dir a --keeper-id {id} --validator keys=keys"
+        "server -n shop --data-dir a --keeper-id {id} --validator keys=keys --ticket servers-ticket"
     ));
     says(&server, "is ready");
     let line = |verb: &str, rest: &str| {
