@@ -1,13 +1,14 @@
 //! The process that has something to protect: a server with one object of each kind.
 
 use {
-    super::ways::{SECRET, Vault, Way, inspectors, print_entry, set_up},
+    super::ways::{NETWORK, SECRET, Vault, Way, inspectors, print_entry, set_up},
     mosaik::{
         Network,
         discovery::SignedPeerEntry,
         futures::SinkExt,
         keepers::{Role, Server},
         machines::Member,
+        network::{NetworkBuilder, Preset},
         tickets::Jwt,
     },
     std::{env, io, process, sync::Arc, time::Duration},
@@ -37,6 +38,13 @@ pub(super) fn run_if_asked() {
     runtime.spawn(async move { Server::new().run(&serving).await.unwrap() });
     runtime.block_on(member.online()).unwrap();
     runtime.block_on(group.when().online());
+    // Visitors can hear of this node only through the host.
+    let neighbour = NetworkBuilder::from_env(NETWORK)
+        .unwrap()
+        .with_preset(Preset::Isolated);
+    let neighbour = runtime.block_on(neighbour.build()).unwrap();
+    let met = neighbour.discovery().sync_with(network.local().addr());
+    runtime.block_on(met).unwrap();
     print_entry(&network);
     for line in io::stdin().lines() {
         let line = line.unwrap();
@@ -54,8 +62,7 @@ pub(super) fn run_if_asked() {
                         .contains(&Way::Produce.object(visitor).as_str().into())
                 );
                 network.discovery().feed(entry);
-                // The new tag is announced by gossip.
-                network.discovery().add_tags(visitor);
+                neighbour.discovery().add_tags(visitor);
             }
         }
     }

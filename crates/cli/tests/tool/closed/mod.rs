@@ -40,7 +40,7 @@ enum User {
 /// How far a visitor gets.
 #[derive(Clone, Copy, Debug)]
 enum Outcome {
-    /// It is refused as a node, with this text in the reason.
+    /// It is refused as a node, and both sides give a reason with this text.
     Outside(&'static str),
     /// It joins the network, and each object refuses it.
     Ungranted,
@@ -53,6 +53,7 @@ enum Outcome {
 struct Visitor(&'static str, User, Setting, Outcome);
 
 const NO_KEY: Outcome = Outcome::Outside("network key");
+const NO_FILE: Outcome = Outcome::Outside("credentials");
 
 /// The host's setting, and its visitors.
 const TABLE: [(Setting, &[Visitor]); 3] = [
@@ -78,8 +79,8 @@ const TABLE: [(Setting, &[Visitor]); 3] = [
     (
         Credentials("--server"),
         &[
-            Visitor("stranger", Other, Open, Outcome::Outside("ticket")),
-            Visitor("same-user", Same, Nothing, Outcome::Outside("ticket")),
+            Visitor("stranger", Other, Open, NO_FILE),
+            Visitor("same-user", Same, Nothing, NO_FILE),
             Visitor(
                 "guest",
                 Other,

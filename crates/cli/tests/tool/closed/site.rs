@@ -16,7 +16,9 @@ use {
         os::unix::{fs::OpenOptionsExt, process::CommandExt},
         process::{Command, Stdio},
     },
-    testkit::{Process, or_skip, piped, poll, programs, seconds, test_command, without_key},
+    testkit::{
+        Process, or_skip, piped, poll, programs, seconds, test_command, until_some, without_key,
+    },
 };
 
 /// The Unix user `nobody`.
@@ -50,6 +52,16 @@ fn entry(process: &Process, index: usize) -> String {
         entries.nth(index).map(str::to_owned)
     });
     entry.unwrap_or_else(|| panic!("no entry: {:#?}", process.said()))
+}
+
+/// Returns whether `speaker` has named `cause` together with the node that the process `other` runs.
+fn blames(speaker: &Process, other: &Process, cause: &str) -> bool {
+    let other: SignedPeerEntry = serde_json::from_str(&entry(other, 0)).unwrap();
+    let id = other.id().fmt_short().to_string();
+    speaker
+        .said()
+        .iter()
+        .any(|line| line.contains(&id) && line.contains(cause))
 }
 
 /// Issues a file, unless that has been done, and returns its name.
@@ -177,9 +189,11 @@ impl Site {
             }
             curl.uid(OTHER_USER).gid(OTHER_USER).current_dir("/");
         }
-        let mut curl = Process::start(piped(&mut curl));
-        curl.succeed(seconds(60));
-        Some(curl.lines().concat())
+        Some(until_some("the gateway has found the server", || {
+            let mut curl = Process::start(piped(&mut curl));
+            curl.succeed(seconds(60));
+            Some(curl.lines().concat()).filter(|response| !response.ends_with(" 503"))
+        }))
     }
 
     pub(super) fn has_used(&self, visit: &Visit, way: Way) -> bool {
@@ -219,9 +233,11 @@ impl Site {
                         !may_use && (response.ends_with(" 401") || response.ends_with(" 403"))
                     }),
                     _ if may_use => false,
-                    (Way::Discovery | Way::Tool, Outcome::Outside(cause)) => {
-                        self.has_refused(visit, way, cause)
+                    (Way::Discovery, Outcome::Outside(cause)) => {
+                        self.has_refused(visit, way, "refused")
+                            && blames(&self.host, &visit.program, cause)
                     }
+                    (Way::Tool, Outcome::Outside(cause)) => blames(&visit.tool, &self.host, cause),
                     (_, Outcome::Outside(_)) => true,
                     (Way::Inspection, _) => self.has_refused(visit, way, "accepts none"),
                     _ => self.has_refused(visit, way, &format!("mosaik grant {name}")),

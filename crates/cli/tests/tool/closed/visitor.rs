@@ -82,14 +82,13 @@ impl Visit<'_> {
                 network
                     .discovery()
                     .sync_with(self.host.address().clone())
-                    .await?
+                    .await?;
             }
             Way::Gossip => {
                 let mut announcements = network.discovery().announcements();
                 loop {
                     if let AnnounceEvent::PeerEntryReceived(entry) = announcements.recv().await?
-                        && entry.id() == self.host.id()
-                        && entry != *self.host
+                        && entry.has_tag(self.name)
                     {
                         break;
                     }
