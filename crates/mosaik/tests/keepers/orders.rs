@@ -21,7 +21,7 @@ fn error<T, E: Display>(outcome: Result<T, E>) -> Option<String> {
 }
 
 /// Gives every order, and returns its error. The second value says whether the order could succeed.
-async fn give_orders(node: &Network, server: Digest) -> Vec<(Option<String>, bool)> {
+async fn give_orders(node: &Network) -> Vec<(Option<String>, bool)> {
     let (cluster, bank) = (Cluster::new(node), ClientOf::<NewBank>::new(node, "bank"));
     succeeds("the level", cluster.feature_level()).await;
     succeeds("the types", bank.types()).await;
@@ -31,7 +31,7 @@ async fn give_orders(node: &Network, server: Digest) -> Vec<(Option<String>, boo
         (error(cluster.purge().await), true),
         (error(cluster.pause_repairs(Duration::ZERO).await), true),
         (error(cluster.require_tag("*", None).await), true),
-        (error(cluster.retire_server(server).await), false),
+        (error(cluster.add_server(Digest::zero()).await), false),
         (error(bank.activate(2).await), true),
         (error(bank.accept_loss().await), true),
     ]
@@ -49,12 +49,11 @@ async fn under_a_rule_for_keepers_only_nodes_that_meet_it_give_orders() {
         let server = Running::start(builder.with_secret_key(own), Server::new()).await;
         let member = Member::<NewBank>::new(&server.node, "bank").unwrap();
         succeeds("online", member.online()).await;
-        let id = server.node.inspect().node.id;
 
         let operator = site.builder().with_secret_key(operator);
         let operator = start_node(operator.with_role(Role::Client)).await;
         for (node, is_refused) in [(&site.client().await, has_rule), (&operator, false)] {
-            let outcomes = within("the orders", Box::pin(give_orders(node, id))).await;
+            let outcomes = within("the orders", Box::pin(give_orders(node))).await;
             for (index, (error, is_possible)) in outcomes.into_iter().enumerate() {
                 assert_eq!(
                     (

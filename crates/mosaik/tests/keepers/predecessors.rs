@@ -115,8 +115,12 @@ async fn without_servers_the_old_members_lose_the_content_and_its_log() {
     assert_eq!(new.get(&0).unwrap(), PRIVATE);
     until("the old content is gone", || old.is_empty()).await;
     within("the old log is gone", async {
-        let directory = site.directory.file("a");
-        while control::status(&directory).await.unwrap().groups[0].log_entries > 0 {
+        loop {
+            let status = control::status(&site.directory.file("a")).await.unwrap();
+            // Changes of the members can follow the snapshot.
+            if Some(status.groups[0].log_entries) < status.groups[0].committed {
+                break;
+            }
             sleep(INTERVAL).await;
         }
     })
