@@ -64,9 +64,11 @@ async fn servers_erase_every_predecessor_that_is_less_protected_than_the_result(
     ];
     let checks = histories.iter().map(async |(name, configs, kept)| {
         let first = Texts::client_with_config(&client, *name, configs[0].clone());
+        within(name, first.when().online()).await;
         succeeds(name, first.insert(0, "text".into())).await;
         for [old, new] in configs.array_windows() {
             let map = Texts::client_with_config(&client, *name, migrating(old, new));
+            within(name, map.when().online()).await;
             assert_eq!(succeeds(name, map.get(&0)).await.unwrap(), "text");
         }
         within(name, async {
@@ -92,11 +94,8 @@ async fn servers_erase_every_predecessor_that_is_less_protected_than_the_result(
     assert!(has_traces(&site, "a"));
     let blanking =
         secret("one").migrating_from::<Texts, Texts>(open(), |(key, _)| Ok((key, String::new())));
-    succeeds(
-        "a read",
-        Texts::client_with_config(&client, "files", blanking).get(&0),
-    )
-    .await;
+    let new = Texts::client_with_config(&client, "files", blanking);
+    within("the migration", new.when().online()).await;
     until("the files are erased", || !has_traces(&site, "a")).await;
 }
 
