@@ -166,7 +166,7 @@ async fn without_safe_resends_a_destroyed_message_is_not_sent_again() {
         .with_window(FAST)
         .with_max_attempts(u32::MAX)
         .with_keys(Role::Server, public(&[1]));
-    let (mut servers, _aggregator) = cluster.serve(&config, &[1]).await;
+    let (_server, mut aggregator) = cluster.serve(&config, &[1]).await;
     let mut outcomes = futures::stream::SelectAll::new();
     for node in &cluster.nodes {
         let mut client = zipnet::bind::<Note>(node, &config).await.unwrap();
@@ -175,7 +175,7 @@ async fn without_safe_resends_a_destroyed_message_is_not_sent_again() {
         }
         outcomes.push(client.receipts.map(|receipt| receipt.outcome).boxed());
     }
-    // A restart destroys the messages that are on their way, if there are any.
+    // A round without an aggregator destroys its messages, if any client has a slot.
     within("a message that fails", async {
         loop {
             for _ in 0..6 {
@@ -183,9 +183,9 @@ async fn without_safe_resends_a_destroyed_message_is_not_sent_again() {
                     return;
                 }
             }
-            join_all(servers.drain(..).map(Server::close)).await;
-            let server = Notes::serve(&cluster.nodes[0], &config, cluster.settings(1));
-            servers.push(server.await.unwrap());
+            drop(aggregator);
+            tokio::time::sleep(FAST.round_deadline + 4 * FAST.round_period).await;
+            aggregator = Notes::aggregate(&cluster.nodes[0], &config, None).unwrap();
         }
     })
     .await;
