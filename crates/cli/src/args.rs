@@ -24,7 +24,7 @@ pub(crate) struct NetworkArgs {
     #[arg(short, long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) network: String,
     /// How far the network reaches: isolated, local, lan or internet [default: `MOSAIK_PRESET` if
-    /// set, otherwise internet with a key or --open, lan with credentials or a ticket rule, and else local]
+    /// set, otherwise internet with a network key, and local without one; `doctor` has the library's default]
     #[arg(long, value_name = "PRESET", value_parser = preset(), hide_possible_values = true, ignore_case = true)]
     pub(crate) preset: Option<Preset>,
     #[command(flatten)]

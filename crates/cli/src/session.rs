@@ -145,7 +145,7 @@ pub(crate) fn warn_odd_names<'n>(names: impl IntoIterator<Item = &'n str>) {
 }
 
 impl NetworkArgs {
-    /// Returns the preset from `--preset` or the environment. Without one, the node's audience decides.
+    /// Returns the preset from `--preset` or the environment.
     pub(crate) fn preset(&self) -> Result<Option<Preset>, Failure> {
         network::preset(self.preset).map_err(Failure::usage)
     }
@@ -171,6 +171,13 @@ impl NetworkArgs {
     }
 
     pub(crate) fn builder(&self, tags: Vec<Tag>) -> Result<Joining, Failure> {
+        let node = self.builder_of_programs(tags)?;
+        let chosen = node.preset;
+        Ok(node.with(|builder| network::with_preset(builder, chosen)))
+    }
+
+    /// Like [`Self::builder`], but with the library's default preset, so that a diagnosis sees the network as a program does.
+    pub(crate) fn builder_of_programs(&self, tags: Vec<Tag>) -> Result<Joining, Failure> {
         warn_odd_names([self.network.as_str()]);
         let discovery = self.discovery().with_tags(tags);
         let name = self.node_name.as_ref().or(COMMAND.get());

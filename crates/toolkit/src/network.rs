@@ -65,14 +65,17 @@ impl Access {
             variables.push((OPEN, Some("1".into())));
         }
         // The child would otherwise default to `internet`, and reach further than this node.
-        if matches!(audience, Audience::KeyHolders | Audience::Everybody) {
-            variables.extend(preset.map(|it| (Preset::ENV, Some(it.to_string().into()))));
-        }
+        let preset = match audience {
+            Audience::Everybody if self.open => preset.or(Some(Preset::Local)),
+            Audience::Everybody | Audience::KeyHolders => preset,
+            _ => None,
+        };
+        variables.extend(preset.map(|it| (Preset::ENV, Some(it.to_string().into()))));
         variables
     }
 }
 
-/// Returns the `chosen` preset, or else the one in `MOSAIK_PRESET`. Without either, the node's audience decides.
+/// Returns the `chosen` preset, or else the one in `MOSAIK_PRESET`. [`with_preset`] has the default.
 pub fn preset(chosen: Option<Preset>) -> Result<Option<Preset>, String> {
     match chosen {
         Some(preset) => Ok(Some(preset)),
@@ -81,6 +84,17 @@ pub fn preset(chosen: Option<Preset>) -> Result<Option<Preset>, String> {
             .map(Some)
             .map_err(|error| format!("{}: {error}", Preset::ENV)),
     }
+}
+
+/// Sets the `chosen` preset. Unlike in the library, the default is `local` unless the builder has a network key, so that
+/// `--open`, credentials or a rule alone never take a node beyond this machine.
+pub fn with_preset(builder: NetworkBuilder, chosen: Option<Preset>) -> NetworkBuilder {
+    // Building reports an invalid variable.
+    let default = match builder.audience() {
+        Ok(Audience::KeyHolders) => Preset::Internet,
+        _ => Preset::Local,
+    };
+    builder.with_preset(chosen.unwrap_or(default))
 }
 
 /// Returns whether a node has failed to start because of an option or a variable, which calls for exit code 2.
@@ -124,9 +138,7 @@ pub fn builder(
     }
 
     let builder = access.apply(Network::builder(network).with_addresses(addresses));
-    let builder = preset
-        .into_iter()
-        .fold(builder, NetworkBuilder::with_preset);
+    let builder = with_preset(builder, preset);
     let builder = peers.into_iter().fold(builder, NetworkBuilder::with_seed);
     let builder = external
         .iter()

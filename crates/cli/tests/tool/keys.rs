@@ -229,6 +229,18 @@ fn the_default_preset_follows_whom_the_node_admits() {
         };
         let used = [is_used("multicast DNS"), is_used("DHT")];
         assert_eq!(used, [multicast, dht], "{line}: {found}");
+
+        // Other commands leave the machine only with a key.
+        let line = format!("peers -n {} --wait 0.1{options}", mosaik::Digest::random());
+        let preset = if dht && options.contains("key-file") {
+            "internet"
+        } else {
+            "local"
+        };
+        says(
+            &start_on(&machine, &shell, &line),
+            &format!("preset `{preset}`"),
+        );
     }
 }
 
@@ -258,21 +270,26 @@ fn a_timeout_says_how_far_the_node_has_looked() {
 
 #[test]
 fn a_child_inherits_access_but_never_more_than_its_parent_has() {
+    let Some(machine) = offline() else { return };
     let shell = Shell(Place::new());
     create(&shell, "key");
     let file = shell.0.file("key").canonicalize().unwrap();
     let print = format!("echo \"${KEY_FILE}|${KEY}|$MOSAIK_OPEN|$MOSAIK_PRESET\"");
     let keyed = format!("{}|||local", file.display());
     for (options, variable, expected) in [
-        ("--network-key-file key", testkit::NETWORK_KEY, &*keyed),
-        ("--network-key-file key --open", "", &keyed),
+        (
+            "--network-key-file key --preset local",
+            testkit::NETWORK_KEY,
+            &*keyed,
+        ),
+        ("--network-key-file key --open --preset local", "", &keyed),
         ("--open", "", "||1|local"),
     ] {
-        let line = format!("lock -n shop l --preset local {options} -- sh -c | {print}");
+        let line = format!("lock -n shop l {options} -- sh -c | {print}");
         let mut tool = shell.command(&line);
-        tool.env_remove("MOSAIK_PRESET");
+        without_key(tool.env_remove("MOSAIK_PRESET"));
         tool.envs((!variable.is_empty()).then_some((KEY, variable)));
-        let mut tool = Process::start(&mut tool);
+        let mut tool = launch(&mut machine.enter(), &tool);
         tool.succeed(seconds(60));
         assert_eq!(tool.lines(), [expected], "{options}");
     }

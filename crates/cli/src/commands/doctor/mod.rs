@@ -10,7 +10,7 @@ use {
         failure::Failure,
         io::output,
         names,
-        session::interrupted,
+        session::{self, interrupted},
     },
     clap::Args,
     core::time::Duration,
@@ -30,7 +30,7 @@ use {
 
 pub(crate) const HELP: &str = "\
 Joins the network as a separate node. Run it on both machines while your programs are running.
-Give it the same key, credentials and preset as your programs.
+Give it your programs' key or credentials. Unlike most commands, it then defaults to their preset.
 
 Exits with 0 if at least one peer was reached, including every peer given with --peer.";
 
@@ -56,7 +56,7 @@ pub(crate) struct DoctorArgs {
 /// Joins the network and prints the diagnosis.
 pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     let seeds = args.network.seeds()?;
-    let network = args.network.join().await?;
+    let network = session::start(args.network.builder_of_programs(Vec::new())?).await?;
     let facts = tokio::select! {
         facts = examine(&network, &args, &seeds) => Ok(facts),
         () = output::reader_left() => Err(Failure::unread()),
