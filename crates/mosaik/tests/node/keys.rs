@@ -68,7 +68,11 @@ async fn a_wrong_key_is_named_on_both_sides_and_founds_nothing() {
         let locked = async { lock.acquire().await.expect_err("refused").to_string() };
         // For the seed, the node is a stranger, which must not block anything.
         let own = Map::<u8, u8>::writer(&seed, "map");
-        let all = async { tokio::join!(opened, locked, own.insert(1, 1)) };
+        let inserted = async {
+            own.when().online().await;
+            own.insert(1, 1).await
+        };
+        let all = async { tokio::join!(opened, locked, inserted) };
         let (opened, locked, inserted) = within("the outcomes", Box::pin(all)).await;
         inserted.expect("the seed founds its map");
         for error in [opened, locked] {
@@ -236,6 +240,7 @@ async fn data_opens_under_any_key() {
     for (start, key) in (0u8..).zip([None, Some(OLD), Some(NEW)]) {
         let node = start_node(keyed(isolated(id), key).with_data_dir(directory.path())).await;
         let map = Map::<u8, u8>::writer(&node, "map");
+        within("online", map.when().online()).await;
         succeeds("insert", map.insert(start, start)).await;
         until("all entries", || map.len() == usize::from(start) + 1).await;
         drop(map);

@@ -22,6 +22,7 @@ async fn inserted_entries_are_local_and_unsigned() {
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
     until_met(first.discovery(), 1).await;
+    until_met(second.discovery(), 1).await;
 
     let mut events = second.discovery().events();
     let secret = SecretKey::generate();

@@ -38,7 +38,7 @@ pub struct Secret {
 impl Secret {
     /// Derives a key, which takes some milliseconds. Returns `None` if the secret is empty.
     pub(crate) fn stretch(&self, salt: &Digest) -> Option<Digest> {
-        if *self == Self::from("") {
+        if self.digest == of_text("").digest {
             return None;
         }
         let mut key = *self.digest.as_bytes();
