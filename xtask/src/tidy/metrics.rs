@@ -21,12 +21,14 @@ const STATES: &str = "crates/state/src/";
 const HTTP: &str = "crates/http/src/metrics.rs";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
-const NOT_METRICS: [&str; 24] = [
+const NOT_METRICS: [&str; 27] = [
     "mosaik.features",
+    "mosaik.clients.",
     "mosaik.clients.call",
     "mosaik.clients.scan",
     "mosaik.clients.topics",
     "mosaik.clients.topics.bundles",
+    "mosaik.servers.",
     "mosaik.servers.admin",
     "mosaik.servers.backups",
     "mosaik.servers.cluster",
@@ -39,6 +41,7 @@ const NOT_METRICS: [&str; 24] = [
     "mosaik.servers.survey",
     "mosaik.collections.places",
     "mosaik.derived",
+    "mosaik.network-key",
     "mosaik.topics",
     "mosaik.group.bond.id",
     "mosaik.inspect",
