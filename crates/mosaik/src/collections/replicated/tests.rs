@@ -25,7 +25,7 @@ use {
 async fn servers_check_a_replica_that_ignores_their_refusals() {
     let (root, directory, id) = (
         Root::generate(),
-        tempfile::tempdir().unwrap(),
+        testkit::TempDir::new("refusals"),
         Digest::random(),
     );
     let builder = |holder: Holder| {
