@@ -141,13 +141,13 @@ pub(super) async fn serve(file: &str, seed: &str) -> Result<()> {
     }
     let network = builder.build().await?;
     join(&network, seed).await?;
-    let (sender, mut orders) = mpsc::unbounded_channel();
+    let (sender, mut orders) = mpsc::channel(1);
     let handler = network.functions().handler().with_function_id(NAME);
     let _handler = handler.serve(move |items: u32, _| {
         let ordered = if items == 0 {
             Ok(())
         } else {
-            sender.send(items)
+            sender.try_send(items)
         };
         async move { ordered.map(|()| ITEM).map_err(drop) }
     })?;
