@@ -223,7 +223,7 @@ impl Site {
 
     /// Waits until the visitor has used every way that it may use, and has been told why it may not use the others.
     pub(super) fn wait_for_outcome(&self, visit: &Visit) {
-        let Visitor(name, .., outcome) = visit.visitor;
+        let Visitor(name, user, _, outcome) = visit.visitor;
         let is_settled = |way: Way| {
             let may_use = visit.visitor.may_use(way, self.setting);
             // A wrong admission ends the wait too, and the caller reports it.
@@ -236,6 +236,10 @@ impl Site {
                     (Way::Discovery, Outcome::Outside(cause)) => {
                         self.has_refused(visit, way, "refused")
                             && blames(&self.host, &visit.program, cause)
+                    }
+                    // The tool names the first peer that refuses it, which for this user may be the gateway.
+                    (Way::Tool, Outcome::Outside(cause)) if user == User::Same => {
+                        self.has_refused(visit, way, cause)
                     }
                     (Way::Tool, Outcome::Outside(cause)) => blames(&visit.tool, &self.host, cause),
                     (_, Outcome::Outside(_)) => true,
