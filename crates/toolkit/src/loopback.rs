@@ -32,87 +32,62 @@ struct Found {
 mod system {
     use {
         super::Found,
-        socket2::{Socket, Type},
-        std::{
-            io::{self, Read},
-            net::{IpAddr, SocketAddr},
+        netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
+        netlink_packet_sock_diag::{
+            SockDiagMessage,
+            constants::{AF_INET, AF_INET6, IPPROTO_TCP, TCP_LISTEN},
+            inet::{ExtensionFlags, InetRequest, SocketId, StateFlags},
         },
+        netlink_sys::{Socket, protocols::NETLINK_SOCK_DIAG},
+        std::{io, net::SocketAddr},
     };
 
-    const AF_INET: u8 = 2;
-    const AF_INET6: u8 = 10;
-    const AF_NETLINK: i32 = 16;
-    const NETLINK_SOCK_DIAG: i32 = 4;
-    const NLMSG_ERROR: u16 = 2;
-    const SOCK_DIAG_BY_FAMILY: u16 = 20;
-    const NLM_F_REQUEST: u16 = 1;
-    const IPPROTO_TCP: u8 = 6;
-    const TCP_LISTEN: u8 = 10;
-    /// `nlmsghdr` and `inet_diag_req_v2`.
-    const REQUEST_BYTES: u32 = 72;
-    const HEADER_BYTES: usize = 16;
-    /// Offsets in `inet_diag_msg`.
-    const STATE: usize = 1;
-    const USER: usize = 64;
-    const INODE: usize = 68;
+    const ANY_INTERFACE: u32 = 0;
+    const NO_COOKIE: [u8; 8] = [0xff; 8];
 
     /// Looks up the TCP socket whose own address is `source`.
     pub(super) fn find(source: SocketAddr, destination: SocketAddr) -> io::Result<Option<Found>> {
-        let protocol = Some(NETLINK_SOCK_DIAG.into());
-        let mut kernel = Socket::new(AF_NETLINK.into(), Type::DGRAM.nonblocking(), protocol)?;
-        // The kernel has queued its answer when this call returns.
-        kernel.send(&request(source, destination))?;
-        let mut answer = [0; 1_024];
-        let length = kernel.read(&mut answer)?;
-        let answer = &answer[..length];
-        match u16::from_ne_bytes(field(answer, 4)?) {
-            SOCK_DIAG_BY_FAMILY => {
-                let [state] = field(answer, HEADER_BYTES + STATE)?;
-                let inode = u32::from_ne_bytes(field(answer, HEADER_BYTES + INODE)?);
+        let answer = ask(InetRequest {
+            family: if source.is_ipv4() { AF_INET } else { AF_INET6 },
+            protocol: IPPROTO_TCP,
+            extensions: ExtensionFlags::empty(),
+            states: StateFlags::all(),
+            socket_id: SocketId {
+                source_port: source.port(),
+                destination_port: destination.port(),
+                source_address: source.ip(),
+                destination_address: destination.ip(),
+                interface_id: ANY_INTERFACE,
+                cookie: NO_COOKIE,
+            },
+        })?;
+        match answer {
+            NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => {
                 Ok(Some(Found {
-                    user: u32::from_ne_bytes(field(answer, HEADER_BYTES + USER)?),
-                    is_connected: state != TCP_LISTEN && inode != 0,
+                    user: socket.header.uid,
+                    is_connected: socket.header.state != TCP_LISTEN && socket.header.inode != 0,
                 }))
             }
-            NLMSG_ERROR => {
-                let code = i32::from_ne_bytes(field(answer, HEADER_BYTES)?);
-                match io::Error::from_raw_os_error(-code) {
-                    error if error.kind() == io::ErrorKind::NotFound => Ok(None),
-                    error => Err(error),
-                }
-            }
+            NetlinkPayload::Error(error) => match error.to_io() {
+                error if error.kind() == io::ErrorKind::NotFound => Ok(None),
+                error => Err(error),
+            },
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
 
-    fn field<const BYTES: usize>(message: &[u8], at: usize) -> io::Result<[u8; BYTES]> {
-        let bytes = message.get(at..).and_then(<[u8]>::first_chunk);
-        Ok(*bytes.ok_or(io::ErrorKind::UnexpectedEof)?)
-    }
-
-    fn request(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
-        let octets = |address: SocketAddr| match address.ip() {
-            IpAddr::V4(ip) => [&ip.octets()[..], &[0; 12]].concat(),
-            IpAddr::V6(ip) => ip.octets().to_vec(),
-        };
-        let family = if source.is_ipv4() { AF_INET } else { AF_INET6 };
-        let (sequence_and_sender, all_states, any_interface, no_cookie) =
-            ([0; 8], [0xff; 4], [0; 4], [0xff; 8]);
-        [
-            &REQUEST_BYTES.to_ne_bytes()[..],
-            &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
-            &NLM_F_REQUEST.to_ne_bytes(),
-            &sequence_and_sender,
-            &[family, IPPROTO_TCP, 0, 0],
-            &all_states,
-            &source.port().to_be_bytes(),
-            &destination.port().to_be_bytes(),
-            &octets(source),
-            &octets(destination),
-            &any_interface,
-            &no_cookie,
-        ]
-        .concat()
+    fn ask(request: InetRequest) -> io::Result<NetlinkPayload<SockDiagMessage>> {
+        let mut message = NetlinkMessage::from(SockDiagMessage::InetRequest(request));
+        message.header.flags = NLM_F_REQUEST;
+        message.finalize();
+        let mut bytes = vec![0; message.buffer_len()];
+        message.serialize(&mut bytes);
+        let kernel = Socket::new(NETLINK_SOCK_DIAG)?;
+        kernel.set_non_blocking(true)?;
+        // The kernel has queued its answer when this call returns.
+        kernel.send(&bytes, 0)?;
+        let answer = NetlinkMessage::deserialize(&kernel.recv_from_full()?.0);
+        Ok(answer.map_err(io::Error::other)?.payload)
     }
 }
 
