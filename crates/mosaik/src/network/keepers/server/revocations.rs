@@ -3,13 +3,11 @@
 
 use {
     super::{Keeper, Refusal, registry::Command},
-    crate::{
-        network::{Network, control::Refused},
-        topics::wire::unix_ms,
-    },
+    crate::network::{Network, control::Refused},
+    chrono::Utc,
     core::time::Duration,
     mosaik_state::cluster::{Revocations, grants::Change},
-    std::{sync::Arc, time::SystemTime},
+    std::sync::Arc,
     tokio::time::timeout,
 };
 
@@ -76,7 +74,8 @@ impl Rights {
     }
 
     fn missing(&self, revocations: &Revocations) -> Vec<Change> {
-        revocations.missing_from(&self.0.state.borrow().grants, unix_ms(SystemTime::now()))
+        let now = u64::try_from(Utc::now().timestamp_millis()).unwrap_or(0);
+        revocations.missing_from(&self.0.state.borrow().grants, now)
     }
 
     async fn execute(&self, command: Command) -> Result<(), Refused> {
