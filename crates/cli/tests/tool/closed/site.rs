@@ -3,7 +3,7 @@
 use {
     super::{
         Outcome, Setting, TEST, User, Visitor, host, visitor,
-        ways::{ENTRY, NETWORK, SECRET, Way},
+        ways::{ENTRY, GROUP, NETWORK, SECRET, Way},
     },
     crate::{
         map::{Shell, says},
@@ -215,7 +215,11 @@ impl Site {
         if way == Way::Tool {
             return visit.tool.said().concat().contains(cause);
         }
-        let object = way.object(visit.visitor.0);
+        let lines = visit.program.lines();
+        let object = match lines.iter().find_map(|line| line.strip_prefix(GROUP)) {
+            Some(id) if way == Way::Group => id.to_owned(),
+            _ => way.object(visit.visitor.0),
+        };
         let outputs = [&visit.program, &self.host].map(|it| [it.lines(), it.said()].concat());
         let mut lines = outputs.iter().flatten();
         lines.any(|line| line.contains(&object) && line.contains(cause))

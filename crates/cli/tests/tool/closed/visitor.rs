@@ -1,7 +1,7 @@
 //! The process that tries the library's ways in, all at once, and again after each error.
 
 use {
-    super::ways::{SECRET, Vault, Way, inspectors, print_entry, set_up},
+    super::ways::{GROUP, SECRET, Vault, Way, inspectors, print_entry, set_up},
     mosaik::{
         Network,
         collections::Map,
@@ -20,7 +20,7 @@ use {
 
 /// Makes the test binary run a visitor. Holds its name and the host's entry.
 pub(super) const VARIABLE: &str = "MOSAIK_TEST_CLOSED_VISITOR";
-const INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn run_if_asked() {
     let Ok(value) = env::var(VARIABLE) else {
@@ -135,6 +135,7 @@ impl Visit<'_> {
             }
             Way::Group => {
                 let group = network.groups().with_key("members").join();
+                println!("\n{GROUP}{}", group.id());
                 while let Err(error) = group.execute(()).await {
                     println!("{} {error}", way.refused(self.name));
                     sleep(INTERVAL).await;

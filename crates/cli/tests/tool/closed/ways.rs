@@ -107,6 +107,9 @@ pub(super) fn set_up() -> (Runtime, NetworkBuilder) {
     (runtime.unwrap(), NetworkBuilder::from_env(NETWORK).unwrap())
 }
 
+/// Starts the line with a visitor's id of the group, by which refusals name it.
+pub(super) const GROUP: &str = "group ";
+
 /// Starts the line in which a process passes its signed entry to the test.
 pub(super) const ENTRY: &str = "entry ";
 
