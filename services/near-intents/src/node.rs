@@ -39,7 +39,7 @@ pub(crate) struct Node {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// How far the network reaches: isolated, local, lan or internet [default: `MOSAIK_PRESET` if
-    /// set; otherwise local, or internet with a network key or --open]
+    /// set; otherwise local, or internet with a network key]
     #[arg(long)]
     preset: Option<Preset>,
     #[command(flatten)]

@@ -184,7 +184,7 @@ async fn without_safe_resends_a_destroyed_message_is_not_sent_again() {
                 }
             }
             drop(aggregator);
-            tokio::time::sleep(FAST.round_deadline + 4 * FAST.round_period).await;
+            tokio::time::sleep(3 * FAST.round_deadline).await;
             aggregator = Notes::aggregate(&cluster.nodes[0], &config, None).unwrap();
         }
     })

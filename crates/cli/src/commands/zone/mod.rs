@@ -23,9 +23,9 @@ A zone's owner keeps a directory with these files:
 
   mosaik zone create vault --name vault    then add the images to vault/zone.json
   mosaik zone sign vault
-  mosaik zone found vault -n exchange --open      once, when the first guests are waiting
-  mosaik zone publish vault -n exchange --open    after each later `sign`
-  mosaik zone recover vault -n exchange --open    after all members, or a majority, have stopped";
+  mosaik zone found vault -n exchange      once, when the first guests are waiting
+  mosaik zone publish vault -n exchange    after each later `sign`
+  mosaik zone recover vault -n exchange    after all members, or a majority, have stopped";
 
 const CREATE_HELP: &str = r#"The rules in zone.json look like this:
   "images":     [{"name": "1.0", "mrtd": "…", "rtmr0": "…", "rtmr1": "…", "rtmr2": "…"}]
