@@ -175,10 +175,12 @@ def test_files_come_from_the_environment_and_peers_can_be_required(
     shop.serve("double", double, require_service="billing")
     assert billing.caller("double", int, int, require_service="shop").call(2) == 4
     with pytest.raises(mosaik.NotAllowedError):
-        other.caller("double", int, int).call(2)
-    refused, admitted = (node.consumer("news", int) for node in (other, billing))
+        other.caller("double", int, int, require_service="shop").call(2)
+    refused, admitted = (
+        it.consumer("news", int, require_service="shop") for it in (other, billing)
+    )
     producer = shop.producer("news", int, require_service=["billing"])
-    producer.send(1)
+    producer.send(1, TIMEOUT)
     assert admitted.recv(TIMEOUT) == 1
     with pytest.raises((TimeoutError, mosaik.NotAllowedError)):
         refused.recv(1)
