@@ -20,7 +20,7 @@ use {
         header::{self, HeaderValue},
         http::request::Parts,
     },
-    mosaik::{credentials::TokenInfo, dynamic::Value, primitives::text::strip_bom},
+    mosaik::{dynamic::Value, gateway::TokenInfo, primitives::text::strip_bom},
     std::{
         sync::Arc,
         time::{Duration, Instant, SystemTime},
