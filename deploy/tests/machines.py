@@ -138,7 +138,7 @@ def three_servers(settings: dict[str, str], credentials: str) -> None:
     client = ["-n", "shop", "--preset=lan", f"--peer={hosts[1].address}:4433"]
     admin = [*client, "--credentials=admin.creds"]
     run(TOOL, "map", "set", *admin, "prices", "tea", "250")
-    stranger = [*client, "--role=client", "--timeout=5s"]
+    stranger = [*client, "--open", "--role=client", "--timeout=5s"]
     refused("credentials", TOOL, "map", "get", *stranger, "prices", "tea")
     store = [f"{name}={value}" for name, value in STORE.items()]
     backups = ["env", *store, f"AWS_ENDPOINT_URL={ENDPOINT}", str(TOOL), "backup", "list", LOCATION]
