@@ -64,11 +64,11 @@ async fn servers_erase_every_predecessor_that_is_less_protected_than_the_result(
     ];
     let checks = histories.iter().map(async |(name, configs, kept)| {
         let first = Texts::client_with_config(&client, *name, configs[0].clone());
-        within(name, first.when().online()).await;
+        succeeds(name, first.online()).await;
         succeeds(name, first.insert(0, "text".into())).await;
         for [old, new] in configs.array_windows() {
             let map = Texts::client_with_config(&client, *name, migrating(old, new));
-            within(name, map.when().online()).await;
+            succeeds(name, map.online()).await;
             assert_eq!(succeeds(name, map.get(&0)).await.unwrap(), "text");
         }
         within(name, async {
@@ -95,7 +95,7 @@ async fn servers_erase_every_predecessor_that_is_less_protected_than_the_result(
     let blanking =
         secret("one").migrating_from::<Texts, Texts>(open(), |(key, _)| Ok((key, String::new())));
     let new = Texts::client_with_config(&client, "files", blanking);
-    within("the migration", new.when().online()).await;
+    succeeds("the migration", new.online()).await;
     until("the files are erased", || !has_traces(&site, "a")).await;
 }
 
