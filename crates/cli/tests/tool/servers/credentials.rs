@@ -74,7 +74,7 @@ const ROWS: [(&str, &str, &str); 48] = [
 /// The commands that use no object of the servers, and the listings, which are checked by their output. A machine needs a
 /// server that has its member, so `http/machines.rs` has those rows.
 const OTHERS: &str = "demo, pub, sub, call, serve, inspect, top, dashboard, peers, deployments, doctor, dht, beacon, relay, server, gateway, keeper, group, \
-    attest, backup, zone, id, ticket, completions, map keep, map leave, queue keep, queue leave, credentials init, credentials issue, \
+    attest, backup, zone, id, key, ticket, completions, map keep, map leave, queue keep, queue leave, credentials init, credentials issue, \
     credentials inspect, credentials rotate, credentials token, grants, topic list, machine";
 
 pub(super) fn save(shell: &Shell, file: &str, line: &str) {
