@@ -161,12 +161,12 @@ fn timed_after_a_crash_each_message_is_read_once_or_reported_as_lost() {
 // Guarantees: Z1
 #[tokio::test(flavor = "multi_thread")]
 async fn without_safe_resends_a_destroyed_message_is_not_sent_again() {
-    let cluster = Cluster::new(3).await;
+    let cluster = Cluster::new(2).await;
     let config = Config::new("once")
         .with_window(FAST)
         .with_max_attempts(u32::MAX)
         .with_keys(Role::Server, public(&[1]));
-    let (_server, mut aggregator) = cluster.serve(&config, &[1]).await;
+    let _running = cluster.serve(&config, &[1]).await;
     let mut outcomes = futures::stream::SelectAll::new();
     for node in &cluster.nodes {
         let mut client = zipnet::bind::<Note>(node, &config).await.unwrap();
@@ -175,17 +175,17 @@ async fn without_safe_resends_a_destroyed_message_is_not_sent_again() {
         }
         outcomes.push(client.receipts.map(|receipt| receipt.outcome).boxed());
     }
-    // A round without an aggregator destroys its messages, if any client has a slot.
+    // When the third client leaves, the next round has too few, which destroys the others' messages.
     within("a message that fails", async {
         loop {
-            for _ in 0..6 {
+            let third = cluster.join().await;
+            let _cover = Notes::receipts(&third, &config).await.unwrap();
+            for _ in 0..4 {
                 if outcomes.next().await.unwrap() == Outcome::Dropped {
                     return;
                 }
             }
-            drop(aggregator);
-            tokio::time::sleep(3 * FAST.round_deadline).await;
-            aggregator = Notes::aggregate(&cluster.nodes[0], &config, None).unwrap();
+            third.close().await;
         }
     })
     .await;
