@@ -88,7 +88,8 @@ fn a_keeper_that_the_internet_can_write_to_says_so_once() {
         ("local".to_owned(), 0),
     ];
     let keepers = cases.map(|(options, warnings)| {
-        let tool = shell.command(&format!("map keep -n shop {options}"));
+        // Each has its own network, because a node with another key would block the others' maps.
+        let tool = shell.command(&format!("map keep prices -n {options}"));
         (launch(without_key(&mut offline.enter()), &tool), warnings)
     });
     for (keeper, warnings) in keepers {
