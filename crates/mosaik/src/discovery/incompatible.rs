@@ -82,7 +82,9 @@ impl Discovery {
         let others = self.links().incompatible_peers(within).into_iter();
         // A peer in the catalog has restarted with this release. One with another key can stay there for a while, and
         // the links forget its refusal themselves.
-        let has_upgraded = |other: &IncompatiblePeer| other.mismatch.is_release() && self.entry(&other.peer).is_some();
+        let has_upgraded = |other: &IncompatiblePeer| {
+            other.mismatch.is_release() && self.entry(&other.peer).is_some()
+        };
         let others = others.filter(|other| !has_upgraded(other));
         others.map(identify).collect()
     }

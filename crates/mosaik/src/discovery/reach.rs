@@ -21,7 +21,10 @@ impl fmt::Display for Reach {
             Preset::Lan => "on this machine and the local network",
             Preset::Internet => "on this machine, the local network and the internet",
         };
-        write!(f, "this node looks {place} (preset `{preset}`), and admits ")?;
+        write!(
+            f,
+            "this node looks {place} (preset `{preset}`), and admits "
+        )?;
         match audience {
             Audience::ThisUser => {
                 let remedy = HOW_TO_SHARE.trim_end_matches('.');

@@ -54,7 +54,10 @@ impl Choices {
             let is_open = environment::is_open()? || self.is_open_by_option;
             (environment::has_network_key(), is_open)
         } else {
-            (!self.keys.is_empty() || !self.files.is_empty(), self.is_open)
+            (
+                !self.keys.is_empty() || !self.files.is_empty(),
+                self.is_open,
+            )
         };
         Ok(match (has_key, has_rule, is_open) {
             (true, ..) => Audience::KeyHolders,

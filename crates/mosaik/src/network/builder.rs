@@ -94,7 +94,9 @@ impl NetworkConfig {
     pub(super) fn reach(&self) -> Reach {
         let audience = match self.admission.audience {
             // A derived network can add a rule to the admission that it inherits.
-            Audience::Everybody if !self.validators.0.is_empty() && self.credentials.is_none() => Audience::TicketHolders,
+            Audience::Everybody if !self.validators.0.is_empty() && self.credentials.is_none() => {
+                Audience::TicketHolders
+            }
             audience => audience,
         };
         Reach {
@@ -545,7 +547,8 @@ impl NetworkBuilder {
         let inward = exposure::inward(preset, relays, &self.addresses, &self.external);
         let is_exposed = inward.is_some();
         if audience == Audience::ThisUser
-            && let Some(setting) = inward.or_else(|| exposure::outward(preset, &self.seeds, &self.discovery))
+            && let Some(setting) =
+                inward.or_else(|| exposure::outward(preset, &self.seeds, &self.discovery))
         {
             return Err(Error::Exposed(setting));
         }
@@ -557,7 +560,9 @@ impl NetworkBuilder {
         self.limits.validate()?;
         let credentials = self.open_credentials()?;
         let is_gated = self.is_gated();
-        let is_secured = credentials.as_ref().is_some_and(|file| file.access.enforces());
+        let is_secured = credentials
+            .as_ref()
+            .is_some_and(|file| file.access.enforces());
         if let Some(file) = credentials.as_ref().filter(|_| is_secured)
             && self.admission.audience(is_gated)? == Audience::ThisUser
         {
@@ -586,7 +591,9 @@ impl NetworkBuilder {
             .extend(self.location.take().map(Location::into_ticket));
         let network_id = self.network_id.ok_or(Error::MissingNetworkId)?;
         let audience = admission.audience;
-        let preset = self.preset.map_or_else(|| Preset::default_for(audience), Ok)?;
+        let preset = self
+            .preset
+            .map_or_else(|| Preset::default_for(audience), Ok)?;
         self.check_exposure(preset, audience)?;
         Ok(NetworkConfig {
             network_id,

@@ -4,7 +4,10 @@ mod mistakes;
 
 pub use {
     super::ticket_file::bare_token,
-    crate::util::{paths::{anchored, has_secret_label, shown_path, sync_parent}, private_file::check_private},
+    crate::util::{
+        paths::{anchored, has_secret_label, shown_path, sync_parent},
+        private_file::check_private,
+    },
     mistakes::Mistake,
 };
 use {
@@ -125,7 +128,9 @@ pub(super) fn network_key() -> Result<Option<String>, String> {
 
 pub(super) fn network_key_file() -> Result<Option<PathBuf>, String> {
     match path(NETWORK_KEY_FILE) {
-        None if env::var_os(NETWORK_KEY_FILE).is_some() => Err("the variable is set, but empty".to_owned()),
+        None if env::var_os(NETWORK_KEY_FILE).is_some() => {
+            Err("the variable is set, but empty".to_owned())
+        }
         file => Ok(file),
     }
 }

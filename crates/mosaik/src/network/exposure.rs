@@ -34,7 +34,8 @@ pub(super) fn inward(
 pub(super) fn outward(preset: Preset, seeds: &[Seed], discovery: &ConfigBuilder) -> Option<String> {
     let mut hosts = seeds.iter().filter_map(Seed::host);
     let is_remote = |peer: &&iroh::EndpointAddr| {
-        peer.ip_addrs().next().is_some() && !peer.ip_addrs().any(|address| address.ip().is_loopback())
+        peer.ip_addrs().next().is_some()
+            && !peer.ip_addrs().any(|address| address.ip().is_loopback())
     };
     if !preset.is_loopback() {
         // Multicast DNS and the DHT have sockets of their own.

@@ -218,8 +218,17 @@ impl Network {
                 return Err(error.into());
             }
         };
-        let informed = config.credentials.iter().map(|file| file.access.validator(credentials::Required::Informed));
-        let rules: Vec<_> = config.validators.0.iter().cloned().chain(informed).collect();
+        let informed = config
+            .credentials
+            .iter()
+            .map(|file| file.access.validator(credentials::Required::Informed));
+        let rules: Vec<_> = config
+            .validators
+            .0
+            .iter()
+            .cloned()
+            .chain(informed)
+            .collect();
         discovery.restrict_links(&rules);
         if let Some((ticket, file)) = credentials {
             file.start(&discovery, ticket);

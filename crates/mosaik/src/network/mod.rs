@@ -39,7 +39,9 @@ pub(crate) use {builder::Guard, store::open_strictly};
 
 pub use {
     crate::{
-        transport::{Audience, CloseReason, IncompatiblePeer, LinkError, PeerPath, Preset, UnknownPreset},
+        transport::{
+            Audience, CloseReason, IncompatiblePeer, LinkError, PeerPath, Preset, UnknownPreset,
+        },
         util::{NetworkId, PeerId},
     },
     builder::{NetworkBuilder, NetworkConfig},

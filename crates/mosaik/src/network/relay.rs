@@ -125,7 +125,11 @@ mod tests {
                 .map(|relay| relay.auth_token.clone())
                 .collect::<Vec<_>>()
         };
-        let named = || Network::builder("a").open().with_relay_mode(RelayMode::custom([url.clone()]));
+        let named = || {
+            Network::builder("a")
+                .open()
+                .with_relay_mode(RelayMode::custom([url.clone()]))
+        };
         assert_eq!(shown(named()), [Some(pass(&"a".into()))]);
         assert_eq!(shown(named().with_relay_token("x")), [Some("x".to_owned())]);
         let public = Network::builder("a").open().with_preset(Preset::Internet);

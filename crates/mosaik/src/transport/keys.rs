@@ -119,7 +119,12 @@ impl Keyring {
     }
 
     /// Computes both sides' proofs for a connection between `local` and `peer`, with the current keys.
-    pub(crate) async fn proofs(&self, network: &NetworkId, local: &PeerId, peer: &PeerId) -> Proofs {
+    pub(crate) async fn proofs(
+        &self,
+        network: &NetworkId,
+        local: &PeerId,
+        peer: &PeerId,
+    ) -> Proofs {
         let keys = match self {
             Self::Shared(keys) => keys.borrow().to_vec(),
             Self::User { read, .. } => blocking(*read).await,
@@ -222,7 +227,9 @@ mod tests {
         for (one, other, verdicts) in cases {
             let mut reversed = verdicts;
             reversed.reverse();
-            for (dialler, acceptor, verdicts) in [(&one, &other, verdicts), (&other, &one, reversed)] {
+            for (dialler, acceptor, verdicts) in
+                [(&one, &other, verdicts), (&other, &one, reversed)]
+            {
                 let mut dialler = dialler.proofs(&network, &peer(1), &peer(2)).await;
                 let mut acceptor = acceptor.proofs(&network, &peer(2), &peer(1)).await;
                 assert_eq!(acceptor.judge(&dialler.offer()), Ok(verdicts[1]));
@@ -235,7 +242,12 @@ mod tests {
     #[tokio::test]
     async fn a_proof_serves_only_its_sender_receiver_and_network() {
         let keys = shared(&[1]);
-        for (network, sender, receiver) in [("shop", 1, 2), ("shop", 3, 1), ("shop", 2, 3), ("other", 2, 1)] {
+        for (network, sender, receiver) in [
+            ("shop", 1, 2),
+            ("shop", 3, 1),
+            ("shop", 2, 3),
+            ("other", 2, 1),
+        ] {
             let (sender, receiver) = (peer(sender), peer(receiver));
             let taken = keys.proofs(&network.into(), &sender, &receiver).await;
             let mut own = keys.proofs(&"shop".into(), &peer(1), &peer(2)).await;
@@ -245,7 +257,9 @@ mod tests {
 
     #[tokio::test]
     async fn malformed_offers_are_refused() {
-        let mut own = shared(&[1]).proofs(&"shop".into(), &peer(1), &peer(2)).await;
+        let mut own = shared(&[1])
+            .proofs(&"shop".into(), &peer(1), &peer(2))
+            .await;
         for offer in [&[][..], &[3], &[2; 32], &[2; MAX_OFFER_BYTES + 32]] {
             assert_eq!(own.judge(offer), Err(Malformed));
         }

@@ -10,7 +10,8 @@ use std::path::Path;
 pub fn check_private(path: &Path) -> Result<(), String> {
     #[cfg(unix)]
     {
-        let is_passable = |directory: &Path| others_may(directory).is_some_and(|mode| mode & 1 != 0);
+        let is_passable =
+            |directory: &Path| others_may(directory).is_some_and(|mode| mode & 1 != 0);
         let is_reachable = |real: std::path::PathBuf| real.ancestors().skip(1).all(is_passable);
         if !path.canonicalize().is_ok_and(is_reachable) {
             return Ok(());

@@ -4,7 +4,9 @@ mod service;
 mod versions;
 
 use {
-    crate::support::{data_dirs, isolated, named_consumer, network_id, start_node, succeeds, until, within},
+    crate::support::{
+        data_dirs, isolated, named_consumer, network_id, start_node, succeeds, until, within,
+    },
     futures::StreamExt,
     mosaik::{
         Network,

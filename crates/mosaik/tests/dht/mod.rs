@@ -117,13 +117,21 @@ async fn each_network_key_hides_a_record_from_those_who_know_only_the_name() {
         // This node publishes nothing, so the record under its key must be the other node's.
         let silent = using(&dht).with_dht_publishing(false);
         let node = start_node(builder().with_discovery(silent).with_network_key(key)).await;
-        let finds = || node.discovery().catalog().get(&rotating.local().id()).is_some();
+        let finds = || {
+            node.discovery()
+                .catalog()
+                .get(&rotating.local().id())
+                .is_some()
+        };
         until("a holder of one key finds the holder of both", finds).await;
         node.close().await;
     }
     let status = outsider.discovery().dht();
     let before = status.borrow().looked_at;
-    until("the outsider has looked again", || status.borrow().looked_at > before).await;
+    until("the outsider has looked again", || {
+        status.borrow().looked_at > before
+    })
+    .await;
     assert!(status.borrow().peers.is_empty());
 }
 

@@ -2,7 +2,8 @@
 
 use {
     crate::support::{
-        network_id, open::nodes,
+        network_id,
+        open::nodes,
         raw::{FUNCTION, MOSAIK, connect, header, refusal, say, stranger},
         succeeds, until,
     },

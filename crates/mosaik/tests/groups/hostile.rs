@@ -4,7 +4,8 @@
 use {
     crate::support::{
         groups::{Counter, event, formed, sum},
-        network_id, open::{isolated, nodes},
+        network_id,
+        open::{isolated, nodes},
         raw::{self, GROUPS, MOSAIK, RecvStream, bare_header, connect, stranger_with},
         start_node, succeeds, within,
     },

@@ -54,7 +54,8 @@ async fn a_renewed_ticket_keeps_the_relay_session_and_allows_reconnecting() {
     let url = format!("http://{address}").parse().expect("a URL");
     let started = Instant::now();
     let network = Network::builder(NETWORK)
-        .open().with_preset(Preset::Local)
+        .open()
+        .with_preset(Preset::Local)
         .with_secret_key(peer.clone())
         .with_relay_mode(RelayMode::custom([url]))
         .with_relay_token(ticket(&key, &peer, 10))
@@ -107,7 +108,8 @@ async fn a_node_that_one_relay_refuses_uses_another_and_says_so() {
     };
     let start = |relays: Vec<_>| {
         Network::builder(NETWORK)
-            .open().with_preset(Preset::Local)
+            .open()
+            .with_preset(Preset::Local)
             .with_secret_key(peer.clone())
             .with_relay_mode(RelayMode::custom(relays))
             .build()

@@ -232,7 +232,12 @@ async fn a_relay_that_admits_only_the_parent_serves_the_derived_network() {
     config.access = mosaik_relay::Access::Networks(vec![id]);
     let relay = succeeds("a relay", mosaik_relay::Relay::start(config)).await;
     let url = format!("http://{}", relay.address()).parse().unwrap();
-    let parent = start_node(isolated(id).with_network_key(testkit::NETWORK_KEY).with_relay_mode(RelayMode::custom([url]))).await;
+    let parent = start_node(
+        isolated(id)
+            .with_network_key(testkit::NETWORK_KEY)
+            .with_relay_mode(RelayMode::custom([url])),
+    )
+    .await;
     let derived = start(private(&parent)).await;
     let is_connected = || derived.status().relay.is_some_and(|at| at.is_connected);
     until("the relay admits it", is_connected).await;

@@ -29,7 +29,8 @@ const NEW: &str = "the-new-key-of-more-than-32-characters";
 type Setting = fn(NetworkBuilder) -> NetworkBuilder;
 
 fn keyed(builder: NetworkBuilder, key: Option<&str>) -> NetworkBuilder {
-    key.into_iter().fold(builder, NetworkBuilder::with_network_key)
+    key.into_iter()
+        .fold(builder, NetworkBuilder::with_network_key)
 }
 
 fn write_keys(path: &Path, keys: &[&str]) {
@@ -50,20 +51,33 @@ async fn reported(node: &Network) -> (String, bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_key_is_named_on_both_sides_and_founds_nothing() {
-    let (another, lacks, requires) = ("another network key", "has no network key", "requires a network key");
+    let (another, lacks, requires) = (
+        "another network key",
+        "has no network key",
+        "requires a network key",
+    );
     let check = async |(seed_key, own_key, seed_says, node_says)| {
         let id = network_id();
         let seed = start_node(keyed(isolated(id), seed_key)).await;
         let node = start_node(keyed(knowing(id, seed.local().addr()), own_key)).await;
-        for (one, other, cause, is_error) in [(&seed, &node, seed_says, false), (&node, &seed, node_says, true)] {
+        for (one, other, cause, is_error) in [
+            (&seed, &node, seed_says, false),
+            (&node, &seed, node_says, true),
+        ] {
             let (text, severity) = reported(one).await;
-            assert!(text.contains(cause) && text.contains(&other.local().id().fmt_short().to_string()), "{text}");
+            assert!(
+                text.contains(cause) && text.contains(&other.local().id().fmt_short().to_string()),
+                "{text}"
+            );
             assert_eq!(severity, is_error, "{text}");
             assert_eq!(one.discovery().catalog().peers_count(), 0);
             let shown = format!("{one:?} {:?}", one.inspect());
             assert!(!shown.contains(OLD) && !shown.contains(NEW));
         }
-        let (map, lock) = (Map::<u8, u8>::writer(&node, "map"), Lock::new(&node, "lock"));
+        let (map, lock) = (
+            Map::<u8, u8>::writer(&node, "map"),
+            Lock::new(&node, "lock"),
+        );
         let opened = async { map.when().unusable().await.to_string() };
         let locked = async { lock.acquire().await.expect_err("refused").to_string() };
         // For the seed, the node is a stranger, which must not block anything.
@@ -76,7 +90,10 @@ async fn a_wrong_key_is_named_on_both_sides_and_founds_nothing() {
         let (opened, locked, inserted) = within("the outcomes", Box::pin(all)).await;
         inserted.expect("the seed founds its map");
         for error in [opened, locked] {
-            assert!(error.contains(node_says) && error.contains("MOSAIK_NETWORK_KEY_FILE"), "{error}");
+            assert!(
+                error.contains(node_says) && error.contains("MOSAIK_NETWORK_KEY_FILE"),
+                "{error}"
+            );
         }
         assert_eq!([map.status().leader, lock.status().leader], [None; 2]);
     };
@@ -97,7 +114,13 @@ async fn a_server_founds_its_cluster_only_once_the_wrong_key_is_corrected() {
     let builder = knowing(id, seed.local().addr()).with_network_key_file(&file);
     let builder = builder.with_data_dir(directory.file("data"));
     let server = start_node(builder.with_role(Role::Keeper { of: 1 })).await;
-    let has_leader = || server.inspect().groups.iter().any(|group| group.leader.is_some());
+    let has_leader = || {
+        server
+            .inspect()
+            .groups
+            .iter()
+            .any(|group| group.leader.is_some())
+    };
     until("the registry's problem", || {
         let report = server.inspect();
         let mut problems = report.problems.iter();
@@ -107,7 +130,13 @@ async fn a_server_founds_its_cluster_only_once_the_wrong_key_is_corrected() {
     assert!(!has_leader());
     write_keys(&file, &[OLD]);
     until("the cluster", has_leader).await;
-    assert!(server.inspect().problems.iter().all(|problem| problem.kind != KIND));
+    assert!(
+        server
+            .inspect()
+            .problems
+            .iter()
+            .all(|problem| problem.kind != KIND)
+    );
 }
 
 async fn flows(producer: &mut Producer<u64>, consumer: &mut Consumer<u64>, item: u64) {
@@ -123,12 +152,21 @@ async fn a_rotation_keeps_streams_flowing_and_disconnects_the_old_key() {
         write_keys(file, &[OLD]);
     }
     let first = start_node(isolated(id).with_network_key_file(&files[0])).await;
-    let second = start_node(knowing(id, first.local().addr()).with_network_key_file(&files[1])).await;
+    let second =
+        start_node(knowing(id, first.local().addr()).with_network_key_file(&files[1])).await;
     let leaver = start_node(knowing(id, first.local().addr()).with_network_key(OLD)).await;
     let mut producer = lossless_producer::<u64>(&first);
-    let (mut staying, leaving) = (second.streams().consume::<u64>(), leaver.streams().consume::<u64>());
+    let (mut staying, leaving) = (
+        second.streams().consume::<u64>(),
+        leaver.streams().consume::<u64>(),
+    );
     within("subscribed", producer.when().subscribed().minimum_of(2)).await;
-    let knows = |node: &Network, peer: &Network| node.discovery().catalog().get_signed(&peer.local().id()).is_some();
+    let knows = |node: &Network, peer: &Network| {
+        node.discovery()
+            .catalog()
+            .get_signed(&peer.local().id())
+            .is_some()
+    };
 
     for (file, node) in files.iter().zip([&first, &second]) {
         write_keys(file, &[OLD, NEW]);
@@ -148,7 +186,10 @@ async fn a_rotation_keeps_streams_flowing_and_disconnects_the_old_key() {
 
     // Discovery goes on, although the gossip connections were replaced.
     let late = start_node(knowing(id, first.local().addr()).with_network_key(NEW)).await;
-    until("the second node learns of a new one", || knows(&second, &late)).await;
+    until("the second node learns of a new one", || {
+        knows(&second, &late)
+    })
+    .await;
     assert!(!knows(&leaver, &late));
 }
 
@@ -164,7 +205,9 @@ async fn a_peer_that_proves_nothing_gets_no_byte_on_any_protocol() {
         let gossip = raw::connect(&stranger, node.local().addr(), GOSSIP).await;
         let asks = async |protocol| {
             let (mut send, mut answer) = raw::open(&link).await.ok()?;
-            send.write_all(&raw::bare_header(protocol, id, b"\x02")).await.ok()?;
+            send.write_all(&raw::bare_header(protocol, id, b"\x02"))
+                .await
+                .ok()?;
             answer.read_exact(&mut [0]).await.ok()
         };
         let asked = join_all([DISCOVERY, STREAM, GROUPS, FUNCTION, 5, 6].map(asks));
@@ -186,13 +229,32 @@ async fn settings_that_lead_to_other_machines_need_a_choice() {
         (|node| node.with_preset(Preset::Lan), "`lan`"),
         (|node| node.with_preset(Preset::Internet), "`internet`"),
         (
-            |node| node.with_preset(Preset::Lan).with_addresses(["127.0.0.1:0".parse().unwrap()]),
+            |node| {
+                node.with_preset(Preset::Lan)
+                    .with_addresses(["127.0.0.1:0".parse().unwrap()])
+            },
             "`lan`",
         ),
-        (|node| node.with_addresses(["0.0.0.0:0".parse().unwrap()]), "0.0.0.0:0"),
-        (|node| node.with_external_address("192.0.2.1:1".parse().unwrap()), "192.0.2.1:1"),
-        (|node| node.with_relay_mode(RelayMode::custom(["https://relay.invalid".parse().unwrap()])), "a relay"),
-        (|node| node.with_seed("shop.invalid:4433".parse().unwrap()), "shop.invalid"),
+        (
+            |node| node.with_addresses(["0.0.0.0:0".parse().unwrap()]),
+            "0.0.0.0:0",
+        ),
+        (
+            |node| node.with_external_address("192.0.2.1:1".parse().unwrap()),
+            "192.0.2.1:1",
+        ),
+        (
+            |node| {
+                node.with_relay_mode(RelayMode::custom(["https://relay.invalid"
+                    .parse()
+                    .unwrap()]))
+            },
+            "a relay",
+        ),
+        (
+            |node| node.with_seed("shop.invalid:4433".parse().unwrap()),
+            "shop.invalid",
+        ),
         (
             |node| {
                 let peer = EndpointAddr::new(SecretKey::generate().public());
@@ -203,7 +265,9 @@ async fn settings_that_lead_to_other_machines_need_a_choice() {
         ),
     ];
     for (setting, cause) in settings {
-        let error = Box::pin(setting(isolated(network_id())).build()).await.unwrap_err();
+        let error = Box::pin(setting(isolated(network_id())).build())
+            .await
+            .unwrap_err();
         let text = error.to_string();
         assert!(matches!(error, Error::Exposed(_)), "{text}");
         for part in [cause, "mosaik key create", "MOSAIK_NETWORK_KEY_FILE"] {
@@ -225,7 +289,9 @@ async fn keys_and_rules_outrank_open() {
         (&[rule, key], Audience::KeyHolders),
     ];
     for (settings, audience) in cases {
-        let builder = settings.iter().fold(isolated(network_id()), |builder, setting| setting(builder));
+        let builder = settings
+            .iter()
+            .fold(isolated(network_id()), |builder, setting| setting(builder));
         assert!(!format!("{builder:?}").contains(OLD));
         assert_eq!(builder.audience().unwrap(), audience);
         let node = start_node(builder).await;

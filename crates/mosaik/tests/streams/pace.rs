@@ -2,7 +2,8 @@
 
 use {
     crate::support::{
-        network_id, open::{isolated, node},
+        network_id,
+        open::{isolated, node},
         raw::{self, MOSAIK, RecvStream, STREAM, connect, header, stranger_with},
         start_node, within,
     },

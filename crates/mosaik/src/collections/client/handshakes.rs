@@ -285,7 +285,9 @@ impl Connection {
                 "its nodes refuse this node's tickets",
                 "",
             ),
-            None if accounts.is_empty() => Refusal::unreachable(self.site.locator.with_reach(silence)),
+            None if accounts.is_empty() => {
+                Refusal::unreachable(self.site.locator.with_reach(silence))
+            }
             None => Refusal::offline(Vec::from_iter(accounts).join("; ")),
         })
     }

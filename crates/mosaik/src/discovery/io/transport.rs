@@ -22,7 +22,9 @@ use {
                 DifferentVersion, GracefulShutdown, InvalidAlpn, NotAllowed, ProtocolViolation,
                 TooManyConnections,
             },
-            links::{DatagramKind, Incoming, LinkError, LinkUse, Links, Mismatch, Protocol, RecvStream},
+            links::{
+                DatagramKind, Incoming, LinkError, LinkUse, Links, Mismatch, Protocol, RecvStream,
+            },
         },
         util::PeerId,
     },

@@ -114,9 +114,11 @@ impl Cluster {
             (_, Some((server, None))) => return Ok(*self.server.lock().insert(server)),
             (_, Some((_, Some(refusal)))) => Refusal::offline(Error::from(refusal).to_string()),
             _ if self.locator.sees_servers() => Refusal::unreachable("the keepers run no server"),
-            _ => Refusal::unreachable(
-                self.locator.with_reach("no server was found; start `mosaik server`, or see `mosaik doctor`"),
-            ),
+            _ => {
+                Refusal::unreachable(self.locator.with_reach(
+                    "no server was found; start `mosaik server`, or see `mosaik doctor`",
+                ))
+            }
         })
     }
 

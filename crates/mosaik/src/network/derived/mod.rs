@@ -10,8 +10,8 @@ mod introduction;
 mod secret;
 
 pub(super) use builder::Inherited;
+pub(super) use secret::MIN_SECRET_CHARACTERS;
 pub use {
     builder::{DeriveError, DerivedBuilder},
     secret::Secret,
 };
-pub(super) use secret::MIN_SECRET_CHARACTERS;

@@ -4,7 +4,10 @@ use {
     super::{InspectError, Report, problems},
     crate::{
         network::control::{self, Kept, Listed, Refused},
-        transport::{IncompatiblePeer, links::{Mismatch, header::VERSION}},
+        transport::{
+            IncompatiblePeer,
+            links::{Mismatch, header::VERSION},
+        },
         util::{NetworkId, PeerId},
     },
     mosaik_primitives::ShortFmtExt,

@@ -31,7 +31,9 @@ impl KeyFile {
     /// Reads the file again, and returns whether its keys have changed. An unusable file keeps its last keys.
     pub(in crate::network) fn reload(&mut self) -> bool {
         // A pipe can be read only once.
-        if self.path.metadata().is_ok_and(|file| !file.is_file()) || self.path.starts_with("/dev/fd") {
+        if self.path.metadata().is_ok_and(|file| !file.is_file())
+            || self.path.starts_with("/dev/fd")
+        {
             return false;
         }
         match Self::read(&self.path) {

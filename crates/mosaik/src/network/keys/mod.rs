@@ -4,12 +4,12 @@ mod file;
 mod user;
 
 pub use crate::transport::keys::HOW_TO_SHARE;
-pub(super) use {file::KeyFile, user::user_keys};
 use {
     super::{Secret, derived::MIN_SECRET_CHARACTERS},
     crate::transport::keys::MAX_KEYS,
     mosaik_primitives::{Digest, text::strip_bom},
 };
+pub(super) use {file::KeyFile, user::user_keys};
 
 /// Returns a new random key.
 pub fn generate() -> String {
@@ -29,7 +29,9 @@ pub(super) fn parse(text: &str) -> Result<Vec<Secret>, String> {
 
 pub(super) fn check_count(count: usize) -> Result<(), String> {
     if count > MAX_KEYS {
-        return Err(format!("there are {count} keys, and the limit is {MAX_KEYS}"));
+        return Err(format!(
+            "there are {count} keys, and the limit is {MAX_KEYS}"
+        ));
     }
     Ok(())
 }
@@ -57,7 +59,10 @@ fn parse_one(key: &str) -> Result<Secret, String> {
     } else if key.contains("MOSAIK_") {
         Err("expected the key alone, without the name of a variable".to_owned())
     } else if std::path::Path::new(key).is_file() {
-        Err("expected a key, but this is the path of a file; use MOSAIK_NETWORK_KEY_FILE".to_owned())
+        Err(
+            "expected a key, but this is the path of a file; use MOSAIK_NETWORK_KEY_FILE"
+                .to_owned(),
+        )
     } else {
         Ok(key.into())
     }

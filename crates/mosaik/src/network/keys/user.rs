@@ -67,8 +67,15 @@ mod tests {
     #[test]
     fn all_readers_get_one_key_also_after_it_is_removed_or_damaged() {
         let directory = tempfile::tempdir().unwrap();
-        let (read, path) = (|| load(directory.path()).unwrap(), directory.path().join("key"));
-        let keys = thread::scope(|scope| [(); 8].map(|()| scope.spawn(read)).map(|reader| reader.join().unwrap()));
+        let (read, path) = (
+            || load(directory.path()).unwrap(),
+            directory.path().join("key"),
+        );
+        let keys = thread::scope(|scope| {
+            [(); 8]
+                .map(|()| scope.spawn(read))
+                .map(|reader| reader.join().unwrap())
+        });
         assert_eq!(keys, [read(); 8]);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
         fs::remove_file(&path).unwrap();

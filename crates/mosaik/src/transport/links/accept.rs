@@ -452,7 +452,8 @@ impl Links {
         recv: &mut RecvStream,
     ) -> Result<(Header, OwnedSemaphorePermit), Unserved> {
         let max = self.0.limits.greeting_bytes;
-        let (mut header, greeting) = match Header::read_start(recv, max.max(MAX_OFFER_BYTES)).await {
+        let (mut header, greeting) = match Header::read_start(recv, max.max(MAX_OFFER_BYTES)).await
+        {
             Err(ReadHeaderError::Header(HeaderError::Version { version, network })) => {
                 if network != self.0.network_id {
                     return Err(Unserved::Refused(DifferentNetwork::REASON));

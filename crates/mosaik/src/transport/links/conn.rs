@@ -21,7 +21,10 @@ use {
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
-    tokio::{sync::{SetOnce, watch}, time::Instant},
+    tokio::{
+        sync::{SetOnce, watch},
+        time::Instant,
+    },
 };
 
 /// A flag bit in `Conn::users` that marks an idle connection as closing.

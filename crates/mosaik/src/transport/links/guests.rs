@@ -4,7 +4,10 @@
 //! those that never send anything. Outgoing connections are not counted.
 
 use {
-    super::{proof::Prover, table::{Links, close}},
+    super::{
+        proof::Prover,
+        table::{Links, close},
+    },
     crate::{
         transport::{
             ALPN,
@@ -14,7 +17,9 @@ use {
     },
     core::time::Duration,
     futures::future::BoxFuture,
-    iroh::endpoint::{AfterHandshakeOutcome, ApplicationClose, Connection, EndpointHooks, WeakConnectionHandle},
+    iroh::endpoint::{
+        AfterHandshakeOutcome, ApplicationClose, Connection, EndpointHooks, WeakConnectionHandle,
+    },
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
 };
@@ -62,7 +67,11 @@ impl Others {
 
     pub(super) fn end_all(&self, reason: Reason) {
         let all = std::mem::take(&mut *self.connections.lock());
-        for connection in all.values().flatten().filter_map(WeakConnectionHandle::upgrade) {
+        for connection in all
+            .values()
+            .flatten()
+            .filter_map(WeakConnectionHandle::upgrade)
+        {
             close(&connection, reason);
         }
     }
@@ -171,7 +180,9 @@ impl Links {
             });
         } else if let Err(reason) = self.0.others.prove(&connection).await {
             let is_silent = reason == HandshakeTimeout::REASON;
-            self.0.meter.refused(if is_silent { "silent" } else { "other-key" });
+            self.0
+                .meter
+                .refused(if is_silent { "silent" } else { "other-key" });
             return close(&connection, reason);
         }
         (server.take)(connection).await;

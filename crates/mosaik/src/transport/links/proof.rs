@@ -127,7 +127,10 @@ impl Links {
             return conn.note_refusal(mismatch.reason());
         }
         let closed = conn.connection.closed();
-        if tokio::time::timeout(self.limits().handshake_timeout, closed).await.is_err() {
+        if tokio::time::timeout(self.limits().handshake_timeout, closed)
+            .await
+            .is_err()
+        {
             conn.note_refusal(mismatch.reason());
         }
     }

@@ -1,10 +1,7 @@
 //! [`Settings`]: the application's DHT configuration.
 
 use {
-    crate::{
-        transport::Preset,
-        util::impl_debug,
-    },
+    crate::{transport::Preset, util::impl_debug},
     mosaik_primitives::Digest,
     std::path::PathBuf,
 };
@@ -56,5 +53,4 @@ impl DhtAccess {
     pub(super) const fn is_private(&self) -> bool {
         !self.settings.private_nodes.is_empty()
     }
-
 }

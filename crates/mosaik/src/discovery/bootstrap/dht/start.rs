@@ -15,7 +15,10 @@ use {
     },
     futures::{Stream, StreamExt, future::join_all, stream},
     iroh::Watcher,
-    mosaik_primitives::{Digest, time::{Instant, UnixMillis}},
+    mosaik_primitives::{
+        Digest,
+        time::{Instant, UnixMillis},
+    },
     std::sync::Arc,
     tokio::{sync::watch, time},
 };
@@ -43,7 +46,9 @@ pub(in crate::discovery) fn start(
         };
         loop {
             let current = Arc::clone(&keys.borrow_and_update());
-            let runs = current.iter().map(|key| run(Some(key.derive(SECRET_CONTEXT))));
+            let runs = current
+                .iter()
+                .map(|key| run(Some(key.derive(SECRET_CONTEXT))));
             tokio::select! {
                 _ = join_all(runs) => return,
                 Ok(()) = keys.changed() => {}

@@ -57,7 +57,9 @@ impl Member {
         {
             known_servers::note_use(&io.discovery, stamp.cluster, group, name);
         }
-        let other = is_fresh.then(|| incompatible_peer(&self.config, io)).flatten();
+        let other = is_fresh
+            .then(|| incompatible_peer(&self.config, io))
+            .flatten();
         let reservation = other.or_else(|| {
             let keys = [name.unwrap_or(group), group];
             let may_found = could_copy && is_fresh && !self.membership.observes;
