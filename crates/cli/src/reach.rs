@@ -1,6 +1,7 @@
 //! Adds to the messages of waits and timeouts how far the command's node looks for peers.
 
 use {
+    crate::session::{PROGRESS_DELAY, say},
     core::sync::atomic::{AtomicBool, Ordering},
     mosaik::Network,
     std::sync::OnceLock,
@@ -25,6 +26,15 @@ pub(crate) fn explain(message: &str) -> String {
         Some(reach) if !message.contains(reach) => format!("{message}; {reach}"),
         _ => message.to_owned(),
     }
+}
+
+/// Says how far the node looks if it has found no peer after a moment, for a command that can wait indefinitely. Never resolves.
+pub(crate) async fn explain_solitude() {
+    tokio::time::sleep(PROGRESS_DELAY).await;
+    if is_alone() {
+        say!("{}", explain("no other node was found yet"));
+    }
+    core::future::pending().await
 }
 
 /// Returns whether the node has never found a peer.

@@ -13,7 +13,7 @@ use {
             opaque::Announcer,
             units,
         },
-        names,
+        names, reach,
         session::{self, complain, interrupted, report_peers, say},
     },
     bytes::Bytes,
@@ -266,6 +266,7 @@ async fn publish<I: Datum>(
     let outcome = tokio::select! {
         outcome = work => outcome,
         () = explain_mismatch(watched) => Ok(()),
+        () = reach::explain_solitude(), if args.wait > 0 => Ok(()),
         () = interrupted() => Err(Failure::interrupted()),
     };
     if let Err(failure) = outcome {

@@ -11,7 +11,7 @@ use {
             shown::Shown,
             units,
         },
-        names,
+        names, reach,
         session::{self, interrupted, report_peers, say, warn},
     },
     bytes::Bytes,
@@ -122,6 +122,7 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         outcome = copy(&mut consumer, &output, args) => outcome,
         () = opaque.listen() => Ok(()),
         () = refusals => Ok(()),
+        () = reach::explain_solitude() => Ok(()),
         () = output::reader_left() => return Ok(()),
         // Writing failed. Just stop here, because `output.finish()` below returns the error.
         () = output.failed() => Ok(()),

@@ -269,6 +269,19 @@ fn a_timeout_says_how_far_the_node_has_looked() {
 }
 
 #[test]
+fn a_wait_without_a_timeout_says_how_far_the_node_looks() {
+    let shell = Shell(Place::new());
+    let commands = ["sub s", "pub s", "topic sub t", "topic pub t"];
+    let tools = commands.map(|command| {
+        let mut tool = shell.command(&format!("{command} -n"));
+        Process::start(tool.arg(command).stdin(Stdio::piped()))
+    });
+    for (command, tool) in commands.into_iter().zip(tools) {
+        tool.wait_said(command, |line| line.contains(HOW_TO_SHARE).then_some(()));
+    }
+}
+
+#[test]
 fn a_child_inherits_access_but_never_more_than_its_parent_has() {
     let Some(machine) = offline() else { return };
     let shell = Shell(Place::new());

@@ -175,6 +175,10 @@ impl Gate {
                 NOT_GRANTED,
                 access.lacks_permit(&question).reason(),
             )),
+            // The servers do not answer a node whose own file is invalid.
+            Permit::Asked(_) if let Err(why) = access.check_own() => {
+                Err(Denial::whole(UNCONFIRMED, why.reason()))
+            }
             Permit::Asked(since) if since.elapsed() < PATIENCE && access.expects_servers() => {
                 Err(Denial::UNDECIDED)
             }

@@ -1,12 +1,12 @@
 use {
     super::{
-        Access, Credentials, Holder, Notice, Refused, Root,
+        Access, Credentials, Holder, Notice, Owner, Refused, Root, Side, Terms,
         certificate::{Certificate, Presented},
         fuzz,
     },
     crate::{
         peer::PeerEntry,
-        tickets::{Jwt, Ticket},
+        tickets::{Jwt, Ticket, TicketValidator},
         util::PeerId,
     },
     chrono::Utc,
@@ -14,6 +14,7 @@ use {
     iroh::SecretKey,
     mosaik_primitives::{Digest, prng::Prng},
     mosaik_state::cluster::grants::{Need, Target},
+    std::sync::Arc,
     tokio::time::{Instant, sleep},
 };
 
@@ -96,6 +97,30 @@ fn a_service_signs_neither_for_another_nor_beyond_its_certificate() {
     });
     access.learn(&Notice::default());
     assert_eq!(access.presented(&valid).unwrap_err().label(), "revoked");
+}
+
+#[tokio::test]
+async fn a_revoked_node_blames_its_own_file_instead_of_silent_servers() {
+    let (root, id) = (Root::generate(), SecretKey::generate().public());
+    let own = billing(&root);
+    let market = root.issue(&Holder::Service("market".into()), DAY).unwrap();
+    let peer = entry(id, market.ticket(&id, DAY).unwrap());
+    let access = Arc::new(Access::new(own.clone(), String::new()));
+    access.learn(&Notice {
+        revision: 1,
+        is_complete: true,
+        revoked: [own.certificate.id()].into(),
+    });
+    let owner = Owner {
+        node: SecretKey::generate().public(),
+        access: Some(&access),
+        guest: None,
+    };
+    for side in [Side::Producer, Side::Consumer, Side::Handler, Side::Caller] {
+        let gate = Terms::default().gate(side, "prices".into(), &owner);
+        let why = gate.judge(&[], &peer).unwrap_err().to_string();
+        assert!(why.contains("have been revoked"), "{why}");
+    }
 }
 
 #[test]

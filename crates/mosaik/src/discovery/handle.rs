@@ -229,6 +229,10 @@ impl Discovery {
         self.0.reach.audience
     }
 
+    pub(super) fn has_default_reach(&self) -> bool {
+        self.0.reach.is_default()
+    }
+
     /// Says where this node looks for peers and whom it admits, for messages about peers that were not found.
     #[doc(hidden)]
     pub fn reach(&self) -> String {

@@ -12,6 +12,16 @@ pub(crate) struct Reach {
     pub(crate) audience: Audience,
 }
 
+impl Reach {
+    /// Returns whether the node has the reach of one without any setting.
+    pub(crate) const fn is_default(self) -> bool {
+        matches!(
+            (self.preset, self.audience),
+            (Preset::Local, Audience::ThisUser)
+        )
+    }
+}
+
 impl fmt::Display for Reach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { preset, audience } = self;

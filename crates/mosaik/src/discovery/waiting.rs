@@ -24,10 +24,12 @@ use {
     mosaik_primitives::ShortFmtExt,
     std::{
         collections::{BTreeMap, BTreeSet},
+        io,
         sync::{Arc, Once},
         time::Duration,
     },
     tokio::sync::watch,
+    tracing::{Dispatch, subscriber::NoSubscriber},
 };
 
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
@@ -203,8 +205,24 @@ fn explain_if<T: Send + Sync + 'static>(
             let mut seen = explanation(&catalog.borrow(), need);
             seen += &circumstances(&discovery);
             tracing::warn!("{seen}");
+            if discovery.has_default_reach() && discovery.catalog().peers_count() == 0 {
+                tell_program_without_log(&seen);
+            }
         }
     });
+}
+
+/// Writes one warning per process to standard error, unless the program has a `tracing` subscriber. A program that
+/// lacks its network key would otherwise wait for other machines in silence.
+fn tell_program_without_log(warning: &str) {
+    static TOLD: Once = Once::new();
+    if tracing::dispatcher::get_default(Dispatch::is::<NoSubscriber>) {
+        TOLD.call_once(|| {
+            // The program does not depend on anyone reading this.
+            let _ =
+                io::Write::write_all(&mut io::stderr(), format!("mosaik: {warning}\n").as_bytes());
+        });
+    }
 }
 
 /// Describes the missing peers and the known ones.

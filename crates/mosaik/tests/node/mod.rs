@@ -15,5 +15,7 @@ mod quiet;
 mod releases;
 mod substreams;
 mod tokens;
+#[cfg(unix)]
+mod users;
 
 use crate::support;

@@ -8,7 +8,10 @@ use {
     super::{Secret, derived::MIN_SECRET_CHARACTERS},
     crate::transport::keys::MAX_KEYS,
     mosaik_primitives::{Digest, text::strip_bom},
+    std::path::Path,
 };
+
+const GENERATED_CHARACTERS: usize = 64;
 pub(super) use {file::KeyFile, user::user_keys};
 
 /// Returns a new random key.
@@ -58,14 +61,30 @@ fn parse_one(key: &str) -> Result<Secret, String> {
         Err("a key has no spaces; put each key on a line of its own".to_owned())
     } else if key.contains("MOSAIK_") {
         Err("expected the key alone, without the name of a variable".to_owned())
-    } else if std::path::Path::new(key).is_file() {
+    } else if is_path(key) {
         Err(
-            "expected a key, but this is the path of a file; use MOSAIK_NETWORK_KEY_FILE"
+            "expected a key, but this looks like the path of a file; use MOSAIK_NETWORK_KEY_FILE"
                 .to_owned(),
         )
+    } else if is_joined(key) {
+        Err("this looks like several keys on one line; end each with a line break".to_owned())
     } else {
         Ok(key.into())
     }
+}
+
+/// The file need not exist on this machine. Base64 has slashes too, but also many capitals.
+fn is_path(key: &str) -> bool {
+    let capitals = key.bytes().filter(u8::is_ascii_uppercase).count();
+    let has_marks = key.starts_with(['/', '~']) || key.contains(['.', ':']);
+    key.contains(['/', '\\']) && has_marks && capitals * 8 < key.len() || Path::new(key).is_file()
+}
+
+/// Appending to a file that lacks its last line break joins two keys.
+fn is_joined(key: &str) -> bool {
+    key.len() > GENERATED_CHARACTERS
+        && key.len().is_multiple_of(GENERATED_CHARACTERS)
+        && key.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 #[cfg(test)]
@@ -87,6 +106,11 @@ mod tests {
     }
 
     #[test]
+    fn base64_is_not_taken_for_a_path() {
+        assert!(parse("/q3Zk8vT+u0aWm1/Hs7cXyB2nLd9PfRg4EjUo6iKtYw=").is_ok());
+    }
+
+    #[test]
     fn bad_keys_are_refused_with_the_cause_and_never_quoted() {
         let long = "abcdefghijklmnopqrstuvwxyzabcdefgh";
         let path = std::env::current_exe().unwrap().display().to_string();
@@ -104,6 +128,10 @@ mod tests {
             (format!("{long} {long}"), "no spaces"),
             (format!("MOSAIK_NETWORK_KEY={long}"), "key alone"),
             (path, "path of a file"),
+            (format!("/etc/{long}"), "path of a file"),
+            (format!("secrets/{long}.key"), "path of a file"),
+            (format!("C:\\Users\\{long}"), "path of a file"),
+            (generate() + &generate(), "several keys"),
             (format!("{long}\n").repeat(MAX_KEYS + 1), "limit"),
         ] {
             let error = parse(&text).unwrap_err();

@@ -314,7 +314,7 @@ impl Keeper {
             lineage if lineage.is_some() || running >= of as usize => Refusal::temporary("the keepers' registry is starting"),
             _ => Refusal::unavailable(
                 format!("the keepers' registry has not formed: {running} of {of} keepers are present"),
-                "Start or reconnect the others, and check their tickets and ids. The first start needs all keepers.",
+                "Start or reconnect the others, and check their network keys, tickets and ids. The first start needs all keepers.",
             ),
         }))
     }
