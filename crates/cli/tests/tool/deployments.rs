@@ -24,6 +24,7 @@ mosaik::deployment!(Shop for Config, "shop", schema: 1;);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deployments_are_listed_with_their_status_and_printable_names() {
     let builder = Network::builder(mosaik::unique_id!("mosaik.universe"));
+    let builder = builder.with_network_key(testkit::NETWORK_KEY);
     let network = builder.with_preset(Preset::Isolated).build().await.unwrap();
     let key = SecretKey::generate();
     let owned = Instance::new("acme").with_operator(*key.public().as_bytes());
@@ -42,7 +43,7 @@ async fn deployments_are_listed_with_their_status_and_printable_names() {
     let record = Successor::sign(&key, &old, &new, Digest::zero(), Bytes::new());
     servers[1].advertise_successor(record.unwrap()).unwrap();
 
-    let (place, id) = (Place::new(), network.local().id());
+    let (place, id) = (Place::keyed(), network.local().id());
     let address = *network.local().addr().ip_addrs().next().unwrap();
     let peer = format!("--peer={id}@{address}");
     let wait = format!("--wait={}", seconds(2).as_secs_f64());

@@ -251,7 +251,10 @@ async fn two_windows_of_one_name_share_nodes_without_cross_talk() {
     };
     let _running = tokio::join!(exchange(150), exchange(200));
 
-    let (third, other) = (with_period(300), Config::new("other"));
+    let (third, other) = (
+        with_period(300),
+        Config::new("other").allow_unpinned_servers(),
+    );
     let (third, other) = tokio::join!(
         Notes::submit(&cluster.nodes[1], &third),
         Notes::read(&cluster.nodes[1], &other)
