@@ -15,7 +15,9 @@ pub(crate) fn follow(network: &Network) {
     REACH.get_or_init(|| network.discovery().reach());
     let mut catalog = network.discovery().catalog_watch();
     tokio::spawn(async move {
-        let found = catalog.wait_for(|it| it.peers().next().is_some()).await;
+        let found = catalog
+            .wait_for(|known| known.peers().next().is_some())
+            .await;
         HAS_FOUND_PEER.fetch_or(found.is_ok(), Ordering::Relaxed);
     });
 }

@@ -152,7 +152,7 @@ async fn context(
     is_own_user: bool,
     params: Option<&Params>,
 ) -> Result<Context, Problem> {
-    let in_url = params.and_then(|it| it.get(&routes::ACCESS_TOKEN));
+    let in_url = params.and_then(|params| params.get(&routes::ACCESS_TOKEN));
     let mut tokens = Vec::from_iter(in_url);
     for value in head.headers.get_all(header::AUTHORIZATION) {
         let parts = str::from_utf8(value.as_bytes())

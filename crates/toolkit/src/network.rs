@@ -70,7 +70,7 @@ impl Access {
             Audience::Everybody | Audience::KeyHolders => preset,
             _ => None,
         };
-        variables.extend(preset.map(|it| (Preset::ENV, Some(it.to_string().into()))));
+        variables.extend(preset.map(|preset| (Preset::ENV, Some(preset.to_string().into()))));
         variables
     }
 }

@@ -17,7 +17,8 @@ pub(super) fn check(
     baseline: &MeasurementsCriteria,
     variants: &[MeasurementsCriteria],
 ) -> Result<(), Refusal> {
-    let named_by = |it: &MeasurementsCriteria| [it.mrtd, it.rtmr[1], it.rtmr[2]];
+    let named_by =
+        |criteria: &MeasurementsCriteria| [criteria.mrtd, criteria.rtmr[1], criteria.rtmr[2]];
     for variant in variants
         .iter()
         .chain(variants.is_empty().then_some(baseline))

@@ -87,7 +87,8 @@ fn processor_seconds(processes: [u32; 2]) -> Result<f64> {
 
 pub(super) async fn run(options: &Options) -> Result<()> {
     let (root, directory) = (Root::generate(), tempfile::tempdir()?);
-    let file = |name: &str, holder| issue(&root, directory.path(), name, &holder).map(|it| it.0);
+    let file =
+        |name: &str, holder| issue(&root, directory.path(), name, &holder).map(|issued| issued.0);
     file(CREDENTIALS, Holder::Server)?;
     let admin = client().with_credentials_file(file("admin", Holder::Admin("admin".into()))?);
     let admin = admin.build().await?;

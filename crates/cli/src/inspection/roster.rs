@@ -201,8 +201,8 @@ impl Roster {
                 .filter(|commit| !commit.is_empty()),
             uptime_s: report.map(|report| report.uptime_ms / 1_000),
             admits: report
-                .map(|it| clean_name(&it.audience))
-                .filter(|it| !it.is_empty()),
+                .map(|report| clean_name(&report.audience))
+                .filter(|audience| !audience.is_empty()),
             location: report
                 .map(|it| clean_name(&it.location))
                 .filter(|it| !it.is_empty()),

@@ -45,7 +45,7 @@ fn ends(mut tool: Process, code: i32) -> String {
 
 /// Returns a machine that has only loopback, so that nothing leaves it if a guard fails.
 fn offline() -> Option<Namespace> {
-    let machine = Namespace::hub().and_then(|it| it.ip("link set lo up\n").map(|()| it));
+    let machine = Namespace::hub().and_then(|hub| hub.ip("link set lo up\n").map(|()| hub));
     or_skip("network namespaces", machine)
 }
 
@@ -225,7 +225,7 @@ fn the_default_preset_follows_whom_the_node_admits() {
         let found: Value = serde_json::from_str(&doctor.wait_lines(1)[0]).unwrap();
         let is_used = |name: &str| {
             let mut steps = found["steps"].as_array().unwrap().iter();
-            steps.find(|it| it["step"] == name).unwrap()["state"] != "off"
+            steps.find(|step| step["step"] == name).unwrap()["state"] != "off"
         };
         let used = [is_used("multicast DNS"), is_used("DHT")];
         assert_eq!(used, [multicast, dht], "{line}: {found}");

@@ -85,7 +85,9 @@ impl Terms {
         let name = name.unwrap_or_default();
         let is_library = matches!(side, Side::Handler | Side::Caller)
             && (LIBRARY.contains(&&*name)
-                || LIBRARY_PREFIXES.iter().any(|it| name.starts_with(it)))
+                || LIBRARY_PREFIXES
+                    .iter()
+                    .any(|prefix| name.starts_with(prefix)))
             && Digest::hash(name.as_bytes()) == id;
         if owner.access.is_none() && !self.services.is_empty() {
             tracing::error!(

@@ -127,7 +127,7 @@ impl Access {
 
     /// Takes a server's verdicts, and returns `true`. Without them, the questions are due again.
     pub(crate) fn settle(&self, questions: &[Question], verdicts: Option<Verdicts>) -> bool {
-        let verdicts = verdicts.filter(|it| it.are_granted.len() == questions.len());
+        let verdicts = verdicts.filter(|answer| answer.are_granted.len() == questions.len());
         let (only_reports, mut has_changed) = (!self.enforces_exchanges(), false);
         let mut entries = self.permits.entries.lock();
         for (at, question) in questions.iter().enumerate() {

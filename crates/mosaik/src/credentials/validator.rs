@@ -54,7 +54,7 @@ impl TicketValidator for Rule {
         if *required == Required::Informed {
             // A server checks each request against confirmed grants, and must stay open to inspection without them.
             let may_be_revoked = !access.is_keeper()
-                && !presented.is_ok_and(|it| it.certificate.holder == Holder::Server);
+                && !presented.is_ok_and(|ticket| ticket.certificate.holder == Holder::Server);
             if may_be_revoked {
                 access.check_informed()?;
             }

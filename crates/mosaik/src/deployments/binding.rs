@@ -56,7 +56,7 @@ impl Plan {
     pub(super) fn check_operators(&self) -> Result<(), NoOperatorsRule> {
         // A `read_write` collection cannot have an `operators` rule.
         let is_unstated =
-            |it: &&Item| !it.states_operators && it.kind != ItemKind::ReadWriteCollection;
+            |item: &&Item| !item.states_operators && item.kind != ItemKind::ReadWriteCollection;
         let unstated = self.items.iter().find(is_unstated);
         match self.fingerprint.operator().and(unstated) {
             Some(item) => Err(NoOperatorsRule { item: item.name }),

@@ -309,7 +309,7 @@ impl Manifest {
                 "the corridor {name:?} does not contain this zone, {id}"
             )));
         }
-        if let Some(image) = rules.images.iter().find(|it| it.omits_rtmr0()) {
+        if let Some(image) = rules.images.iter().find(|image| image.omits_rtmr0()) {
             return Err(malformed(format_args!(
                 "the image {:?} has no `rtmr0`, so a host could supply code to its kernel and read the \
                  zone's data; pin it, or opt out with `\"rtmr0\": \"any\"` or `Image::with_any_rtmr0`",

@@ -118,8 +118,8 @@ async fn a_ticket_rule_demands_a_secret_or_an_open_network() {
     for builder in builders() {
         assert_eq!(refusal(builder).await, DeriveError::Unprotected);
     }
-    join_all(builders().map(|it| start(it.open()))).await;
-    let members = join_all(builders().map(|it| start(it.with_secret(SECRET)))).await;
+    join_all(builders().map(|builder| start(builder.open()))).await;
+    let members = join_all(builders().map(|builder| start(builder.with_secret(SECRET)))).await;
     assert_eq!(
         refusal(members[0].derive("nested")).await,
         DeriveError::Unprotected

@@ -408,7 +408,7 @@ async fn wrong_files_and_exhausted_quotas_are_named() {
             cause,
         );
     }
-    let [original, copy] = ["0.toml", "copy.toml"].map(|it| world.market.directory.file(it));
+    let [original, copy] = ["0.toml", "copy.toml"].map(|name| world.market.directory.file(name));
     let text = fs::read_to_string(original).unwrap();
     fs::write(&copy, text.replace("auctioneer_key", "#")).unwrap();
     assert_fails(near_intents::Market::read(copy), "no `auctioneer_key`");

@@ -91,7 +91,9 @@ fn unsafe_settings_are_refused_with_their_remedy() {
     let tool = Tool::init("--servers 1");
     let config = tool.read("zipnet.toml");
     assert!(config.contains("\nsafe_resends = true\n"));
-    let unpinned = config.lines().filter(|it| !it.contains("# server-1.key"));
+    let unpinned = config
+        .lines()
+        .filter(|line| !line.contains("# server-1.key"));
     tool.write("unpinned.toml", unpinned.collect::<Vec<_>>().join("\n"));
     let mut cases = vec![
         ("init other --dir other", 2, "--gated|--open"),

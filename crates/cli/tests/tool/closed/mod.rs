@@ -140,7 +140,9 @@ fn check(setting: Setting, visitors: &[Visitor]) {
     let mut site = Site::start(setting);
     let mut visits = Vec::new();
     for is_control in [false, true] {
-        let wave = visitors.iter().filter(|it| it.is_control() == is_control);
+        let wave = visitors
+            .iter()
+            .filter(|visitor| visitor.is_control() == is_control);
         let wave: Vec<_> = wave.map(|visitor| site.receive(*visitor)).collect();
         for visit in &wave {
             site.wait_for_outcome(visit);

@@ -202,7 +202,7 @@ impl Site {
             Way::Http => visit
                 .response
                 .as_ref()
-                .is_some_and(|it| it.contains(SECRET)),
+                .is_some_and(|response| response.contains(SECRET)),
             _ => {
                 let used = way.used(visit.visitor.0);
                 visit.program.lines().contains(&used) || self.host.lines().contains(&used)
@@ -220,7 +220,8 @@ impl Site {
             Some(id) if way == Way::Group => id.to_owned(),
             _ => way.object(visit.visitor.0),
         };
-        let outputs = [&visit.program, &self.host].map(|it| [it.lines(), it.said()].concat());
+        let outputs =
+            [&visit.program, &self.host].map(|process| [process.lines(), process.said()].concat());
         let mut lines = outputs.iter().flatten();
         lines.any(|line| line.contains(&object) && line.contains(cause))
     }

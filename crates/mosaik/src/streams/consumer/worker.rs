@@ -115,7 +115,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
         .streams
         .owner()
         .access
-        .map(|it| it.changed.subscribe());
+        .map(|access| access.changed.subscribe());
     loop {
         let target = targets.borrow_and_update().clone();
         if !target.advertised && reconnecting_since.is_none() {

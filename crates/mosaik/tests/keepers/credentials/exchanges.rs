@@ -105,7 +105,8 @@ async fn each_side_of_a_stream_needs_its_right_for_as_long_as_it_runs() {
         ("shop", Right::Write, "shop/*"),
     ] {
         secured.grant("till", Right::Read, "shop/cards").await;
-        let is_connected = |reader: &Consumer<u8>| reader.producers().any(|it| it.is_connected());
+        let is_connected =
+            |reader: &Consumer<u8>| reader.producers().any(|source| source.is_connected());
         until("the subscription begins", || is_connected(&reader)).await;
         flows(&mut cards, &mut reader).await;
         secured.revoke(service, right, objects).await;
@@ -117,10 +118,11 @@ async fn each_side_of_a_stream_needs_its_right_for_as_long_as_it_runs() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_side_of_a_function_needs_its_right_and_verdicts_outlast_the_servers() {
     let (secured, mut servers) = Secured::with_servers(1).await;
-    let [shop, till, other] = ["shop", "till", "other"].map(|it| secured.service(it));
+    let [shop, till, other] = ["shop", "till", "other"].map(|name| secured.service(name));
     let (shop, till, other) = tokio::join!(shop, till, other);
     let _charge = echo(handler(&shop, "charge").require(|_| true));
-    let [charge, denied] = [&till, &other].map(|it| caller(it, "charge").require(|_| true).build());
+    let [charge, denied] =
+        [&till, &other].map(|node| caller(node, "charge").require(|_| true).build());
     calls(Some("mosaik grant shop --work charge"), &charge).await;
     secured.grant("shop", Right::Work, "*").await;
     calls(Some("mosaik grant till --write charge"), &charge).await;
@@ -157,7 +159,7 @@ async fn each_side_of_a_function_needs_its_right_and_verdicts_outlast_the_server
 async fn without_servers_a_node_waits_unless_it_is_told_and_then_names_its_peers() {
     let secured = Secured::new(false).await;
     let nodes = ["shop", "billing", "other"]
-        .map(|it| secured.service_with(it, Credentials::with_no_servers));
+        .map(|name| secured.service_with(name, Credentials::with_no_servers));
     let [shop, billing, other] = &join_all(nodes).await[..] else {
         unreachable!()
     };

@@ -101,7 +101,10 @@ impl User {
     }
 
     pub(crate) async fn join(&self, file: &ConfigFile, role: Role) -> Result<Network, Failure> {
-        let is_remote = self.node.metrics.is_some_and(|it| !it.ip().is_loopback());
+        let is_remote = self
+            .node
+            .metrics
+            .is_some_and(|address| !address.ip().is_loopback());
         if role == Role::Client && is_remote && !self.allow_remote_metrics {
             return Err(
                 "a client's metrics show when it talks: give --metrics a loopback address, \

@@ -129,7 +129,8 @@ impl Keeper {
             ));
         }
         let grants = &self.state.borrow().grants;
-        let is_granted = |it: &Question| grants.allows(&it.service, it.need, &it.target());
+        let is_granted =
+            |asked: &Question| grants.allows(&asked.service, asked.need, &asked.target());
         Ok(Verdicts {
             revision: grants.revision,
             are_granted: questions.iter().map(is_granted).collect(),
