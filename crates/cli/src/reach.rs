@@ -36,7 +36,7 @@ pub(crate) async fn explain_solitude() {
     if is_alone() {
         say!("{}", explain("no other node was found yet"));
     }
-    core::future::pending().await
+    core::future::pending::<()>().await;
 }
 
 /// Returns whether the node has never found a peer.
