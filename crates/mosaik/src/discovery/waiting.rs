@@ -139,6 +139,17 @@ pub(crate) fn for_producers(
     stream: StreamId,
     online: watch::Receiver<bool>,
 ) {
+    // By default, a consumer is online without any producer, and waiting for one is no cause for a warning in the log.
+    if discovery.has_default_reach() && tokio::runtime::Handle::try_current().is_ok() {
+        let own = discovery.clone();
+        discovery.tasks().spawn(async move {
+            tokio::time::sleep(EXPLAIN_AFTER).await;
+            if own.catalog().peers_count() == 0 {
+                let seen = explanation(&own.catalog(), Need::Producers(stream));
+                tell_program_without_log(&(seen + &circumstances(&own)));
+            }
+        });
+    }
     explain(
         discovery,
         Need::Producers(stream),
