@@ -21,8 +21,9 @@ use {
 };
 
 const SECRETS: &str = "example.secrets";
-/// The expected measurements of the guest's kernel and program.
+/// The expected measurements of the guest's firmware, virtual machine, kernel and program.
 const FIRMWARE: [u8; 48] = [0; 48];
+const MACHINE: [u8; 48] = [0; 48];
 const KERNEL: [u8; 48] = [0x11; 48];
 const PROGRAM: [u8; 48] = [0x22; 48];
 
@@ -61,6 +62,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let vault = join(&name).await?;
     let policy = Tdx::new()
         .require_mrtd(FIRMWARE)
+        .require_rtmr0(MACHINE)
         .require_rtmr1(KERNEL)
         .require_rtmr2(PROGRAM)
         .with_collateral(collateral);

@@ -19,7 +19,7 @@
 //! | `testing` | a simulated vendor, its devices and its server on loopback; requires the `testing` feature |
 //!
 //! Evidence does not prove that the peer's key has never left the machine. For that, the attested
-//! program must generate the key itself; see [`KeyOrigin`].
+//! program must generate the key itself, which policies demand by default; see [`KeyOrigin`].
 
 pub mod cca;
 mod chain;

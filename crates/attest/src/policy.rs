@@ -1,5 +1,7 @@
 //! The parts that the policies of all platforms share.
 
+use crate::{KeyOrigin, Refusal, Statement};
+
 /// What a policy's signature is derived from, in place of its own rules.
 #[derive(Clone, Debug)]
 pub(crate) enum Identity<P> {
@@ -14,7 +16,15 @@ pub(crate) const fn digits(text: &str) -> &[u8] {
     }
 }
 
-/// Defines the methods of a policy that has the fields `identity` and `validity`.
+/// Refuses a peer whose key others may have, unless that is allowed.
+pub(crate) const fn check_key(statement: &Statement, allows_provided: bool) -> Result<(), Refusal> {
+    match statement.key_origin() {
+        KeyOrigin::Provided if !allows_provided => Err(Refusal::ProvidedKey),
+        KeyOrigin::Provided | KeyOrigin::Generated => Ok(()),
+    }
+}
+
+/// Defines the methods of a policy that has the fields `identity`, `allows_provided_keys` and `validity`.
 macro_rules! common_rules {
     () => {
         /// Gives the policy a name, so that its rules can change while groups, collections and
@@ -36,6 +46,15 @@ macro_rules! common_rules {
         #[must_use]
         pub fn succeeding(mut self, earlier: Self) -> Self {
             self.identity = Some(crate::policy::Identity::Earlier(Box::new(earlier)));
+            self
+        }
+
+        /// Also admits peers that have not generated their key after starting. **Whoever else has such
+        /// a key can use the peer's ticket from any machine.** This call does not change the
+        /// [signature](Self::signature).
+        #[must_use]
+        pub const fn allow_provided_keys(mut self) -> Self {
+            self.allows_provided_keys = true;
             self
         }
 

@@ -46,7 +46,10 @@ pub enum Refusal {
     TooOld(DateTime<Utc>),
 
     /// The peer did not generate its secret key itself, so others may know the key.
-    #[error("the peer did not generate its own key")]
+    #[error(
+        "the peer did not generate its own key, so others may use its ticket; start it without a \
+         secret key or a data directory, or call allow_provided_keys, which keeps the policy's id"
+    )]
     ProvidedKey,
 
     /// There is no collateral for this processor family, so its security status is unknown.
@@ -179,6 +182,19 @@ pub enum Refusal {
          (SEV-SNP) or allow_firmware (CCA), or call allow_any_firmware, which keeps the policy's id"
     )]
     NoFirmwareRule(String),
+    /// An SEV-SNP report was verified without revocation lists, and without a waiver.
+    #[error(
+        "there are no lists of the authorities that AMD has revoked; supply them with \
+         Snp::with_revocation_lists, or call Requirements::allow_revoked_authorities, both of which \
+         keep the policy's id"
+    )]
+    NoRevocationLists,
+    /// A TDX policy, or one of its variants, leaves out RTMR0.
+    #[error(
+        "the policy or one of its variants does not name RTMR0, so a host could supply code to the \
+         guest's kernel; name RTMR0, or call allow_any_rtmr0, which keeps the policy's id"
+    )]
+    UnnamedRtmr0,
     /// A TDX policy, or one of its variants, leaves out a stage of the boot.
     #[error(
         "the policy or one of its variants does not name {missing}, so any {stage} could pose as \
@@ -252,6 +268,8 @@ impl Refusal {
             Self::Attributes(_) => "attributes",
             Self::NoCriteria => "no_criteria",
             Self::NoFirmwareRule(_) => "no_firmware_rule",
+            Self::NoRevocationLists => "no_revocation_lists",
+            Self::UnnamedRtmr0 => "unnamed_rtmr0",
             Self::UnnamedStage { .. } => "unnamed_stage",
             Self::Measurement(..) => "measurement",
             Self::DeniedProcessor(_) => "denied_processor",

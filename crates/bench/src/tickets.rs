@@ -139,7 +139,9 @@ fn check_snp(window: Duration) -> Outcome {
     let evidence = testkit::vectors::snp_evidence();
     // Verify as of the start of 2026, when the sample's certificate was valid.
     let then = SystemTime::UNIX_EPOCH + Duration::from_hours(490_896);
-    let requirements = snp::Requirements::DEFAULT.allow_any_firmware();
+    let requirements = snp::Requirements::DEFAULT
+        .allow_any_firmware()
+        .allow_revoked_authorities();
     time_each(window, || {
         let report = snp::Report::parse(&evidence).expect("the report parses");
         snp::verify(&report, then.into(), &requirements).expect("the report is valid");

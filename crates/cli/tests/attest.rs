@@ -115,6 +115,7 @@ mod snp {
     };
 
     const REPORT_BYTES: usize = 1184;
+    const WITHOUT_LIST: &str = "--allow-revoked-authorities";
 
     fn fails(arguments: &[&str], cause: &str) {
         let output = attest(arguments);
@@ -146,7 +147,13 @@ mod snp {
             &[report, "--certificate", saved],
             &[report, "--server", &url],
         ] {
-            let verify = ["verify", "--at", super::VALID_AT, "--any-firmware"];
+            let verify = [
+                "verify",
+                "--at",
+                super::VALID_AT,
+                "--any-firmware",
+                WITHOUT_LIST,
+            ];
             let verdict = json(&[&verify, source].concat());
             assert_eq!(verdict["genuine"], true);
             assert_eq!(verdict["product"], "Milan");
@@ -158,7 +165,16 @@ mod snp {
             }
         }
         assert_eq!(server.requests().len(), 3);
-        let verify = |option| ["verify", whole, "--at", super::VALID_AT, option];
+        let verify = |option| {
+            [
+                "verify",
+                whole,
+                "--at",
+                super::VALID_AT,
+                WITHOUT_LIST,
+                option,
+            ]
+        };
         assert_eq!(json(&verify("--min-firmware=3.0.8.115"))["genuine"], true);
         for (option, cause) in [
             ("--json", "pass --min-firmware or --any-firmware"),
@@ -182,6 +198,38 @@ mod snp {
             "only to SEV-SNP",
         );
         fails(&["verify", whole, "--at", "0"], "not valid at this time");
+    }
+
+    #[test]
+    fn a_report_needs_amds_revocation_list_or_a_waiver() {
+        let directory = TempDir::new("snp");
+        let (report, list) = (directory.file("report"), directory.file("list"));
+        fs::write(&report, snp_evidence()).unwrap();
+        fs::write(
+            &list,
+            include_bytes!("../../attest/tests/data/snp-test-empty.crl"),
+        )
+        .unwrap();
+        let (report, list) = (text(&report), text(&list));
+        let verify = ["verify", report, "--at", super::VALID_AT, "--any-firmware"];
+        for (options, code, cause) in [
+            (&[][..], 2, "pass --revocation-list"),
+            (&[WITHOUT_LIST], 0, ""),
+            (&["--revocation-list", list], 1, "another authority"),
+            (&["--revocation-list", report], 1, "not a DER"),
+            (
+                &["--revocation-list", list, WITHOUT_LIST],
+                2,
+                "cannot be used with",
+            ),
+        ] {
+            let output = attest(&[&verify, options].concat());
+            let why = String::from_utf8_lossy(&output.stderr);
+            assert!(
+                output.status.code() == Some(code) && why.contains(cause),
+                "{options:?}: {output:?}"
+            );
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use {
     crate::support::{
-        groups::quick, isolated, named_consumer, network_id, node, node_knowing, succeeds, until,
-        within,
+        groups::quick, isolated, named_consumer, network_id, node, node_knowing, start_node,
+        succeeds, until, within,
     },
     chrono::{TimeDelta, Utc},
     futures::{SinkExt, StreamExt},
@@ -17,8 +17,10 @@ use {
             NetworkTdxExt, QuoteGenerationError, TICKET_CLASS, Tdx, TdxTicket, TdxTicketError,
         },
         tee::{
-            Attests, Platform, Revocable,
-            testing::{Device, Publication, Vendor},
+            Attests, KeyOrigin, Platform, Revocable,
+            cca::NetworkCcaExt,
+            snp::{self, NetworkSnpExt},
+            testing::{self, Device, Publication, Vendor},
             tsm::Source,
         },
         tickets::{self, Expiration, Ticket, TicketValidator, Unreadable, revocations_from_set},
@@ -238,6 +240,71 @@ async fn a_processor_on_a_shared_revocation_list_is_disconnected() {
     let revocation = format!("processor {processor}");
     succeeds("it is written", set.insert(revocation)).await;
     dropped(&mut events).await;
+}
+
+#[tokio::test]
+async fn tickets_state_a_generated_key_only_if_the_node_made_it_and_stored_it_nowhere() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = || isolated(network_id());
+    let (intel, arm) = (Vendor::new().device(), testing::cca::Device::new());
+    let amd = testing::snp::Vendor::new(snp::Product::Milan, Utc::now());
+    let amd = amd.device().with_host_certificate();
+    let origin = |ticket: Ticket| {
+        let ticket = mosaik_attest::Ticket::decode(ticket.data()).unwrap();
+        ticket.statement().key_origin()
+    };
+    for (builder, expected) in [
+        (builder(), KeyOrigin::Generated),
+        (
+            builder().with_secret_key(SecretKey::generate()),
+            KeyOrigin::Provided,
+        ),
+        (
+            builder().with_data_dir(directory.path()),
+            KeyOrigin::Provided,
+        ),
+    ] {
+        let network = start_node(builder).await;
+        let tdx = network.tdx().with_source(intel.clone());
+        let tickets = [
+            tdx.ticket().unwrap(),
+            network
+                .snp()
+                .with_source(amd.clone())
+                .ticket()
+                .await
+                .unwrap(),
+            network.cca().with_source(arm.clone()).ticket().unwrap(),
+        ];
+        assert_eq!(tickets.map(origin), [expected; 3]);
+        let declared = tdx.key_was_generated().ticket().unwrap();
+        assert_eq!(origin(declared), KeyOrigin::Generated);
+        within("close", network.close()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_provided_key_is_refused_without_a_waiver_or_a_challenge() {
+    let vault = Vault::open().await;
+    let guest = isolated(*vault.network.network_id()).with_secret_key(SecretKey::generate());
+    let guest = start_node(guest).await;
+    let ticket = guest.tdx().with_source(vault.device()).ticket().unwrap();
+    let (me, tdx) = (guest.discovery().me(), vault.network.tdx());
+    let policy = || Tdx::any_genuine().with_collateral(vault.store.clone());
+    let strict = || policy().require_generated_key();
+    let refusal = |validator: &dyn TicketValidator| {
+        let verdict = validator.judge(ticket.data(), &me);
+        verdict.err().map(|denial| denial.label())
+    };
+    assert_eq!(refusal(&policy()), Some("provided_key"));
+    assert_eq!(refusal(&policy().allow_provided_keys()), None);
+    // The guest has no connection that it would have to attest.
+    assert_eq!(refusal(&tdx.challenge(policy())), None);
+    assert_eq!(refusal(&tdx.challenge(strict())), Some("provided_key"));
+    assert_eq!(
+        tdx.challenge(policy()).signature(),
+        policy().signature().derive("challenged")
+    );
 }
 
 /// Produces one quote and then replays it. Models an attacker who has a guest's key and published

@@ -70,6 +70,8 @@ fn policy(store: &CollateralStore) -> Tdx {
     Tdx::new()
         .require_rtmr2(PROGRAM)
         .allow_unnamed_stages()
+        // Some nodes have a data directory.
+        .allow_provided_keys()
         .with_collateral(store.clone())
 }
 

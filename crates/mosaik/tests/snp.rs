@@ -22,6 +22,9 @@ use {
 };
 
 const PROGRAM: [u8; 48] = [0x22; 48];
+const WAIVERS: Requirements = Requirements::DEFAULT
+    .allow_any_firmware()
+    .allow_revoked_authorities();
 const NEWER: Firmware = Firmware {
     bootloader: 9,
     tee: 3,
@@ -35,7 +38,7 @@ fn vendor(product: Product) -> Vendor {
 
 fn policy(vendor: &Vendor) -> Snp {
     Snp::any_genuine()
-        .with_requirements(Requirements::DEFAULT.allow_any_firmware())
+        .with_requirements(WAIVERS)
         .with_authorities(vendor.authorities())
 }
 
@@ -78,7 +81,7 @@ async fn a_guest_is_admitted_with_the_certificate_from_its_host() {
     let (vault, guest) = two_nodes().await;
     let policy = Snp::new()
         .allow_measurement(PROGRAM)
-        .with_requirements(Requirements::DEFAULT.allow_any_firmware())
+        .with_requirements(WAIVERS)
         .with_authorities(vendor.authorities());
     let producer = vault.streams().producer::<u32>().with_stream_id("secrets");
     let mut producer = producer.require_ticket(policy.clone()).build().unwrap();

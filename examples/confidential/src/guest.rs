@@ -31,12 +31,13 @@ async fn main() -> shared::Result {
         .build()
         .await?;
 
-    let tdx = network.tdx().key_was_generated();
+    let tdx = network.tdx();
     #[cfg(feature = "simulated")]
     let tdx = tdx.with_source(simulated::device()?);
     tdx.install_own_ticket()?;
     let own = tdx.measurements()?;
-    let policy = shared::policy([own.mrtd(), own.rtmr1(), own.rtmr2()]);
+    println!("RTMR0={}", own.rtmr0());
+    let policy = shared::policy([own.mrtd(), own.rtmr1(), own.rtmr2()], own.rtmr0());
     #[cfg(feature = "simulated")]
     let policy = policy.with_collateral(simulated::collateral(simulated::IN_GUEST)?);
 

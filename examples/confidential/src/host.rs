@@ -22,8 +22,20 @@ fn predicted() -> shared::Result<[Measurement; 3]> {
     Ok([mrtd.parse()?, rtmr1.parse()?, rtmr2.parse()?])
 }
 
+/// Returns the expected RTMR0, which covers the host's ACPI code. It depends on the machine, so no build
+/// can predict it.
+fn machine() -> shared::Result<Measurement> {
+    match std::env::var("RTMR0") {
+        Ok(digits) => Ok(digits.parse()?),
+        Err(_) if cfg!(feature = "simulated") => Ok(Measurement::new([0; 48])),
+        Err(_) => {
+            Err("set RTMR0 to what the guest prints on a machine whose host you trust".into())
+        }
+    }
+}
+
 async fn count(address: &str, word: &str) -> shared::Result {
-    let policy = shared::policy(predicted()?);
+    let policy = shared::policy(predicted()?, machine()?);
     #[cfg(feature = "simulated")]
     let policy = policy.with_collateral(simulated::collateral(simulated::ON_HOST)?);
     let network = shared::network([address])?.build().await?;

@@ -30,12 +30,13 @@ pub(crate) fn network<'s>(seeds: impl IntoIterator<Item = &'s str>) -> Result<Ne
     Ok(builder)
 }
 
-/// Admits the guests of one image. The name keeps the ids of the function and the map the same in every image.
-pub(crate) fn policy([firmware, kernel, program]: [Measurement; 3]) -> Tdx {
+/// Admits the guests of one image on one kind of machine. The name keeps the ids of the function and the map
+/// the same in every image.
+pub(crate) fn policy([firmware, kernel, program]: [Measurement; 3], machine: Measurement) -> Tdx {
     Tdx::new()
         .named("confidential")
         .require_mrtd(firmware)
+        .require_rtmr0(machine)
         .require_rtmr1(kernel)
         .require_rtmr2(program)
-        .require_generated_key()
 }

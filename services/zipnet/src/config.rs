@@ -374,7 +374,8 @@ impl Config {
     }
 
     /// Requires every node in `role` to run in a TDX guest that `policy` accepts. Such nodes call
-    /// `network.tdx().install_own_ticket()` before they use the deployment.
+    /// `network.tdx().install_own_ticket()` before they use the deployment, and are built without a
+    /// secret key or a data directory, unless the policy allows provided keys.
     #[cfg(feature = "tee-tdx")]
     pub fn require_tdx(self, role: Role, policy: mosaik::tdx::Tdx) -> Self {
         self.require_ticket(role, policy)

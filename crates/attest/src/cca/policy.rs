@@ -4,7 +4,7 @@ use {
     super::{Claims, Measurement, PlatformKey, Token},
     crate::{
         Platform, Refusal, Statement, Ticket,
-        policy::{Identity, common_rules},
+        policy::{Identity, check_key, common_rules},
         validity::Validity,
     },
     chrono::{DateTime, Utc},
@@ -25,6 +25,7 @@ pub struct Cca {
     realms: BTreeSet<Vec<Vec<u8>>>,
     firmware: BTreeSet<BTreeSet<Vec<u8>>>,
     allows_any_firmware: bool,
+    allows_provided_keys: bool,
     is_anything_admitted: bool,
     validity: Validity,
 }
@@ -140,6 +141,7 @@ impl Cca {
     ) -> Result<Admission, Refusal> {
         let ticket = Ticket::decode_for(ticket, Platform::Cca, peer, network)?;
         let until = self.validity.check(ticket.statement(), now)?;
+        check_key(ticket.statement(), self.allows_provided_keys)?;
         let token = Token::parse(ticket.evidence())?;
         if !ticket.is_covered_by(&token.unverified().report_data) {
             return Err(Refusal::ReportData);

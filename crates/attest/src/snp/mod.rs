@@ -5,7 +5,7 @@
 //! Reports signed with a cloud provider's key (VLEK) need further [`Authorities`].
 //!
 //! AMD publishes no list of up-to-date firmware versions, so a policy sets its own minimum with
-//! [`Requirements::require_firmware`].
+//! [`Requirements::require_firmware`]. It also needs AMD's [`RevocationLists`].
 
 mod authorities;
 mod certificates;

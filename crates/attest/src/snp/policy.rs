@@ -4,7 +4,7 @@ use {
     super::{Authorities, Claims, Report, Requirements, RevocationLists},
     crate::{
         Platform, Refusal, Statement, Ticket,
-        policy::{Identity, common_rules},
+        policy::{Identity, check_key, common_rules},
         tdx::{IntoMeasurement, Measurement},
         validity::Validity,
     },
@@ -19,13 +19,15 @@ use {
 /// kernel, its command line and the initramfs. A policy without measurements rejects every peer;
 /// use [`Snp::any_genuine`] to admit every guest on genuine hardware.
 ///
-/// Every policy also needs [`Requirements`] with a rule for the firmware, or else it rejects every peer.
+/// Every policy also needs [revocation lists](Self::with_revocation_lists) and [`Requirements`] with a
+/// rule for the firmware. It rejects every peer if it lacks one that the requirements do not waive.
 #[derive(Clone, Debug, Default)]
 pub struct Snp {
     identity: Option<Identity<Self>>,
     authorities: Authorities,
     measurements: BTreeSet<Measurement>,
     is_anything_admitted: bool,
+    allows_provided_keys: bool,
     requirements: Requirements,
     denied: BTreeSet<String>,
     revocations: Option<RevocationLists>,
@@ -52,13 +54,15 @@ impl Snp {
         0x16, 0x1e,
     ]);
 
-    /// Creates a policy that rejects every peer until it has a measurement and a rule for the firmware.
+    /// Creates a policy that rejects every peer until it has a measurement, revocation lists and a rule
+    /// for the firmware.
     pub const fn new() -> Self {
         Self {
             identity: None,
             authorities: Authorities::AMD,
             measurements: BTreeSet::new(),
             is_anything_admitted: false,
+            allows_provided_keys: false,
             requirements: Requirements::DEFAULT,
             denied: BTreeSet::new(),
             revocations: None,
@@ -108,7 +112,7 @@ impl Snp {
         self
     }
 
-    /// Enables revocation checks. A processor is rejected if AMD has revoked its certificate
+    /// Sets AMD's revocation lists. A processor is rejected if AMD has revoked its certificate
     /// authority, or if `lists` has no valid list for its product line.
     ///
     /// The lists do not affect [`Snp::signature`], so they may differ between nodes.
@@ -154,7 +158,8 @@ impl Snp {
         now: DateTime<Utc>,
     ) -> Result<Admission, Refusal> {
         let ticket = Ticket::decode_for(ticket, Platform::Snp, peer, network)?;
-        let mut until = self.validity.check(ticket.statement(), now)?;
+        let until = self.validity.check(ticket.statement(), now)?;
+        check_key(ticket.statement(), self.allows_provided_keys)?;
         let report = Report::parse(ticket.evidence())?;
         if !ticket.is_covered_by(&report.report_data()) {
             return Err(Refusal::ReportData);
@@ -169,22 +174,20 @@ impl Snp {
                 measurement.to_string(),
             ));
         }
-        let (claims, issuer) =
+        let lists = self.revocations.as_ref();
+        let (claims, list_ends) =
             self.authorities
-                .verify_with_issuer(&report, now, &self.requirements)?;
+                .judge(&report, now, &self.requirements, lists)?;
         if report.is_processor_hidden() && !self.denied.is_empty() {
             return Err(Refusal::HiddenProcessor);
         }
         if self.denied.contains(&claims.processor) {
             return Err(Refusal::DeniedProcessor(claims.processor));
         }
-        if let Some(lists) = &self.revocations {
-            until = until.min(lists.validate(claims.product, issuer, now)?);
-        }
         Ok(Admission {
             claims,
             statement: ticket.statement().clone(),
-            until,
+            until: list_ends.map_or(until, |ends| ends.min(until)),
         })
     }
 }

@@ -16,10 +16,13 @@ const DEBUG: u64 = 1 << 19;
 ///
 /// AMD publishes no list of current firmware, so **every report is refused** until you call
 /// [`require_firmware`](Self::require_firmware) or [`allow_any_firmware`](Self::allow_any_firmware).
+/// It is also refused without [`RevocationLists`](super::RevocationLists), unless you call
+/// [`allow_revoked_authorities`](Self::allow_revoked_authorities).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requirements {
     firmware: Firmware,
     allows_any_firmware: bool,
+    pub(super) allows_revoked_authorities: bool,
     fmc: u8,
     privilege_level: u32,
 }
@@ -34,6 +37,7 @@ impl Requirements {
             microcode: 0,
         },
         allows_any_firmware: false,
+        allows_revoked_authorities: false,
         fmc: 0,
         privilege_level: 0,
     };
@@ -50,6 +54,15 @@ impl Requirements {
     #[must_use]
     pub const fn allow_any_firmware(mut self) -> Self {
         self.allows_any_firmware = true;
+        self
+    }
+
+    /// Accepts reports without revocation lists, **also if AMD has revoked the authority that certified
+    /// the processor**. Lists that are supplied still apply. This call does not change the
+    /// [signature](Self::signature).
+    #[must_use]
+    pub const fn allow_revoked_authorities(mut self) -> Self {
+        self.allows_revoked_authorities = true;
         self
     }
 

@@ -1,7 +1,7 @@
 //! [`verify`]: checks a report's certificate chain, signature and security requirements.
 
 use {
-    super::{Authorities, Firmware, Product, Report, Requirements, SigningKey},
+    super::{Authorities, Firmware, Product, Report, Requirements, RevocationLists, SigningKey},
     crate::{Refusal, chain::Certificate},
     chrono::{DateTime, Utc},
     x509_cert::der::{Decode, asn1::AnyRef},
@@ -41,6 +41,9 @@ pub struct Claims {
 
 /// Verifies that a report comes from a genuine processor and meets `requirements`.
 ///
+/// It has no revocation lists, so it needs [`Requirements::allow_revoked_authorities`]. To check them,
+/// use [`Authorities::verify_with_lists`].
+///
 /// This function is deterministic: it does no I/O and reads no clock.
 pub fn verify(
     report: &Report,
@@ -58,16 +61,29 @@ impl Authorities {
         now: DateTime<Utc>,
         requirements: &Requirements,
     ) -> Result<Claims, Refusal> {
-        Ok(self.verify_with_issuer(report, now, requirements)?.0)
+        Ok(self.judge(report, now, requirements, None)?.0)
     }
 
-    /// Also returns the authority that certified the signing key.
-    pub(super) fn verify_with_issuer(
+    /// Like [`Authorities::verify`], and fails if AMD has revoked the processor's authority, or if
+    /// `lists` has no valid list for its product line.
+    pub fn verify_with_lists(
         &self,
         report: &Report,
         now: DateTime<Utc>,
         requirements: &Requirements,
-    ) -> Result<(Claims, &Certificate), Refusal> {
+        lists: &RevocationLists,
+    ) -> Result<Claims, Refusal> {
+        Ok(self.judge(report, now, requirements, Some(lists))?.0)
+    }
+
+    /// Also returns when the revocation list that was used expires.
+    pub(super) fn judge(
+        &self,
+        report: &Report,
+        now: DateTime<Utc>,
+        requirements: &Requirements,
+        lists: Option<&RevocationLists>,
+    ) -> Result<(Claims, Option<DateTime<Utc>>), Refusal> {
         let certificate = Certificate::read(report.certificate()).ok_or_else(|| {
             Refusal::Malformed("the processor's certificate cannot be read".into())
         })?;
@@ -89,6 +105,11 @@ impl Authorities {
             SigningKey::Vlek => (report.processor_id(product), provider_of(&certificate)),
         };
         requirements.check(report, firmware, fmc)?;
+        let list_ends = match lists {
+            Some(lists) => Some(lists.validate(product, issuer, now)?),
+            None if requirements.allows_revoked_authorities => None,
+            None => return Err(Refusal::NoRevocationLists),
+        };
         let claims = Claims {
             measurement: report.measurement(),
             host_data: report.host_data(),
@@ -100,7 +121,7 @@ impl Authorities {
             signing_key: report.signing_key(),
             provider,
         };
-        Ok((claims, issuer))
+        Ok((claims, list_ends))
     }
 }
 

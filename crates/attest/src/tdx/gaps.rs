@@ -1,7 +1,8 @@
 //! Refuses policies whose measurements do not identify a program.
 //!
 //! Each stage of the boot measures the next. A stage that a policy leaves open can therefore put any
-//! value into the later registers.
+//! value into the later registers. RTMR0 is no stage, but covers the host's ACPI tables, whose code the
+//! kernel runs.
 
 use {super::MeasurementsCriteria, crate::Refusal};
 
@@ -13,7 +14,7 @@ const STAGES: [(&str, &str); 3] = [
 ];
 
 /// Checks each variant together with the baseline.
-pub(super) fn check(
+pub(super) fn check_stages(
     baseline: &MeasurementsCriteria,
     variants: &[MeasurementsCriteria],
 ) -> Result<(), Refusal> {
@@ -34,4 +35,14 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Checks that the baseline names RTMR0, or else every variant.
+pub(super) fn check_rtmr0(
+    baseline: &MeasurementsCriteria,
+    variants: &[MeasurementsCriteria],
+) -> Result<(), Refusal> {
+    let names = |criteria: &MeasurementsCriteria| criteria.rtmr[0].is_some();
+    let is_named = names(baseline) || !variants.is_empty() && variants.iter().all(names);
+    is_named.then_some(()).ok_or(Refusal::UnnamedRtmr0)
 }

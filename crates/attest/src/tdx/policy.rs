@@ -6,8 +6,8 @@ use {
         Requirements, gaps,
     },
     crate::{
-        Channel, KeyOrigin, Platform, Refusal, Statement, Ticket,
-        policy::{Identity, common_rules},
+        Channel, Platform, Refusal, Statement, Ticket,
+        policy::{Identity, check_key, common_rules},
         tsm,
         validity::Validity,
     },
@@ -22,16 +22,18 @@ use {
 /// ```
 /// use mosaik_attest::tdx::Tdx;
 ///
-/// # let [firmware, kernel, files] = ["00", "11", "22"].map(|byte| byte.repeat(48));
+/// # let [firmware, machine, kernel, files] = ["00", "11", "22", "33"].map(|byte| byte.repeat(48));
 /// let policy = Tdx::new()
 ///     .require_mrtd(firmware.as_str())
+///     .require_rtmr0(machine.as_str())
 ///     .require_rtmr1(kernel.as_str())
 ///     .require_rtmr2(files.as_str());
 /// ```
 ///
-/// Name all three: the firmware (MRTD) measures the kernel (RTMR1), which measures the program
-/// (RTMR2). A policy that leaves one out, in any variant, rejects every peer, unless it calls
-/// [`Tdx::allow_unnamed_stages`]. Use [`Tdx::any_genuine`] to admit every guest on genuine hardware.
+/// Name all four: the firmware (MRTD) measures the host's ACPI code (RTMR0) and the kernel (RTMR1),
+/// which measures the program (RTMR2). A policy that leaves one out, in any variant, rejects every
+/// peer, unless it calls [`Tdx::allow_any_rtmr0`] or [`Tdx::allow_unnamed_stages`].
+/// Use [`Tdx::any_genuine`] to admit every guest on genuine hardware.
 ///
 /// Collateral comes from the process-wide store, unless [`Tdx::with_collateral`] sets another one.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +42,8 @@ pub struct Tdx {
     variants: Vec<MeasurementsCriteria>,
     is_anything_admitted: bool,
     allows_unnamed_stages: bool,
+    allows_any_rtmr0: bool,
+    allows_provided_keys: bool,
     must_generate_key: bool,
     requirements: Requirements,
     denied: BTreeSet<String>,
@@ -79,7 +83,7 @@ impl Tdx {
         0x5c, 0xc7,
     ]);
 
-    /// Creates an empty policy, which rejects every peer until you require MRTD, RTMR1 and RTMR2.
+    /// Creates an empty policy, which rejects every peer until you require MRTD and RTMR0 to RTMR2.
     pub const fn new() -> Self {
         Self::baseline(MeasurementsCriteria::new())
     }
@@ -96,6 +100,8 @@ impl Tdx {
             variants: Vec::new(),
             is_anything_admitted: false,
             allows_unnamed_stages: false,
+            allows_any_rtmr0: false,
+            allows_provided_keys: false,
             must_generate_key: false,
             requirements: Requirements::DEFAULT,
             denied: BTreeSet::new(),
@@ -119,14 +125,15 @@ impl Tdx {
     }
 
     /// Requires this firmware measurement. **MRTD covers neither the kernel nor the program**, so
-    /// also require RTMR1 and RTMR2.
+    /// also require RTMR0 to RTMR2.
     #[must_use]
     pub fn require_mrtd(mut self, mrtd: impl IntoMeasurement) -> Self {
         self.baseline.mrtd = Some(mrtd.into_measurement());
         self
     }
 
-    /// Requires this measurement of the virtual machine's memory, devices and boot variables.
+    /// Requires this measurement of the virtual machine's memory, devices and boot variables, which
+    /// includes the code in the host's ACPI tables.
     #[must_use]
     pub fn require_rtmr0(self, rtmr0: impl IntoMeasurement) -> Self {
         self.require_rtmr(0, rtmr0)
@@ -195,12 +202,21 @@ impl Tdx {
         self
     }
 
-    /// Admits guests although the policy leaves out MRTD, RTMR1 or RTMR2. **Any code in a stage that is
-    /// left out can then pose as the intended guest.** This call does not change the
+    /// Admits guests although the policy leaves out MRTD, RTMR0, RTMR1 or RTMR2. **Any code in a stage
+    /// that is left out can then pose as the intended guest.** This call does not change the
     /// [signature](Self::signature).
     #[must_use]
     pub const fn allow_unnamed_stages(mut self) -> Self {
         self.allows_unnamed_stages = true;
+        self
+    }
+
+    /// Admits guests although the policy leaves out RTMR0. **This is safe only if the guest's kernel
+    /// refuses or confines the code in the host's ACPI tables.** Where RTMR0 is named, it still
+    /// applies. This call does not change the [signature](Self::signature).
+    #[must_use]
+    pub const fn allow_any_rtmr0(mut self) -> Self {
+        self.allows_any_rtmr0 = true;
         self
     }
 
@@ -213,8 +229,11 @@ impl Tdx {
         self
     }
 
-    /// Admits only peers that report having generated their key after starting. This relies on the
-    /// measured program to report honestly.
+    /// Admits only peers that report having generated their key after starting, even with
+    /// [`allow_provided_keys`](Self::allow_provided_keys) or a challenge on every connection. Without
+    /// those, every policy does so. This relies on the measured program to report honestly.
+    ///
+    /// This call changes the [signature](Self::signature) of a policy without a name.
     #[must_use]
     pub const fn require_generated_key(mut self) -> Self {
         self.must_generate_key = true;
@@ -283,9 +302,8 @@ impl Tdx {
     ) -> Result<Admission, Refusal> {
         let ticket = Ticket::decode_for(ticket, Platform::Tdx, peer, network)?;
         let ends = self.validity.check(ticket.statement(), now)?;
-        if self.must_generate_key && ticket.statement().key_origin() != KeyOrigin::Generated {
-            return Err(Refusal::ProvidedKey);
-        }
+        let allows_provided = self.allows_provided_keys && !self.must_generate_key;
+        check_key(ticket.statement(), allows_provided)?;
         let quote = Quote::parse(ticket.evidence())?;
         if !ticket.is_covered_by(&quote.report_input_data()) {
             return Err(Refusal::ReportData);
@@ -331,7 +349,10 @@ impl Tdx {
             return admitted.ok_or(Refusal::NoCriteria);
         }
         if !self.allows_unnamed_stages && !self.is_anything_admitted {
-            gaps::check(&self.baseline, &self.variants)?;
+            gaps::check_stages(&self.baseline, &self.variants)?;
+            if !self.allows_any_rtmr0 {
+                gaps::check_rtmr0(&self.baseline, &self.variants)?;
+            }
         }
         let refused = |(register, have): (&'static str, super::Measurement)| {
             Refusal::Measurement(register, have.to_string())

@@ -95,9 +95,10 @@ impl Device {
         &self.vendor
     }
 
-    /// Creates an encoded ticket for `peer`, valid for one day from `now`.
+    /// Creates an encoded ticket for `peer`, valid for one day from `now`. It states that the peer has
+    /// generated its key.
     pub fn ticket(&self, peer: [u8; 32], network: Digest, now: DateTime<Utc>) -> Vec<u8> {
-        let (ends, origin) = (now + TimeDelta::days(1), KeyOrigin::Provided);
+        let (ends, origin) = (now + TimeDelta::days(1), KeyOrigin::Generated);
         let statement = Statement::new(peer, network, now, now, ends, origin);
         let quote = self.quote(&statement.report_data(Platform::Tdx));
         let ticket = Ticket::new(Platform::Tdx, statement, quote);

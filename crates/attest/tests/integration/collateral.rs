@@ -407,6 +407,14 @@ fn only_a_name_or_a_predecessor_changes_how_a_policy_is_signed() {
         signed(elaborate()),
         "15dccfcf75e14cf845dd85dfbc7460740e44a92f0fbf32ee0c30942b7cf2e4b0"
     );
+    for waive in [
+        Tdx::allow_unnamed_stages,
+        Tdx::allow_any_rtmr0,
+        Tdx::allow_provided_keys,
+    ] {
+        assert_eq!(signed(waive(simple())), signed(simple()));
+        assert_eq!(signed(waive(elaborate())), signed(elaborate()));
+    }
     assert_eq!(signed(simple().named("a")), signed(elaborate().named("a")));
     assert_eq!(signed(elaborate().succeeding(simple())), signed(simple()));
 

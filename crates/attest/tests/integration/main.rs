@@ -4,6 +4,7 @@ mod cca;
 mod channels;
 mod collateral;
 mod event_logs;
+mod keys;
 mod measured;
 mod snp;
 mod tdx_refusals;

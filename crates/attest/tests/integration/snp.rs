@@ -4,7 +4,10 @@ use {
     chrono::{TimeDelta, Utc},
     mosaik_attest::{
         KeyOrigin, Platform, Refusal, Statement, Ticket,
-        snp::{Authorities, Claims, Firmware, Product, Report, Requirements, SigningKey, Snp},
+        snp::{
+            Authorities, Claims, Firmware, Product, Report, Requirements, RevocationLists,
+            SigningKey, Snp,
+        },
         testing::snp::{Device, Vendor},
         tsm::Source,
     },
@@ -15,7 +18,9 @@ fn vendor(product: Product) -> Vendor {
     Vendor::new(product, Utc::now())
 }
 
-const ANY_FIRMWARE: Requirements = Requirements::DEFAULT.allow_any_firmware();
+/// A simulated vendor publishes no revocation lists.
+const WITHOUT_LISTS: Requirements = Requirements::DEFAULT.allow_revoked_authorities();
+const ANY_FIRMWARE: Requirements = WITHOUT_LISTS.allow_any_firmware();
 
 fn trusting(authorities: Authorities) -> Snp {
     Snp::any_genuine()
@@ -33,7 +38,7 @@ fn with_vlek(vendor: &Vendor) -> Authorities {
 fn check(policy: &Snp, device: &Device) -> Result<Claims, Refusal> {
     let (peer, network, now) = ([1; 32], Digest::from("network"), Utc::now());
     let end = now + TimeDelta::days(1);
-    let statement = Statement::new(peer, network, now, now, end, KeyOrigin::Provided);
+    let statement = Statement::new(peer, network, now, now, end, KeyOrigin::Generated);
     let report = device.report(&statement.report_data(Platform::Snp));
     let evidence = [report, device.certificate()].concat();
     let ticket = Ticket::new(Platform::Snp, statement, evidence).unwrap();
@@ -100,7 +105,7 @@ fn a_vlek_needs_its_configured_authority() {
 
 #[test]
 fn firmware_needs_a_rule_or_a_waiver_which_keeps_the_id() {
-    let (vendor, default) = (vendor(Product::Milan), || Requirements::DEFAULT);
+    let (vendor, default) = (vendor(Product::Milan), || WITHOUT_LISTS);
     let version = |snp| Firmware {
         snp,
         ..Firmware::default()
@@ -126,7 +131,44 @@ fn firmware_needs_a_rule_or_a_waiver_which_keeps_the_id() {
         let found = check(&policy, &device).err();
         assert_eq!(found.as_ref().map(Refusal::label), refusal, "{policy:?}");
     }
-    assert_eq!(ANY_FIRMWARE.signature(), default().signature());
+    assert_eq!(ANY_FIRMWARE.signature(), Requirements::DEFAULT.signature());
+}
+
+#[test]
+fn authorities_need_revocation_lists_or_a_waiver() {
+    let vendor = vendor(Product::Milan);
+    let (authorities, unwaived) = (
+        with_vlek(&vendor),
+        Requirements::DEFAULT.allow_any_firmware(),
+    );
+    let (empty, missing) = (
+        RevocationLists::new(),
+        Refusal::NoCollateral("Milan".into()),
+    );
+    for device in [vendor.device(), vendor.device().with_vlek("cloud.example")] {
+        let report = [device.report(&[0; 64]), device.certificate()].concat();
+        let report = Report::parse(&report).unwrap();
+        for (requirements, lists, refusal) in [
+            (&unwaived, None, Some(Refusal::NoRevocationLists)),
+            (&ANY_FIRMWARE, None, None),
+            (&unwaived, Some(&empty), Some(missing.clone())),
+            (&ANY_FIRMWARE, Some(&empty), Some(missing.clone())),
+        ] {
+            let policy = trusting(authorities.clone()).with_requirements(requirements.clone());
+            let policy = lists
+                .into_iter()
+                .cloned()
+                .fold(policy, Snp::with_revocation_lists);
+            assert_eq!(check(&policy, &device).err(), refusal, "{policy:?}");
+            let verified = match lists {
+                Some(lists) => {
+                    authorities.verify_with_lists(&report, Utc::now(), requirements, lists)
+                }
+                None => authorities.verify(&report, Utc::now(), requirements),
+            };
+            assert_eq!(verified.err(), refusal, "{policy:?}");
+        }
+    }
 }
 
 #[test]
@@ -224,6 +266,13 @@ fn unnamed_policies_keep_their_released_signature() {
     let expected = (0..3).fold(rules, |rules, _| rules.derive(i64::MIN.to_le_bytes()));
     let policy = Snp::new().allow_measurement([1; 48]).deny_processor("AB");
     assert_eq!(policy.signature(), expected);
+    let waived = policy
+        .clone()
+        .with_requirements(ANY_FIRMWARE)
+        .allow_provided_keys();
+    assert_eq!(waived.signature(), expected);
+    let with_lists = policy.clone().with_revocation_lists(RevocationLists::new());
+    assert_eq!(with_lists.signature(), expected);
     let successor = Snp::new().allow_measurement([2; 48]).succeeding(policy);
     assert_eq!(successor.signature(), expected);
     let for_tests = successor.with_authorities(vendor(Product::Milan).authorities());

@@ -62,6 +62,7 @@ fn a_ticket_admits_its_peer_until_it_expires() {
     let (device, store) = world();
     let policy = Tdx::new()
         .require_mrtd([0; 48])
+        .require_rtmr0([0; 48])
         .require_rtmr1(KERNEL)
         .require_rtmr2(FILES)
         .with_collateral(store);
@@ -190,7 +191,10 @@ fn only_allowed_measurements_are_admitted() {
 fn a_policy_that_leaves_out_a_stage_needs_a_waiver_which_keeps_its_id() {
     let (device, store) = world();
     let ticket = ticket(&device, statement(PEER));
-    let validate = |policy: Tdx| check(&policy.with_collateral(store.clone()), &ticket).err();
+    let validate = |policy: Tdx| {
+        let policy = policy.allow_any_rtmr0().with_collateral(store.clone());
+        check(&policy, &ticket).err()
+    };
     let firmware = [0; 48];
     let ends = Tdx::new().require_mrtd(firmware).require_rtmr2(FILES);
     let kernel = MeasurementsCriteria::new().require_rtmr1(KERNEL.into());
@@ -227,6 +231,49 @@ fn a_policy_that_leaves_out_a_stage_needs_a_waiver_which_keeps_its_id() {
             Some(Refusal::UnnamedStage { stage, missing })
         );
         assert_eq!(validate(waived), None);
+    }
+}
+
+#[test]
+fn a_policy_that_leaves_out_rtmr0_needs_a_waiver_which_keeps_its_id() {
+    let (device, store) = world();
+    let (machine, other) = ([0x44; 48], [0x55; 48]);
+    let ticket = ticket(&device.with_rtmr(0, machine), statement(PEER));
+    let validate = |policy: Tdx| {
+        let refusal = check(&policy.with_collateral(store.clone()), &ticket).err();
+        refusal.as_ref().map(Refusal::label)
+    };
+    let stages = || {
+        Tdx::new()
+            .require_mrtd([0; 48])
+            .require_rtmr1(KERNEL)
+            .require_rtmr2(FILES)
+    };
+    let on = |machine: [u8; 48]| MeasurementsCriteria::new().require_rtmr0(machine.into());
+    let anywhere = || MeasurementsCriteria::new().require_rtmr1(KERNEL.into());
+    let either = |first, second| stages().allow_variant(first).allow_variant(second);
+    let (unnamed, mismatch) = (Some("unnamed_rtmr0"), Some("measurement"));
+    for (policy, plain, waived) in [
+        (stages(), unnamed, None),
+        (stages().allow_variant(anywhere()), unnamed, None),
+        (either(on(machine), anywhere()), unnamed, None),
+        (either(on(other), anywhere()), unnamed, None),
+        (either(on(other), on(machine)), None, None),
+        (stages().require_rtmr0(machine), None, None),
+        (
+            either(on(machine), anywhere()).require_rtmr0(machine),
+            None,
+            None,
+        ),
+        (stages().require_rtmr0(other), mismatch, mismatch),
+        (stages().allow_variant(on(other)), mismatch, mismatch),
+        (Tdx::any_genuine().require_rtmr1(KERNEL), None, None),
+    ] {
+        assert_eq!(validate(policy.clone()), plain, "{policy:?}");
+        for waive in [Tdx::allow_any_rtmr0, Tdx::allow_unnamed_stages] {
+            assert_eq!(waive(policy.clone()).signature(), policy.signature());
+            assert_eq!(validate(waive(policy.clone())), waived, "{policy:?}");
+        }
     }
 }
 

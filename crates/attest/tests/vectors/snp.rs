@@ -10,10 +10,12 @@ use {
 };
 
 const REPORT_BYTES: usize = 1184;
+/// The sample comes without a revocation list.
+const WITHOUT_LISTS: Requirements = Requirements::DEFAULT.allow_revoked_authorities();
 
 fn judge_at(evidence: &[u8], now: &str) -> Result<Claims, Refusal> {
     let now: DateTime<Utc> = now.parse().unwrap();
-    let requirements = Requirements::DEFAULT.allow_any_firmware();
+    let requirements = WITHOUT_LISTS.allow_any_firmware();
     verify(&Report::parse(evidence)?, now, &requirements)
 }
 
@@ -65,11 +67,7 @@ fn firmware_below_the_required_version_is_refused() {
             microcode,
             ..Firmware::default()
         };
-        verify(
-            &report,
-            now,
-            &Requirements::DEFAULT.require_firmware(wanted),
-        )
+        verify(&report, now, &WITHOUT_LISTS.require_firmware(wanted))
     };
     assert!(with_microcode(0x73).is_ok());
     assert!(matches!(with_microcode(0x74), Err(Refusal::OutOfDate(_))));

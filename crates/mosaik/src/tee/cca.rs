@@ -21,7 +21,7 @@ impl NetworkCcaExt for Network {
     fn cca(&self) -> NetworkCcaOps<'_> {
         NetworkCcaOps {
             network: self,
-            issuer: Issuer::default(),
+            issuer: Issuer::of(self),
         }
     }
 }

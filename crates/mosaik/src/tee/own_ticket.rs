@@ -32,16 +32,6 @@ pub(super) struct Issuer {
     pub(super) lifetime: TimeDelta,
 }
 
-impl Default for Issuer {
-    fn default() -> Self {
-        Self {
-            source: Arc::new(Reader::system()),
-            key_origin: KeyOrigin::Provided,
-            lifetime: LIFETIME,
-        }
-    }
-}
-
 pub(super) mod sealed {
     pub trait Sealed {}
     impl Sealed for crate::network::Network {}
@@ -58,8 +48,9 @@ macro_rules! settings {
             self
         }
 
-        /// Declares in tickets that the node's key was generated after startup and never disclosed.
-        /// By default, tickets state that others may have the key.
+        /// Declares in tickets that the key which the program gave to the node was generated after
+        /// startup and never disclosed. A node that has neither a given key nor a data directory
+        /// generates its own, and declares so without this call.
         #[must_use]
         pub const fn key_was_generated(mut self) -> Self {
             self.$($field).+.key_origin = mosaik_attest::KeyOrigin::Generated;
@@ -82,6 +73,19 @@ macro_rules! settings {
 pub(super) use settings;
 
 impl Issuer {
+    pub(super) fn of(network: &Network) -> Self {
+        let key_origin = if network.has_ephemeral_key() {
+            KeyOrigin::Generated
+        } else {
+            KeyOrigin::Provided
+        };
+        Self {
+            source: Arc::new(Reader::system()),
+            key_origin,
+            lifetime: LIFETIME,
+        }
+    }
+
     pub(super) fn source_of(&self, platform: Platform) -> Result<&dyn Source, tsm::Error> {
         match self.source.platform()? {
             found if found == platform => Ok(&*self.source),

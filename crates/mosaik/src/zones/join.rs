@@ -50,7 +50,7 @@ pub enum JoinError {
     /// The parent network's key may be known to the host.
     #[error(
         "the parent network must generate its key at each start: build it without a data directory \
-         or a secret key, and call `key_was_generated` for a ticket that you install yourself"
+         or a secret key"
     )]
     ParentKey,
     /// The given manifest was refused.
@@ -166,7 +166,7 @@ impl<'n> JoinBuilder<'n> {
                 .then_some(())
                 .ok_or(JoinError::ParentKey);
         }
-        let mut tdx = network.tdx().key_was_generated();
+        let mut tdx = network.tdx();
         if let Some(source) = self.source.clone() {
             tdx = tdx.with_source(source);
         }

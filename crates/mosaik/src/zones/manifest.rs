@@ -439,7 +439,9 @@ impl Manifest {
         let requirements = self.rules().grace.map_or(Requirements::DEFAULT, |grace| {
             Requirements::DEFAULT.allow_levels_since(grace.levels_since, grace.until)
         });
+        // `sign` refuses an image without RTMR0, unless its owner has opted out.
         let policy = Tdx::new()
+            .allow_any_rtmr0()
             .require_generated_key()
             .with_requirements(requirements)
             .with_collateral(collateral.clone());

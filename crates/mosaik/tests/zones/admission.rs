@@ -3,13 +3,13 @@
 use {
     super::{Guest, Notes, World, images, wait_for_voters},
     crate::support::{
-        data_dirs, lossless_producer, named_consumer, named_producer, node_knowing, succeeds,
-        until, within,
+        data_dirs, knowing, lossless_producer, named_consumer, named_producer, start_node,
+        succeeds, until, within,
     },
     chrono::{TimeDelta, Utc},
     futures::{SinkExt, StreamExt},
     mosaik::{
-        PeerId,
+        PeerId, SecretKey,
         streams::consumer::ConsumerEvent,
         tdx::NetworkTdxExt,
         tee::testing::Publication,
@@ -41,13 +41,12 @@ async fn an_unlisted_image_gets_nothing_even_at_a_known_address() {
     let mut secrets = named_producer::<u32>(&guests[0], "secrets");
     let mut intruders = Vec::new();
     for (program, is_generated) in [(8, true), (7, false)] {
-        let network = node_knowing(*guests[0].network_id(), &guests[0]).await;
+        let mut builder = knowing(*guests[0].network_id(), guests[0].local().addr());
+        if !is_generated {
+            builder = builder.with_secret_key(SecretKey::generate());
+        }
+        let network = start_node(builder).await;
         let tdx = network.tdx().with_source(world.device(program));
-        let tdx = if is_generated {
-            tdx.key_was_generated()
-        } else {
-            tdx
-        };
         tdx.install_own_ticket().expect("installed");
         let consumer = named_consumer::<u32>(&network, "secrets");
         let mut events = consumer.events();

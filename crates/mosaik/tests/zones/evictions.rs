@@ -30,7 +30,7 @@ fn publish(node: &Network, manifest: &Manifest) {
 async fn kept_on(world: &World, manifest: &Manifest, peer: &Network) -> Network {
     let node = node_knowing(*peer.network_id(), peer).await;
     publish(&node, manifest);
-    let tdx = node.tdx().with_source(world.device(7)).key_was_generated();
+    let tdx = node.tdx().with_source(world.device(7));
     tdx.install_own_ticket().expect("installed");
     node
 }

@@ -119,7 +119,8 @@ fn require(
     };
 
     // A host that knew the node's key could use its ticket from another program.
-    let mut policy = Tdx::new().require_generated_key();
+    // An image lacks RTMR0 only if the file says "any".
+    let mut policy = Tdx::new().require_generated_key().allow_any_rtmr0();
     for image in images {
         let [mrtd, rtmr @ ..] = image.map(|it| it.map(IntoMeasurement::into_measurement));
         let mut criteria = MeasurementsCriteria::new();

@@ -46,7 +46,7 @@ pub(crate) enum AttestCommand {
         #[command(flatten)]
         snp: snp::VerifyArgs,
         /// CCA: the keys of the trusted platforms, in JSON.
-        #[arg(long, value_name = "FILE", conflicts_with_all = ["collateral", "certificate", "vlek_authority", "min_firmware", "any_firmware", "server", "server_ca"])]
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["collateral", "certificate", "vlek_authority", "min_firmware", "any_firmware", "revocation_list", "allow_revoked_authorities", "server", "server_ca"])]
         platform_keys: Option<PathBuf>,
         /// Verify as of this Unix time instead of now.
         #[arg(long, value_name = "SECONDS")]
@@ -150,8 +150,8 @@ async fn verify(
         (true, None) => snp::verify(bytes, snp, at).await,
         (true, Some(_)) => Err(Failure::usage("--collateral applies only to TDX quotes")),
         (false, _) if snp.is_used() => Err(Failure::usage(
-            "--certificate, --vlek-authority, --min-firmware, --any-firmware, --server and \
-             --server-ca apply only to SEV-SNP reports",
+            "--certificate, --vlek-authority, --min-firmware, --any-firmware, --revocation-list, \
+             --allow-revoked-authorities, --server and --server-ca apply only to SEV-SNP reports",
         )),
         (false, Some(collateral)) => tdx::verify_quote(
             bytes,

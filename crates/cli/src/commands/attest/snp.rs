@@ -8,7 +8,7 @@ use {
         Platform, Refusal,
         snp::{
             Authorities, Firmware, KeyService, KeyServiceError, Product, Report, Requirements,
-            SigningKey, Statement, Ticket,
+            RevocationLists, SigningKey, Statement, Ticket,
         },
     },
     serde_json::json,
@@ -32,6 +32,13 @@ pub(crate) struct VerifyArgs {
     /// SEV-SNP: accept any firmware, also one with known flaws.
     #[arg(long, conflicts_with = "min_firmware")]
     any_firmware: bool,
+    /// SEV-SNP: the list of revoked authorities, in DER: `vcek/v1/PRODUCT/crl` of AMD's key service.
+    /// Required without --allow-revoked-authorities.
+    #[arg(long, value_name = "FILE")]
+    revocation_list: Option<PathBuf>,
+    /// SEV-SNP: do not check whether AMD has revoked the authority that certified the processor.
+    #[arg(long, conflicts_with = "revocation_list")]
+    allow_revoked_authorities: bool,
     #[command(flatten)]
     service: KeyServiceArgs,
 }
@@ -75,10 +82,15 @@ fn parse_firmware(text: &str) -> Result<Firmware, &'static str> {
 
 impl VerifyArgs {
     fn requirements(&self) -> Requirements {
-        match self.min_firmware {
+        let requirements = match self.min_firmware {
             Some(firmware) => Requirements::DEFAULT.require_firmware(firmware),
             None if self.any_firmware => Requirements::DEFAULT.allow_any_firmware(),
             None => Requirements::DEFAULT,
+        };
+        if self.allow_revoked_authorities {
+            requirements.allow_revoked_authorities()
+        } else {
+            requirements
         }
     }
 
@@ -89,6 +101,8 @@ impl VerifyArgs {
             || self.vlek_authority.is_some()
             || self.min_firmware.is_some()
             || self.any_firmware
+            || self.revocation_list.is_some()
+            || self.allow_revoked_authorities
             || server.is_some()
             || server_ca.is_some()
     }
@@ -221,10 +235,25 @@ pub(super) async fn verify(
         report = args.service.certify(&report).await?;
     }
     let at = at.unwrap_or_else(SystemTime::now).into();
-    let claims = authorities.verify(&report, at, &args.requirements());
+    let claims = if let Some(path) = &args.revocation_list {
+        let lists = RevocationLists::new();
+        lists
+            .add(&read(path)?, at)
+            .map_err(|why| in_file(path, why))?;
+        authorities.verify_with_lists(&report, at, &args.requirements(), &lists)
+    } else {
+        authorities.verify(&report, at, &args.requirements())
+    };
     let claims = claims.map_err(|why| match why {
         Refusal::NoFirmwareRule(firmware) => Failure::usage(format!(
             "old firmware can forge reports, so pass --min-firmware or --any-firmware; this report has {firmware}"
+        )),
+        Refusal::NoRevocationLists => Failure::usage(
+            "a revoked authority can forge reports, so pass --revocation-list with the file at \
+             vcek/v1/PRODUCT/crl of AMD's key service, or --allow-revoked-authorities",
+        ),
+        Refusal::NoCollateral(product) => Failure::new(format!(
+            "the report comes from {product}, and --revocation-list is for another product line"
         )),
         other => refused(&other),
     })?;

@@ -66,7 +66,7 @@ pub(in crate::network) struct Inherited {
     has_rule: bool,
     name: String,
     network: Subject,
-    #[cfg_attr(not(feature = "zones"), expect(dead_code))]
+    #[cfg_attr(not(feature = "tee"), expect(dead_code))]
     is_key_ephemeral: bool,
 }
 
@@ -162,7 +162,7 @@ impl Network {
     }
 
     /// Returns whether this node generated its key at this start, and has stored it nowhere.
-    #[cfg(feature = "zones")]
+    #[cfg(feature = "tee")]
     pub(crate) fn has_ephemeral_key(&self) -> bool {
         self.inherited().is_key_ephemeral
     }

@@ -4,12 +4,13 @@
 //! [`install_own_ticket`](NetworkSnpOps::install_own_ticket):
 //!
 //! ```no_run
-//! use mosaik::{Network, tee::snp::{Firmware, NetworkSnpExt, Requirements, Snp}};
+//! use mosaik::{Network, tee::snp::{Firmware, NetworkSnpExt, Requirements, RevocationLists, Snp}};
 //!
-//! # async fn example(vault: &Network, measurement: &str, oldest: Firmware) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(vault: &Network, measurement: &str, oldest: Firmware, lists: RevocationLists) -> Result<(), Box<dyn std::error::Error>> {
 //! // On the admitting node:
 //! let requirements = Requirements::DEFAULT.require_firmware(oldest);
-//! let policy = Snp::new().allow_measurement(measurement).with_requirements(requirements);
+//! let policy = Snp::new().allow_measurement(measurement).with_requirements(requirements)
+//!     .with_revocation_lists(lists);
 //! let secrets = vault.streams().producer::<String>().require_ticket(policy).build()?;
 //!
 //! // In the guest:
@@ -20,7 +21,8 @@
 //! ```
 //!
 //! A ticket contains the certificate of the processor's key, which the guest gets from its host or
-//! from AMD's [`KeyService`]. The admitting node fetches nothing.
+//! from AMD's [`KeyService`]. The admitting node fetches nothing, so the program supplies AMD's
+//! [`RevocationLists`].
 
 mod key_service;
 mod network;

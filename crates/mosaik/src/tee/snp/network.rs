@@ -29,7 +29,7 @@ impl NetworkSnpExt for Network {
         NetworkSnpOps {
             network: self,
             guest: Guest {
-                issuer: Issuer::default(),
+                issuer: Issuer::of(self),
                 discovery: self.discovery().clone(),
                 service: KeyService::from_env(self.preset()),
                 certificate: Arc::default(),

@@ -6,9 +6,10 @@
 //! ```no_run
 //! use mosaik::{Network, tdx::{NetworkTdxExt, Tdx}};
 //!
-//! # async fn example(vault: &Network, [firmware, kernel, files]: [&str; 3]) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(vault: &Network, [firmware, machine, kernel, files]: [&str; 4]) -> Result<(), Box<dyn std::error::Error>> {
 //! // On the admitting node:
-//! let policy = Tdx::new().require_mrtd(firmware).require_rtmr1(kernel).require_rtmr2(files);
+//! let policy = Tdx::new().require_mrtd(firmware).require_rtmr0(machine)
+//!     .require_rtmr1(kernel).require_rtmr2(files);
 //! let secrets = vault.streams().producer::<String>().require_ticket(policy).build()?;
 //!
 //! // In the guest:

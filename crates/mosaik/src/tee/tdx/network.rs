@@ -28,7 +28,7 @@ impl NetworkTdxExt for Network {
     fn tdx(&self) -> NetworkTdxOps<'_> {
         NetworkTdxOps {
             network: self,
-            issuer: Issuer::default(),
+            issuer: Issuer::of(self),
         }
     }
 }
@@ -81,6 +81,9 @@ impl NetworkTdxOps<'_> {
     /// the remote end can attest a connection, and relayed quotes are rejected. A peer is admitted
     /// while all its connections are attested, so a new connection can interrupt its traffic until
     /// the quote arrives. All connections that wait for a guest share its next quote.
+    ///
+    /// The result also admits peers that were given their key, unless the policy has
+    /// [`require_generated_key`](Tdx::require_generated_key).
     ///
     /// Peers must call [`install_own_ticket`](Self::install_own_ticket) to answer challenges.
     /// Adding a ticket manually is not enough.

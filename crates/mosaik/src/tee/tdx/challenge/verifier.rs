@@ -103,7 +103,8 @@ impl Challenged {
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let inner = inner.clone();
             Inner {
-                policy,
+                // A copy of the key is of no use without the guest's quotes.
+                policy: policy.allow_provided_keys(),
                 links: links.clone(),
                 peers: Mutex::default(),
                 changes: Changes::new(),
