@@ -15,6 +15,8 @@ class Jwt:
 
     The arguments are the settings of the tool's rules. `keys` is the file of a key set, and `key`
     that of a fixed public key. The files of `keys` and `revocations` are reloaded when they change.
+    `peer_claim` needs `subject`, `claims`, or `audience` unless it is "aud". `allow_any_account`
+    waives that, and admits every user and application of the identity provider.
     """
 
     def __init__(
@@ -33,6 +35,7 @@ class Jwt:
         max_age: float | None = None,
         allow_non_expiring: bool = False,
         allow_bearers: bool = False,
+        allow_any_account: bool = False,
     ) -> None:
         single = {
             "keys": keys,
@@ -43,7 +46,11 @@ class Jwt:
         }
         repeatable: dict[str, Any] = {"key": key, "issuer": issuer, "audience": audience}
         times = {"max-lifetime": max_lifetime, "max-age": max_age}
-        switches = {"allow-non-expiring": allow_non_expiring, "allow-bearers": allow_bearers}
+        switches = {
+            "allow-non-expiring": allow_non_expiring,
+            "allow-bearers": allow_bearers,
+            "allow-any-account": allow_any_account,
+        }
         given = [(word, it) for word, it in single.items() if it is not None]
         given += [(word, it) for word, values in repeatable.items() for it in several(values)]
         given += [(word, f"{it}s") for word, it in times.items() if it is not None]

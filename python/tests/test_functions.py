@@ -209,10 +209,14 @@ async def test_tickets_admit_peers_by_the_tools_rules(world: World) -> None:
     assert await items.recv(TIMEOUT) == await other.caller("g", require_ticket=rule).call()
     await table.insert("a", 1)
 
+    mosaik.Jwt("office.jwks", peer_claim="nonce", audience="shop")
+    mosaik.Jwt("office.jwks", peer_claim="nonce", allow_any_account=True)
     for unsafe in (
         mosaik.Jwt,
         lambda: mosaik.Jwt("office.jwks", issuer=None),
         lambda: mosaik.Jwt("office.jwks", subject=""),
+        lambda: mosaik.Jwt("office.jwks", peer_claim="nonce", issuer="office"),
+        lambda: mosaik.Jwt("office.jwks", peer_claim="aud", audience="shop"),
         lambda: ada.producer("t", require_ticket=None),
     ):
         with pytest.raises(mosaik.InvalidValueError):

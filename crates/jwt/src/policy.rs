@@ -64,6 +64,7 @@ pub struct Jwt {
     claims: BTreeMap<String, Value>,
     is_non_expiring_allowed: bool,
     are_bearers_allowed: bool,
+    is_any_account_allowed: bool,
     max_lifetime: Option<Duration>,
     max_age: Option<Duration>,
     leeway: Leeway,
@@ -89,6 +90,7 @@ impl Jwt {
             claims: BTreeMap::new(),
             is_non_expiring_allowed: false,
             are_bearers_allowed: false,
+            is_any_account_allowed: false,
             max_lifetime: None,
             max_age: None,
             leeway: Leeway::default(),
@@ -141,9 +143,24 @@ impl Jwt {
     ///
     /// Use this with identity providers, which put an account in `sub`. It takes precedence over
     /// [`Jwt::allow_bearers`].
+    ///
+    /// A provider signs the tokens of all its users and applications with the same keys. So the policy
+    /// **rejects every token** until it requires a [subject](Jwt::require_subject), a
+    /// [claim](Jwt::require_claim) other than `iss`, or an [audience](Jwt::allow_audience), or calls
+    /// [`Jwt::allow_any_account`]. An audience does not count if `name` is `aud`, because the holder
+    /// then chooses it.
     #[must_use]
     pub fn with_peer_claim(mut self, name: impl Into<String>) -> Self {
         self.peer_claim = Some(name.into());
+        self
+    }
+
+    /// Lets a policy with a [peer claim](Jwt::with_peer_claim) do without a subject, claim or audience.
+    /// **Every user and application that can get that claim from the provider is then admitted.** Rules
+    /// that are set still apply. This call does not change the [signature](Jwt::signature).
+    #[must_use]
+    pub const fn allow_any_account(mut self) -> Self {
+        self.is_any_account_allowed = true;
         self
     }
 
@@ -209,6 +226,11 @@ impl Jwt {
         self.set.as_ref()
     }
 
+    /// Returns the name that was given to [`Jwt::with_peer_claim`].
+    pub fn peer_claim(&self) -> Option<&str> {
+        self.peer_claim.as_deref()
+    }
+
     /// Returns a notifier that fires when the key set or a revocation list changes.
     pub fn changes(&self) -> Changes {
         let set = self.set.iter().map(KeySet::changes);
@@ -262,6 +284,20 @@ impl Jwt {
         signature
     }
 
+    /// Fails if the policy rejects every token because it lacks a rule. [`Jwt::check`] includes this
+    /// check, which a program can also make when it starts.
+    pub fn check_rules(&self) -> Result<(), Refusal> {
+        let Some(peer_claim) = self.peer_claim() else {
+            return Ok(());
+        };
+        // All accounts of a provider have the same issuer.
+        let is_narrowed = self.subject.is_some()
+            || self.claims.keys().any(|name| name != "iss")
+            || !self.audiences.is_empty() && peer_claim != "aud";
+        let is_decided = is_narrowed || self.is_any_account_allowed;
+        is_decided.then_some(()).ok_or(Refusal::NoAccountRule)
+    }
+
     /// Checks that `token` admits `peer`. Returns the expiry time including leeway, or `None` if
     /// the token never expires.
     pub fn check(
@@ -270,6 +306,7 @@ impl Jwt {
         peer: &[u8; 32],
         now: DateTime<Utc>,
     ) -> Result<Option<DateTime<Utc>>, Refusal> {
+        self.check_rules()?;
         let claims = self.read(token)?;
         self.check_statements(&claims)?;
         self.check_peer(&claims, peer)?;

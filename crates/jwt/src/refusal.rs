@@ -86,6 +86,13 @@ pub enum Refusal {
     /// The token names a different peer, or no peer.
     #[error("the token does not belong to this peer: it names another peer, or none")]
     OtherPeer,
+    /// The policy has a [peer claim](crate::Jwt::with_peer_claim), and no rule that narrows the holders.
+    #[error(
+        "the policy has a peer claim, but would admit every account of the identity provider; add \
+         require_subject, require_claim, or allow_audience unless the peer claim is `aud`, or call \
+         allow_any_account, which keeps the policy's id"
+    )]
+    NoAccountRule,
     /// A [revocation list](crate::Revocations) rejects the token.
     #[error("the token was revoked: {0}")]
     Revoked(String),
@@ -111,6 +118,7 @@ impl Refusal {
             Self::Audience(_) => "audience",
             Self::Subject(_) => "subject",
             Self::OtherPeer => "other_peer",
+            Self::NoAccountRule => "no_account_rule",
             Self::Revoked(_) => "revoked",
         }
     }

@@ -2,7 +2,7 @@
 
 use {
     chrono::{DateTime, Utc},
-    mosaik_jwt::{Changes, Jwt, Unproven},
+    mosaik_jwt::{Changes, Jwt, Refusal, Unproven},
     mosaik_primitives::{Digest, relay},
 };
 
@@ -18,7 +18,8 @@ pub enum Access {
     Networks(Vec<Digest>),
     /// Admits clients with a valid ticket. The ticket's audience (`aud`) selects the network.
     Tickets {
-        /// The policy that validates tickets.
+        /// The policy that validates tickets. For its [peer claim](Jwt::with_peer_claim), `networks`
+        /// counts as a rule for the audience.
         policy: Box<Jwt>,
         /// The allowed networks. If empty, any `aud` is accepted, and each is a separate network.
         networks: Vec<Digest>,
@@ -34,6 +35,23 @@ pub(crate) struct Admission {
 }
 
 impl Access {
+    /// Fails if the policy for tickets would reject every client.
+    pub(crate) fn checked(self) -> Result<Self, Refusal> {
+        let Self::Tickets {
+            mut policy,
+            networks,
+        } = self
+        else {
+            return Ok(self);
+        };
+        // `admit` checks the audience against the networks.
+        if !networks.is_empty() && policy.peer_claim() != Some("aud") {
+            *policy = policy.allow_any_account();
+        }
+        policy.check_rules()?;
+        Ok(Self::Tickets { policy, networks })
+    }
+
     /// Admits `peer` based on its bearer token, or returns the reason for rejecting it.
     pub(crate) fn admit(
         &self,
@@ -62,7 +80,7 @@ impl Access {
                     Some(token) if pass.is_none() => token.as_bytes(),
                     _ => return Err("this relay asks for a ticket".into()),
                 };
-                let refused = |why: mosaik_jwt::Refusal| format!("the ticket is refused: {why}");
+                let refused = |why: Refusal| format!("the ticket is refused: {why}");
                 let until = policy.check(token, peer, now).map_err(refused)?;
                 let claims = Unproven::read(token).map_err(refused)?.claims;
                 let mut audience = claims
@@ -124,6 +142,43 @@ mod tests {
         assert!(closed.admit(Some(&our_pass), &PEER, now).is_ok());
         for other in [None, Some(their_pass.as_str()), Some("ours")] {
             assert!(closed.admit(other, &PEER, now).is_err(), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn networks_count_as_the_audience_of_a_providers_tokens() {
+        let (key, now) = (EdDsaSigningKey::random(), Utc::now());
+        let peer = Digest::from_bytes(PEER).to_string();
+        let token = |network: &str| {
+            let claims = serde_json::json!({
+                "sub": "alice", "nonce": peer, "aud": [network, peer], "exp": now.timestamp() + 60,
+            });
+            sign(&SigningKey::from(key.clone()), claims.as_object().unwrap())
+        };
+        let naming = |claim| Jwt::with_key(key.verifying_key()).with_peer_claim(claim);
+        for (policy, network, admitted) in [
+            (naming("nonce"), None, None),
+            (naming("aud"), Some("ours"), None),
+            (naming("nonce"), Some("ours"), Some([true, false])),
+            (
+                naming("aud").require_subject("alice"),
+                Some("ours"),
+                Some([true, false]),
+            ),
+            (
+                naming("nonce").allow_any_account(),
+                None,
+                Some([true, true]),
+            ),
+        ] {
+            let access = Access::Tickets {
+                policy: Box::new(policy),
+                networks: network.into_iter().map(Digest::from).collect(),
+            };
+            let found = access.checked().map(|access| {
+                ["ours", "theirs"].map(|name| access.admit(Some(&token(name)), &PEER, now).is_ok())
+            });
+            assert_eq!(found, admitted.ok_or(Refusal::NoAccountRule));
         }
     }
 

@@ -116,4 +116,7 @@ pub enum Error {
     /// An entry of [`Config::urls`] is not a valid relay URL.
     #[error("{0:?} is not a relay URL; expected a URL like https://relay.example.com")]
     Url(String),
+    /// The policy for tickets would reject every client.
+    #[error(transparent)]
+    Policy(mosaik_jwt::Refusal),
 }

@@ -114,7 +114,8 @@ impl Relay {
 
     async fn bind(config: Config) -> Result<Self, Error> {
         let urls: Result<Vec<_>, _> = config.urls.iter().map(|url| canonical(url)).collect();
-        let shared = Shared::new(config.access, config.limits, urls?);
+        let access = config.access.checked().map_err(Error::Policy)?;
+        let shared = Shared::new(access, config.limits, urls?);
         let certificate = config.tls.map(Certificate::load).transpose()?;
         let tls = certificate.as_ref().map(Certificate::config).transpose()?;
         let (listener, address) = listen(config.address).await?;

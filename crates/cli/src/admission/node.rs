@@ -30,9 +30,9 @@ A rule is a list of settings, such as keys=office.jwks,issuer=office,claim=role=
   audience=NAME       an allowed audience; repeatable
   subject=NAME        the required subject
   claim=NAME=VALUE    a required claim, as JSON or plain text; repeatable
-  peer-claim=NAME     the claim that holds the peer's id
+  peer-claim=NAME     the claim that holds the peer's id; needs audience, subject, claim or allow-any-account
   revocations=FILE    a revocation list, reloaded when it changes
-  max-lifetime=TIME, max-age=TIME, allow-non-expiring, allow-bearers
+  max-lifetime=TIME, max-age=TIME, allow-non-expiring, allow-bearers, allow-any-account
 Put a value that contains a comma in double quotes.";
 
 #[derive(Clone, Debug, Args)]

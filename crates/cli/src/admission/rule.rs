@@ -9,7 +9,7 @@ use {
         io::numbers,
     },
     core::str::FromStr,
-    mosaik::tickets::{ChronoDuration, Jwt, VerifyingKey},
+    mosaik::tickets::{ChronoDuration, Jwt, Refusal, VerifyingKey},
     serde_json::Value,
     std::{
         path::Path,
@@ -18,7 +18,8 @@ use {
 };
 
 const SETTINGS: &str = "keys, name, key, issuer, audience, subject, claim, peer-claim, \
-                        revocations, max-lifetime, max-age, allow-non-expiring and allow-bearers";
+                        revocations, max-lifetime, max-age, allow-non-expiring, allow-bearers and \
+                        allow-any-account";
 /// The settings that a validator has at most once.
 const SINGLE: [&str; 7] = [
     "keys",
@@ -86,6 +87,14 @@ fn parse(settings: &[(String, Option<String>)]) -> Result<Rule, Failure> {
     for (name, value) in settings {
         validator = apply(validator, name, value.as_deref()).map_err(Failure::new)?;
     }
+    validator.check_rules().map_err(|why| match why {
+        Refusal::NoAccountRule => Failure::new(
+            "`peer-claim` would admit every account of the identity provider; add `subject`, \
+             `claim`, or `audience` unless the peer claim is `aud`, or add `allow-any-account`, \
+             which keeps the ids",
+        ),
+        other => other.into(),
+    })?;
     Ok(Rule {
         validator,
         trust,
@@ -113,7 +122,8 @@ fn apply(validator: Jwt, name: &str, value: Option<&str>) -> Result<Jwt, String>
         ("max-age", Some(text)) => validator.max_age(time(text)?),
         ("allow-non-expiring", None) => validator.allow_non_expiring(),
         ("allow-bearers", None) => validator.allow_bearers(),
-        ("allow-non-expiring" | "allow-bearers", Some(_)) => {
+        ("allow-any-account", None) => validator.allow_any_account(),
+        ("allow-non-expiring" | "allow-bearers" | "allow-any-account", Some(_)) => {
             return Err(format!("`{name}` takes no value"));
         }
         _ => {

@@ -1,11 +1,22 @@
 //! `mosaik relay`: forwards traffic between nodes that cannot connect directly.
 
 use {
-    crate::{admission::Trust, failure::Failure, files::in_file, io::output, session::interrupted},
+    crate::{
+        admission::{Trust, parse_claim},
+        failure::Failure,
+        files::in_file,
+        io::output,
+        session::interrupted,
+    },
     clap::{Args, ValueHint},
     core::num::{NonZeroU32, NonZeroUsize},
-    mosaik::{NetworkId, network::environment::check_private, tickets::Jwt},
-    mosaik_relay::{Access, Config, Limits, Relay, TlsFiles},
+    mosaik::{
+        NetworkId,
+        network::environment::check_private,
+        tickets::{Jwt, Refusal},
+    },
+    mosaik_relay::{Access, Config, Error, Limits, Relay, TlsFiles},
+    serde_json::Value,
     std::{
         net::{Ipv4Addr, Ipv6Addr, SocketAddr},
         path::PathBuf,
@@ -62,9 +73,16 @@ pub(crate) struct RelayArgs {
     /// A file that lists revoked tickets, as for `mosaik ticket verify`.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tickets")]
     revocations: Option<PathBuf>,
-    /// The claim of a ticket that holds the client's id [default: `cnf`, or else `sub`]
+    /// The claim of a ticket that holds the client's id. It needs --claim, or --network unless it is
+    /// `aud`, or --allow-any-account [default: `cnf`, or else `sub`]
     #[arg(long, value_name = "NAME", requires = "tickets")]
     peer_claim: Option<String>,
+    /// A claim that every ticket must have. The value is JSON or plain text. Repeatable.
+    #[arg(long = "claim", value_name = "NAME=VALUE", value_parser = parse_claim, requires = "tickets")]
+    claims: Vec<(String, Value)>,
+    /// With --peer-claim, relay for every user and application of the identity provider.
+    #[arg(long, requires = "peer_claim")]
+    allow_any_account: bool,
     /// Maximum number of concurrent connections.
     #[arg(long, value_name = "N", default_value_t = Limits::default().connections, value_parser = at_least_one)]
     connections: usize,
@@ -159,8 +177,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
         .collect();
     config.access = match &tickets {
         Some(tickets) => {
-            let policy = tickets.policy(Vec::new())?;
-            let policy = Box::new(args.peer_claim.iter().fold(policy, Jwt::with_peer_claim));
+            let policy = Box::new(policy(tickets, &args)?);
             Access::Tickets { policy, networks }
         }
         None if networks.is_empty() => Access::Everyone,
@@ -172,7 +189,13 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
         "http"
     };
     let relay = Relay::start(config).await;
-    let relay = relay.map_err(|error| Failure::new(error.to_string()))?;
+    let relay = relay.map_err(|error| match error {
+        Error::Policy(Refusal::NoAccountRule) => Failure::usage(
+            "--peer-claim would admit every account of the identity provider; add --claim, or \
+             --network unless the peer claim is `aud`, or pass --allow-any-account",
+        ),
+        other => Failure::new(other.to_string()),
+    })?;
     let address = relay.address();
     output::announce(format!("listening at {scheme}://{address}\n"));
     tokio::select! {
@@ -181,6 +204,18 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
     }
     relay.close().await;
     Ok(())
+}
+
+fn policy(trust: &Trust, args: &RelayArgs) -> Result<Jwt, Failure> {
+    let mut policy = trust.policy(Vec::new())?;
+    policy = args.peer_claim.iter().fold(policy, Jwt::with_peer_claim);
+    for (name, value) in &args.claims {
+        policy = policy.require_claim(name, value.clone());
+    }
+    if args.allow_any_account {
+        policy = policy.allow_any_account();
+    }
+    Ok(policy)
 }
 
 /// Reloads the key and revocation files when they change. Never returns.

@@ -231,6 +231,65 @@ fn useless_tickets_and_rules_are_refused_at_startup() {
 }
 
 #[test]
+fn a_peer_claim_needs_a_rule_for_accounts_or_a_waiver() {
+    let office = Office::new();
+    let id = office.done("id --create --identity-file a.id");
+    let token = office.done(&format!(
+        "ticket issue --key office.key --peer {id} --audience shop --claim node={id} --claim team=1"
+    ));
+    let peers = "peers -n office --wait 0 --require-network-ticket keys=office.jwks,peer-claim=";
+    let verify = format!("ticket verify --keys office.jwks {token} --peer-claim ");
+    let relay = "relay --listen 127.0.0.1:0 --tickets office.jwks --peer-claim ";
+    for (command, refused, accepted) in [
+        (
+            peers,
+            ["node", "node,issuer=office", "aud,audience=shop"],
+            [
+                "node,audience=shop",
+                "aud,claim=team=1",
+                "node,allow-any-account",
+            ],
+        ),
+        (
+            &verify,
+            ["node", "node --issuer office", "aud --audience shop"],
+            [
+                "node --audience shop",
+                "node --claim team=1",
+                "node --allow-any-account",
+            ],
+        ),
+        (
+            relay,
+            ["node", "node --claim iss=office", "aud -n shop"],
+            [
+                "node -n shop",
+                "aud --claim team=1",
+                "node --allow-any-account",
+            ],
+        ),
+    ] {
+        for rest in refused {
+            let mut tool = office.run(&format!("{command}{rest}"));
+            let (status, said) = (tool.wait(seconds(30)), tool.said().join("\n"));
+            assert!(
+                status.code() == Some(2) && said.contains("allow-any-account"),
+                "{rest}: {status}: {said}"
+            );
+        }
+        for rest in accepted {
+            let mut tool = office.run(&format!("{command}{rest}"));
+            if command == relay {
+                assert!(tool.wait_lines(1)[0].starts_with("listening"));
+                tool.kill();
+            } else {
+                tool.succeed(seconds(30));
+            }
+        }
+    }
+}
+
+#[test]
 fn a_refused_command_says_why_and_continues_once_its_ticket_is_renewed() {
     let office = Office::new();
     let (network, join) = office.closed_program();
@@ -312,7 +371,7 @@ fn a_rule_builds_the_same_validator_as_a_program() {
         .allow_bearers();
     let rule = "keys=office.jwks,name=staff,key=office.jwks,issuer=office,issuer=\"Acme,Inc.\",\
                 audience=shop,subject=till,peer-claim=node,claim=roles=[\"a\",\"b\"],\
-                max-lifetime=1d,max-age=2h,allow-non-expiring,Allow-Bearers";
+                max-lifetime=1d,max-age=2h,allow-non-expiring,Allow-Bearers,allow-any-account";
     let (network, join) = office.program(Network::builder(NETWORK));
     let handler = office.hire("handler", "--issuer office");
     let _server = office.run(&format!(

@@ -137,6 +137,7 @@ fn a_token_of_a_provider_is_verified_with_its_rsa_key() {
                 "verify",
                 "--keys",
                 &keys,
+                "--allow-any-account",
                 "--peer-claim",
                 claim,
                 &token,

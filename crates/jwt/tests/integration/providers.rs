@@ -260,7 +260,7 @@ fn a_token_without_a_key_id_is_tried_with_a_few_keys() {
 fn a_claim_of_the_provider_binds_a_token_to_its_peer() {
     let key = EdDsaSigningKey::random();
     let plain = Jwt::with_key(key.verifying_key()).allow_bearers();
-    let policy = plain.clone().with_peer_claim("node");
+    let policy = plain.clone().with_peer_claim("node").allow_any_account();
     assert_ne!(policy.signature(), plain.signature());
     let (me, other) = ("07".repeat(32), "08".repeat(32));
     let missing = Err(Refusal::Missing("node".into()));
@@ -289,4 +289,35 @@ fn a_claim_of_the_provider_binds_a_token_to_its_peer() {
             "{claims}"
         );
     }
+}
+
+#[test]
+fn a_peer_claim_needs_a_rule_for_accounts_or_a_waiver_which_keeps_the_id() {
+    let (key, me) = (EdDsaSigningKey::random(), "07".repeat(32));
+    let claims =
+        json!({ "iss": "login", "sub": "alice", "aud": ["shop", me], "nonce": me, "team": 1 });
+    let token = token(&key.clone().into(), &claims);
+    let naming = |claim| Jwt::with_key(key.verifying_key()).with_peer_claim(claim);
+    for (policy, is_narrowed) in [
+        (naming("nonce"), false),
+        (naming("nonce").allow_issuer("login"), false),
+        (naming("nonce").require_claim("iss", "login"), false),
+        (naming("nonce").allow_bearers().allow_non_expiring(), false),
+        (naming("nonce").allow_audience("shop"), true),
+        (naming("nonce").require_subject("alice"), true),
+        (naming("nonce").require_claim("team", 1), true),
+        (naming("aud"), false),
+        (naming("aud").allow_audience("shop"), false),
+        (naming("aud").require_subject("alice"), true),
+        (naming("aud").require_claim("team", 1), true),
+    ] {
+        let expected = is_narrowed.then_some(()).ok_or(Refusal::NoAccountRule);
+        assert_eq!(policy.check_rules(), expected, "{policy:?}");
+        assert_eq!(check(&policy, &token), expected, "{policy:?}");
+        let waived = policy.clone().allow_any_account();
+        assert_eq!(waived.signature(), policy.signature());
+        assert_eq!(check(&waived, &token), Ok(()), "{policy:?}");
+    }
+    let other = naming("nonce").require_subject("bob").allow_any_account();
+    assert_eq!(check(&other, &token), Err(Refusal::Subject("alice".into())));
 }

@@ -91,9 +91,13 @@ pub(crate) struct VerifyArgs {
     /// The peer that presents the ticket [default: the peer named in the ticket]
     #[arg(long, value_name = "ID")]
     pub(crate) peer: Option<PeerId>,
-    /// The claim that holds the peer's id [default: `cnf`, or else `sub`]
+    /// The claim that holds the peer's id. It needs --subject, --claim, or --audience unless it is
+    /// `aud`, or --allow-any-account [default: `cnf`, or else `sub`]
     #[arg(long, value_name = "NAME")]
     pub(crate) peer_claim: Option<String>,
+    /// With --peer-claim, accept every user and application of the identity provider.
+    #[arg(long, requires = "peer_claim")]
+    pub(crate) allow_any_account: bool,
     /// An issuer that is allowed. Repeatable [default: all]
     #[arg(long, value_name = "NAME")]
     pub(crate) issuer: Vec<String>,

@@ -127,6 +127,16 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     for (name, value) in &args.claims {
         policy = policy.require_claim(name, value.clone());
     }
+    if args.allow_any_account {
+        policy = policy.allow_any_account();
+    }
+    policy.check_rules().map_err(|why| match why {
+        Refusal::NoAccountRule => Failure::usage(
+            "--peer-claim would admit every account of the identity provider; add --subject, \
+             --claim, or --audience unless the peer claim is `aud`, or pass --allow-any-account",
+        ),
+        other => other.into(),
+    })?;
     let token = token(args.token.as_deref())?;
     // A skipped key may be why the signature cannot be verified.
     let claims = policy.read(token.as_bytes());
