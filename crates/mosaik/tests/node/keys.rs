@@ -18,7 +18,7 @@ use {
         streams::{Consumer, Producer},
         tickets::{Hs256, Jwt},
     },
-    std::{io::Write, path::Path, time::Duration},
+    std::{io::Write, path::Path},
     testkit::TempDir,
 };
 
@@ -196,7 +196,8 @@ async fn a_rotation_keeps_streams_flowing_and_disconnects_the_old_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_proves_nothing_gets_no_byte_on_any_protocol() {
     let mut limits = Limits::default();
-    limits.handshake_timeout = Duration::from_millis(500);
+    // This also limits the QUIC handshake, which must succeed.
+    limits.handshake_timeout = testkit::seconds(3);
     let check = async |key| {
         let id = network_id();
         let node = start_node(keyed(isolated(id), key).with_limits(limits.clone())).await;

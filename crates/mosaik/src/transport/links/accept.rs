@@ -408,7 +408,12 @@ impl Links {
     async fn substream(self, link: LinkUse, send: SendStream, mut recv: RecvStream) {
         let max_wait = self.0.limits.handshake_timeout;
         let header = timeout(max_wait, self.header(&link, &mut recv)).await;
-        let late = Err(Unserved::Refused(HandshakeTimeout::REASON));
+        // This timer can overtake the one that closes a connection without a proof, whose peer gets no answer.
+        let late = Err(if self.has_proof(link.conn()) {
+            Unserved::Refused(HandshakeTimeout::REASON)
+        } else {
+            Unserved::Ended
+        });
         let admitted = async {
             let (header, permit) = header.unwrap_or(late)?;
             // Look up the server first: once it exists, so does any restriction of the links.
