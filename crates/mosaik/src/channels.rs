@@ -20,14 +20,20 @@
 //! # }
 //! ```
 //!
+//! Under [credentials](crate::credentials), a channel takes the same grants as a function with its name:
+//! `work` to listen, and `write` to connect. Each side checks the other, and a lost grant closes the channel.
+//!
 //! On the wire, each message follows its length, a big-endian `u32`.
+
+mod permit;
 
 use {
     crate::{
+        credentials::{Gate, Side, Terms},
         discovery::Discovery,
         primitives::UniqueId,
         transport::{
-            close::StreamNotFound,
+            close::{NotAllowed, StreamNotFound},
             links::{Incoming, LinkError, LinkUse, Links, Protocol, Reader, SendStream},
         },
         util::{PeerId, impl_debug},
@@ -35,6 +41,7 @@ use {
     bytes::{Buf, BufMut, Bytes, BytesMut},
     iroh::EndpointAddr,
     parking_lot::Mutex,
+    permit::{Permit, Rule},
     std::{collections::HashMap, sync::Arc},
     tokio::sync::mpsc,
 };
@@ -42,13 +49,14 @@ use {
 /// Smaller messages are copied, so that one write carries many.
 const COPY_BELOW_BYTES: usize = 4 << 10;
 
-type Listeners = Mutex<HashMap<UniqueId, mpsc::Sender<Channel>>>;
+type Listeners = Mutex<HashMap<UniqueId, (Rule, mpsc::Sender<Channel>)>>;
 
 /// Opens and accepts the channels of one node. See [`Network::channels`](crate::Network::channels).
 #[derive(Clone)]
 pub struct Channels {
     discovery: Discovery,
     listeners: Arc<Listeners>,
+    terms: Terms,
 }
 
 /// Accepts the channels that peers open to one id. Dropping the listener frees the id.
@@ -71,6 +79,7 @@ pub struct Sender {
     /// `None` during a write, and after one that failed or was cancelled.
     stream: Option<SendStream>,
     link: LinkUse,
+    permit: Permit,
 }
 
 /// The receiving half of a [`Channel`].
@@ -80,6 +89,7 @@ pub struct Receiver {
     /// The length of the message that is being read.
     len: Option<usize>,
     _link: LinkUse,
+    permit: Permit,
 }
 
 /// The node already has a [`Listener`] with this id.
@@ -95,6 +105,9 @@ pub enum ConnectError {
     /// The peer runs, but has no listener with this id.
     #[error("the peer does not listen on this channel")]
     NotListening,
+    /// This node or the peer lacks a grant. The text names the grant, and the command that gives it.
+    #[error("not allowed: {0}")]
+    NotAllowed(String),
     /// The peer could not be reached, or refused this node.
     #[error(transparent)]
     Link(LinkError),
@@ -104,7 +117,7 @@ pub enum ConnectError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChannelError {
-    /// The other half was dropped, or the connection ended.
+    /// The other half was dropped, the connection ended, or the peer has lost its grant.
     #[error("the channel is closed")]
     Closed,
     /// The message was not sent or read, because it exceeds the limit.
@@ -140,10 +153,28 @@ impl Channels {
         Self {
             discovery: discovery.clone(),
             listeners,
+            terms: Terms::default(),
         }
     }
 
-    /// Accepts channels to `id` from every peer that the network admits.
+    /// Returns a handle whose channels lead only to this service, which then needs no grant. Repeat the call for
+    /// further services. A node without [credentials](crate::credentials) then admits no peer.
+    #[must_use]
+    pub fn require_service(&self, name: &str) -> Self {
+        let mut channels = self.clone();
+        channels.terms.require_service(name);
+        channels
+    }
+
+    /// Returns a handle whose channels demand no grant of the other side, for a protocol that checks its peers itself.
+    #[must_use]
+    pub fn without_grants(&self) -> Self {
+        let mut channels = self.clone();
+        channels.terms.is_exempt = true;
+        channels
+    }
+
+    /// Accepts channels to `id` from the peers that the network admits. Under credentials, a peer needs the right `write`.
     pub fn listen(&self, id: impl Into<UniqueId>) -> Result<Listener, AlreadyListening> {
         let id = id.into();
         let mut listeners = self.listeners.lock();
@@ -151,7 +182,7 @@ impl Channels {
             return Err(AlreadyListening(id));
         }
         let (sender, accepted) = mpsc::channel(1);
-        listeners.insert(id, sender);
+        listeners.insert(id, (self.rule(Side::Listener, id), sender));
         Ok(Listener {
             id,
             channels: self.clone(),
@@ -160,38 +191,54 @@ impl Channels {
     }
 
     /// Opens a channel to the listener `id` on `peer`. The peer need not be in the catalog, whose
-    /// addresses are only added to the given ones.
+    /// addresses are only added to the given ones. Under credentials, the peer needs the right `work`.
     pub async fn connect(
         &self,
         peer: impl Into<EndpointAddr>,
         id: impl Into<UniqueId>,
     ) -> Result<Channel, ConnectError> {
-        let mut peer = peer.into();
+        self.open(peer.into(), id.into()).await
+    }
+
+    #[mosaik_macros::precompiled]
+    async fn open(&self, mut peer: EndpointAddr, id: UniqueId) -> Result<Channel, ConnectError> {
         if let Some(known) = self.discovery.entry(&peer.id) {
             peer.addrs.extend(known.address().addrs.iter().cloned());
         }
-        let links = self.discovery.links();
-        let opening = links.open(peer, Protocol::Channel, id.into(), Bytes::new());
-        match opening.await {
-            Ok(opened) => {
-                let reader = Reader::new(opened.recv);
-                Ok(Channel::new(opened.send, reader, opened.link))
-            }
-            Err(error) if error.refusal() == Some(StreamNotFound::REASON) => {
-                Err(ConnectError::NotListening)
-            }
-            Err(error) => Err(ConnectError::Link(error)),
-        }
+        let (links, rule) = (self.discovery.links(), self.rule(Side::Opener, id));
+        let opened = links.open(peer, Protocol::Channel, id, Bytes::new()).await;
+        let opened = opened.map_err(|error| match error.refusal() {
+            Some(StreamNotFound::REASON) => ConnectError::NotListening,
+            code => code
+                .and_then(|code| rule.gate.explain(code))
+                .map_or(ConnectError::Link(error), ConnectError::NotAllowed),
+        })?;
+        // The peer's entry can be fetched only now, if the catalog lacks its address.
+        let permit = rule.admit(opened.link.peer()).await;
+        let permit = permit.map_err(|why| ConnectError::NotAllowed(why.to_string()))?;
+        let reader = Reader::new(opened.recv);
+        Ok(Channel::new(opened.send, reader, opened.link, permit))
+    }
+
+    fn rule(&self, side: Side, id: UniqueId) -> Rule {
+        Rule::new(&self.discovery, self.terms.clone(), side, id)
     }
 }
 
 /// The link's limit on sub-streams bounds the channels that wait for their listener.
-async fn serve(incoming: Incoming, listener: Option<mpsc::Sender<Channel>>) {
-    let Some(listener) = listener else {
+async fn serve(incoming: Incoming, listener: Option<(Rule, mpsc::Sender<Channel>)>) {
+    let Some((rule, listener)) = listener else {
         return incoming.refuse(StreamNotFound::REASON).await;
     };
+    let permit = match rule.admit(incoming.peer).await {
+        Ok(permit) => permit,
+        Err(why) => {
+            let reason = Gate::code(&why).unwrap_or(NotAllowed::REASON);
+            return incoming.refuse(reason).await;
+        }
+    };
     if let Some((send, recv, link)) = incoming.accept(Bytes::new()).await {
-        let channel = Channel::new(send, Reader::new(recv), link);
+        let channel = Channel::new(send, Reader::new(recv), link, permit);
         // If the listener is gone, dropping the channel tells the peer.
         let _ = listener.send(channel).await;
     }
@@ -216,15 +263,20 @@ impl Drop for Listener {
 }
 
 impl Channel {
-    fn new(stream: SendStream, reader: Reader, link: LinkUse) -> Self {
+    fn new(stream: SendStream, reader: Reader, link: LinkUse, permit: Permit) -> Self {
         let receiver = Receiver {
             reader,
             len: None,
             _link: link.clone(),
+            permit: permit.clone(),
         };
         let stream = Some(stream);
         Self {
-            sender: Sender { stream, link },
+            sender: Sender {
+                stream,
+                link,
+                permit,
+            },
             receiver,
         }
     }
@@ -261,8 +313,11 @@ impl Sender {
         }
         chunks.extend((!small.is_empty()).then(|| small.freeze()));
         let mut stream = self.stream.take().ok_or(ChannelError::Closed)?;
-        let written = stream.write_all_chunks(&mut chunks).await;
-        written.or(Err(ChannelError::Closed))?;
+        let written = self
+            .permit
+            .cover(stream.write_all_chunks(&mut chunks))
+            .await;
+        written.and_then(Result::ok).ok_or(ChannelError::Closed)?;
         self.stream = Some(stream);
         Ok(())
     }
@@ -274,17 +329,21 @@ impl Receiver {
         let len = if let Some(len) = self.len {
             len
         } else {
-            let prefix = self.reader.take(size_of::<u32>()).await;
-            let len = prefix.or(Err(ChannelError::Closed))?.get_u32();
+            let len = self.take(size_of::<u32>()).await?.get_u32();
             *self.len.insert(len as usize)
         };
         if len > max_bytes {
             let max = max_bytes;
             return Err(ChannelError::TooLarge { len, max });
         }
-        let message = self.reader.take(len).await.or(Err(ChannelError::Closed))?;
+        let message = self.take(len).await?;
         self.len = None;
         Ok(message)
+    }
+
+    async fn take(&mut self, len: usize) -> Result<Bytes, ChannelError> {
+        let taken = self.permit.cover(self.reader.take(len)).await;
+        taken.and_then(Result::ok).ok_or(ChannelError::Closed)
     }
 }
 

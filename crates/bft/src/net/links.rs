@@ -107,6 +107,11 @@ impl Link {
     }
 }
 
+/// The charter names the validators and their rules for clients, so no other authority's grants apply.
+fn channels(network: &Network) -> Channels {
+    network.channels().without_grants()
+}
+
 /// `None` names the channel for clients.
 fn channel_id(group: GroupId, lane: Option<Lane>) -> UniqueId {
     group.derive([lane.map_or(u8::MAX, |lane| lane as u8)])
@@ -128,7 +133,7 @@ impl Links {
         deliver: Deliver,
     ) -> Arc<Self> {
         let links = Self {
-            channels: network.channels().clone(),
+            channels: channels(network),
             group: charter.id(),
             own: network.local().id(),
             role,
@@ -148,7 +153,7 @@ impl Links {
         let listen = |lane| {
             Ok((
                 lane,
-                network.channels().listen(channel_id(charter.id(), lane))?,
+                channels(network).listen(channel_id(charter.id(), lane))?,
             ))
         };
         LANES

@@ -1,4 +1,4 @@
-//! [`Gate`]: decides which services a producer, consumer, handler or caller deals with (ADR 75).
+//! [`Gate`]: decides which services a producer, consumer, handler, caller or channel deals with (ADR 75).
 //!
 //! A gate is a validator in its owner's [`Policy`](crate::tickets::Policy), which caches the verdicts and ends what a
 //! peer may no longer do. A gate is part of no id.
@@ -36,14 +36,18 @@ pub(crate) enum Side {
     Consumer,
     Handler,
     Caller,
+    /// Accepts channels.
+    Listener,
+    /// Opens a channel.
+    Opener,
 }
 
 impl Side {
     const fn need(self) -> Need {
         match self {
             Self::Consumer => Need::Read,
-            Self::Producer | Self::Caller => Need::Write,
-            Self::Handler => Need::Work,
+            Self::Producer | Self::Caller | Self::Opener => Need::Write,
+            Self::Handler | Self::Listener => Need::Work,
         }
     }
 
@@ -53,12 +57,14 @@ impl Side {
             Self::Consumer => Self::Producer,
             Self::Handler => Self::Caller,
             Self::Caller => Self::Handler,
+            Self::Listener => Self::Opener,
+            Self::Opener => Self::Listener,
         }
     }
 }
 
 /// A builder's settings for its gate.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Terms {
     services: Vec<String>,
     /// The name that grants use, if that is not the id's own.
@@ -79,7 +85,7 @@ impl Terms {
         self.services.push(name.to_ascii_lowercase());
     }
 
-    /// `id` is that of the stream or function, without ticket rules.
+    /// `id` is that of the stream, function or channel, without ticket rules.
     pub(crate) fn gate(self, side: Side, id: Digest, owner: &Owner<'_>) -> Arc<Gate> {
         let name = self.name.or_else(|| Some(id.name()?.to_string()));
         let name = name.unwrap_or_default();

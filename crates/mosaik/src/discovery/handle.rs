@@ -22,7 +22,7 @@ use {
         state::{SeekGuard, State},
     },
     crate::{
-        credentials::Access,
+        credentials::{Access, Owner},
         peer::{Membership, PeerEntry, PeerInfo, SignedPeerEntry, Ticket, TicketClass},
         primitives::IntoIterOrSingle,
         tickets::TicketValidator,
@@ -71,6 +71,8 @@ struct Inner {
     /// Set if the whole network requires tickets.
     own_ticket: OnceLock<Arc<OwnTicket>>,
     access: OnceLock<Arc<Access>>,
+    /// The credentials of a derived network's parent.
+    inherited: OnceLock<Arc<Access>>,
     holders: OnceLock<Weak<Holders>>,
     held: HeldCounts,
     ticket_version: TicketVersion,
@@ -194,6 +196,7 @@ impl Discovery {
             dht,
             own_ticket: OnceLock::new(),
             access: OnceLock::new(),
+            inherited: OnceLock::new(),
             holders: OnceLock::new(),
             held: HeldCounts::default(),
             ticket_version: TicketVersion::default(),
@@ -301,6 +304,20 @@ impl Discovery {
     /// Returns the node's credentials, if it has any.
     pub(crate) fn access(&self) -> Option<&Arc<Access>> {
         self.0.access.get()
+    }
+
+    /// Has streams, functions and channels judge peers by the credentials of this derived network's parent.
+    pub(crate) fn inherit(&self, access: &Arc<Access>) {
+        self.0.inherited.get_or_init(|| Arc::clone(access));
+    }
+
+    /// Returns this node as the owner of a stream's, function's or channel's gate.
+    pub(crate) fn owner(&self) -> Owner<'_> {
+        Owner {
+            node: self.links().local_id(),
+            access: self.access().or(self.0.inherited.get()),
+            guest: None,
+        }
     }
 
     /// Like [`entry`](Self::entry), but `peer` may be this node.

@@ -32,6 +32,7 @@ mod holders;
 mod incompatible;
 mod io;
 mod joins;
+mod lapse;
 mod local;
 mod metrics;
 pub(crate) mod nearness;

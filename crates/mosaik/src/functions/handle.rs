@@ -12,7 +12,7 @@ use {
         requirements::{INQUIRY, Variants},
     },
     crate::{
-        credentials::{Access, Owner, guest::Guest},
+        credentials::{Owner, guest::Guest},
         discovery::Discovery,
         peer::PeerInfo,
         transport::links::{Links, Protocol},
@@ -27,10 +27,7 @@ use {
     },
     core::time::Duration,
     parking_lot::RwLock,
-    std::{
-        collections::HashMap,
-        sync::{Arc, OnceLock},
-    },
+    std::{collections::HashMap, sync::Arc},
     tokio::time::timeout,
 };
 
@@ -54,8 +51,6 @@ pub(super) struct Inner {
     pub(super) quota: CallQuota,
     pub(super) meter: Meter,
     pub(super) shutdown: Shutdown,
-    /// The credentials of a derived network's parent.
-    inherited: OnceLock<Arc<Access>>,
     handlers: RwLock<HashMap<FunctionId, Arc<Serving>>>,
 }
 
@@ -71,7 +66,6 @@ impl Functions {
                 quota: CallQuota::new(links.limits()),
                 meter: Meter::new(&[label("network", links.network_id())]),
                 shutdown: Shutdown::default(),
-                inherited: OnceLock::new(),
                 handlers: RwLock::default(),
             }),
             None,
@@ -96,16 +90,10 @@ impl Functions {
         functions
     }
 
-    /// Judges peers by the credentials of this derived network's parent.
-    pub(crate) fn inherit(&self, access: &Arc<Access>) {
-        self.0.inherited.get_or_init(|| Arc::clone(access));
-    }
-
     pub(crate) fn owner(&self) -> Owner<'_> {
         Owner {
-            node: self.0.links.local_id(),
-            access: self.0.discovery.access().or(self.0.inherited.get()),
             guest: self.guest().map(|guest| &*guest.entry),
+            ..self.0.discovery.owner()
         }
     }
 
@@ -138,10 +126,7 @@ impl Functions {
     /// Returns a peer's entry in the catalog, or this node's latest entry with a round-trip time of
     /// zero.
     pub(super) fn entry(&self, peer: &PeerId) -> Option<PeerInfo> {
-        if *peer == self.0.links.local_id() {
-            return Some(self.0.discovery.my_info().with_rtt(Duration::ZERO));
-        }
-        self.0.discovery.entry(peer)
+        self.0.discovery.measured_entry(peer)
     }
 
     pub(super) fn serving(&self, id: &FunctionId) -> Option<Arc<Serving>> {

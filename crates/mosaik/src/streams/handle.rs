@@ -6,7 +6,7 @@ use {
         producer::{Registered, Shared, server},
     },
     crate::{
-        credentials::{Access, Owner},
+        credentials::Owner,
         discovery::Discovery,
         transport::links::{Links, Protocol},
         util::{
@@ -20,10 +20,7 @@ use {
     core::any::TypeId,
     mosaik_primitives::ShortFmtExt,
     parking_lot::Mutex,
-    std::{
-        collections::HashMap,
-        sync::{Arc, OnceLock},
-    },
+    std::{collections::HashMap, sync::Arc},
     tokio_util::{sync::CancellationToken, task::TaskTracker},
 };
 
@@ -35,8 +32,6 @@ pub(super) struct Inner {
     pub(super) links: Links,
     pub(super) discovery: Discovery,
     pub(super) config: Config,
-    /// The credentials of a derived network's parent.
-    inherited: OnceLock<Arc<Access>>,
     /// This node's producers. One stream id can have producers of several item types.
     pub(super) producers: Mutex<HashMap<StreamId, Vec<(TypeId, Registered)>>>,
     /// Limits each peer's subscriptions, so that some of its sub-streams remain for other protocols.
@@ -57,7 +52,6 @@ impl Streams {
             links: links.clone(),
             discovery: discovery.clone(),
             config,
-            inherited: OnceLock::new(),
             producers: Mutex::default(),
             subscriptions: Quota::new([substreams - reserved], [usize::MAX]),
             served: TaskTracker::new(),
@@ -76,17 +70,8 @@ impl Streams {
         streams
     }
 
-    /// Judges peers by the credentials of this derived network's parent.
-    pub(crate) fn inherit(&self, access: &Arc<Access>) {
-        self.0.inherited.get_or_init(|| Arc::clone(access));
-    }
-
     pub(super) fn owner(&self) -> Owner<'_> {
-        Owner {
-            node: self.local_id(),
-            access: self.0.discovery.access().or(self.0.inherited.get()),
-            guest: None,
-        }
+        self.0.discovery.owner()
     }
 
     /// Stops advertising the stream if no local producer accepts subscriptions.

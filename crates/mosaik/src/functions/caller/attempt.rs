@@ -9,7 +9,6 @@ use {
     },
     crate::{
         functions::{
-            admission,
             handler::server,
             status::CandidateInfo,
             types::{Readings, Types, nest},
@@ -124,11 +123,12 @@ impl Pool {
         if !settings.policy.needs_tickets() {
             return None;
         }
-        let (functions, policy) = (settings.functions.clone(), settings.policy.clone());
+        let discovery = settings.functions.0.discovery.clone();
+        let policy = settings.policy.clone();
         let entry = handler.peer.clone();
         let distrusted = async move {
             let admits = |handler: &PeerInfo| Some(policy.known_by_tickets(handler)?.is_ok());
-            admission::lost(&functions, &policy, entry, admits).await;
+            discovery.admission_lost(&policy, entry, admits).await;
         };
         Some(distrusted.boxed())
     }

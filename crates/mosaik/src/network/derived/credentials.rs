@@ -1,4 +1,4 @@
-//! Lets the parent's grants cover a derived network's streams and functions.
+//! Lets the parent's grants cover a derived network's streams, functions and channels.
 //!
 //! A member shows its service's credentials, and judges its peers by the verdicts that the parent gets from the servers.
 //! Who may join is left to the secret.
@@ -19,8 +19,7 @@ pub(super) fn inherit(
     access: Arc<Access>,
     (mut ticket, mut renew_at): (Ticket, DateTime<Utc>),
 ) {
-    network.streams().inherit(&access);
-    network.functions().inherit(&access);
+    network.discovery().inherit(&access);
     let (discovery, member) = (network.discovery().clone(), network.local().id());
     let mut file = access.own().to_text();
     network.discovery().tasks().spawn(async move {

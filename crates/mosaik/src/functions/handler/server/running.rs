@@ -4,7 +4,7 @@ use {
     super::{Claims, responder::Responder},
     crate::{
         functions::{
-            Functions, admission,
+            Functions,
             context::CallContext,
             handler::{run::Outcome, serving::CallPermit},
             wire::Frame,
@@ -47,7 +47,8 @@ impl<'f> RunningCall<'f> {
         let policy = &self.permit.0.policy;
         let admits = |caller: &PeerInfo| Some(policy.known(caller)?.is_ok());
         let caller = self.context.caller_info().clone();
-        admission::lost(self.functions, policy, caller, admits).await;
+        let discovery = &self.functions.0.discovery;
+        discovery.admission_lost(policy, caller, admits).await;
     }
 
     pub(super) async fn one(
