@@ -17,7 +17,11 @@ fn untyped_content_gains_types_and_a_secret_only_if_all_of_it_fits() {
     );
     let server = shell.start(&format!("server -n shop --data-dir a {rule}"));
     server.wait_said("ready", |line| line.contains("is ready").then_some(()));
-    fs::write(shell.0.file("secret"), "a long and random secret").unwrap();
+    fs::write(
+        shell.0.file("secret"),
+        "a random secret of at least 32 characters",
+    )
+    .unwrap();
     for (kind, add, key) in [("map", "set", ""), ("queue", "push", "--key ")] {
         let line = |verb: &str, rest: &str| {
             format!("{kind} {verb} -n shop --role client {rule} {kind}s {rest}")
@@ -61,7 +65,11 @@ fn a_migration_removes_no_protection_unless_it_is_told_to() {
     let shell = Shell(Place::new());
     let id = shell.output("id --create --data-dir a").remove(0);
     let own = shell.output("id --create --identity-file own").remove(0);
-    fs::write(shell.0.file("secret"), "a long and random secret").unwrap();
+    fs::write(
+        shell.0.file("secret"),
+        "a random secret of at least 32 characters",
+    )
+    .unwrap();
     fs::write(
         shell.0.file("keys"),
         shell.output("ticket key --id first key").concat(),

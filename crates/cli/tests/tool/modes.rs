@@ -54,7 +54,10 @@ fn every_secret_file_is_created_private_and_refused_once_everybody_can_reach_it(
     let peer = &shell.output("id --create --identity-file identity")[0];
     shell.output("id --create --data-dir data");
     set_mode(&shell, "data", 0o755);
-    sh(&shell, "umask 077; echo a long and random secret > secret");
+    sh(
+        &shell,
+        "umask 077; echo a random secret of at least 32 characters > secret",
+    );
     assert_eq!(mode(&shell, "token"), 0o600);
 
     let ticket = format!("ticket issue --key signing --peer {peer}");

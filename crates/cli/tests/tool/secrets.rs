@@ -15,9 +15,13 @@ const DIFFER: &str = "the secrets differ";
 fn shell() -> Shell {
     let shell = Shell(Place::new());
     for (name, text) in [
-        ("right", "sesame"),
-        ("windows", "\u{feff}sesame \r\n"),
-        ("wrong", "barley"),
+        ("right", "sesame, and enough further characters"),
+        (
+            "windows",
+            "\u{feff}sesame, and enough further characters \r\n",
+        ),
+        ("wrong", "barley, and enough further characters"),
+        ("short", "sesame"),
         ("empty", "\u{feff}\r\n"),
     ] {
         fs::write(shell.0.file(name), text).expect("a file");
@@ -42,6 +46,7 @@ fn a_wrong_or_missing_secret_is_named_and_opens_no_empty_map() {
     assert_eq!(get("windows").wait_lines(1), ["45"]);
     says(&get("wrong"), DIFFER);
     says(&get("empty"), "the secret is empty");
+    says(&get("short"), "fewer than 32 characters");
     says(&get(""), "is set, but empty");
     says(&shell.start("map set MAP apple 0"), DIFFER);
     shell.fails("map keep MAP", 1, DIFFER);

@@ -33,6 +33,9 @@ pub struct CollectionConfig {
     pub(crate) tickets: Vec<Arc<dyn TicketValidator>>,
     pub(crate) writer_tickets: Vec<Arc<dyn TicketValidator>>,
     pub(crate) secret: GroupSecret,
+    /// See [`Secret::weakness`].
+    pub(super) weakness: Option<&'static str>,
+    pub(super) is_without_grants: bool,
     pub(super) is_without_vote: bool,
     pub(super) is_without_keepers: bool,
     pub(super) version: u32,
@@ -80,9 +83,20 @@ impl CollectionConfig {
 
     /// Exempts the collection from this node's [role](crate::keepers::Role): its writers found it and
     /// vote, and the promises of keepers do not apply. Set this on all of its nodes that have a role.
+    ///
+    /// Grants do not cover such a collection. Under [credentials](crate::credentials), it therefore opens only with
+    /// a [secret](Self::with_secret), a [ticket rule](Self::require_ticket) or [`without_grants`](Self::without_grants).
     #[must_use]
     pub const fn without_keepers(mut self) -> Self {
         self.is_without_keepers = true;
+        self
+    }
+
+    /// Lets every service read and write a collection [`without_keepers`](Self::without_keepers). This has no effect
+    /// on other collections, and is not part of the id.
+    #[must_use]
+    pub const fn without_grants(mut self) -> Self {
+        self.is_without_grants = true;
         self
     }
 
@@ -175,20 +189,21 @@ impl CollectionConfig {
 
     /// Admits only nodes that have `secret`, as readers and as writers.
     ///
-    /// **Without a secret or tickets, any node that knows the names of the network and of the
-    /// collection can read and write it.** [Reports](crate::inspect) show those names. The secret
-    /// is never sent, stored or shown, but peers can test guesses against the group's id, so use a
-    /// random one. This call takes some milliseconds; clone the result for further collections.
+    /// Without a secret, tickets or grants, every node that the network admits can read and write the
+    /// collection. The secret is never sent, stored or shown, but peers can test guesses against the
+    /// group's id. This call takes some milliseconds; clone the result for further collections.
     ///
     /// Another secret, or none, opens another collection. If a voter in the catalog or this node's
     /// data directory has such a collection, the log and the reports show the problem
-    /// `different secret`. With an empty secret the collection never comes online, and writes fail
-    /// with [`Error::Halted`](super::Error::Halted).
+    /// `different secret`. With a text of fewer than 32 characters, the collection never comes online,
+    /// and writes fail with [`Error::Halted`](super::Error::Halted).
     #[must_use]
     pub fn with_secret(mut self, secret: impl Into<Secret>) -> Self {
         let salt = Digest::hash(b"mosaik.collections.secret");
-        let key = secret.into().stretch(&salt);
+        let secret = secret.into();
+        let key = secret.stretch(&salt);
         self.secret = key.map_or(GroupSecret::Empty, GroupSecret::Some);
+        self.weakness = secret.weakness();
         self
     }
 
@@ -220,7 +235,7 @@ impl CollectionConfig {
         self
     }
 
-    const fn has_secret(&self) -> bool {
+    pub(super) const fn has_secret(&self) -> bool {
         !matches!(self.secret, GroupSecret::None)
     }
 

@@ -31,6 +31,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     groups: &'g Groups,
     key: GroupKey,
     secret: GroupSecret,
+    refusal: Option<&'static str>,
     consensus: ConsensusConfig,
     /// Replaces `consensus` once the id has been derived.
     timings: Option<ConsensusConfig>,
@@ -56,6 +57,7 @@ impl<'g> GroupBuilder<'g> {
             groups,
             key,
             secret: GroupSecret::None,
+            refusal: None,
             consensus: ConsensusConfig::default(),
             timings: None,
             commands: None,
@@ -82,6 +84,7 @@ impl<'g> GroupBuilder<'g> {
             groups: self.groups,
             key: self.key,
             secret: self.secret,
+            refusal: self.refusal,
             consensus: self.consensus,
             timings: self.timings,
             commands: self.commands,
@@ -140,6 +143,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             groups: self.groups,
             key: self.key,
             secret: self.secret,
+            refusal: self.refusal,
             consensus: self.consensus,
             timings: self.timings,
             commands: self.commands,
@@ -244,6 +248,12 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
+    /// Has the group end at once for this reason, if there is one.
+    pub(crate) const fn with_refusal(mut self, refusal: Option<&'static str>) -> Self {
+        self.refusal = refusal;
+        self
+    }
+
     /// Tells reports which collection the group holds, and its key and value types.
     pub(crate) fn with_kind(mut self, kind: &str, types: [String; 2]) -> Self {
         self.kind = Some(kind.into());
@@ -286,6 +296,7 @@ where
             .with_timings(self.timings);
         config.hosting_mode = self.hosting_mode;
         config.naming = self.naming;
+        config.refusal = self.refusal;
         config.commands = self.commands.unwrap_or(config.commands);
         self.groups
             .join(config, self.machine, self.factory, self.storage, self.view)

@@ -120,6 +120,8 @@ pub struct GroupConfig {
     pub(super) may_go_quiet: bool,
     pub(crate) hosting_mode: HostingMode,
     pub(crate) naming: Naming,
+    /// Why the group must not start.
+    pub(super) refusal: Option<&'static str>,
 }
 
 impl GroupConfig {
@@ -154,6 +156,7 @@ impl GroupConfig {
             may_go_quiet: true,
             hosting_mode: HostingMode::default(),
             naming: Naming::default(),
+            refusal: None,
         };
         config.id = config.id_with(&config.consensus);
         config
@@ -258,10 +261,6 @@ impl GroupConfig {
 
     pub(super) const fn has_secret(&self) -> bool {
         !matches!(self.secret, GroupSecret::None)
-    }
-
-    pub(crate) const fn has_empty_secret(&self) -> bool {
-        matches!(self.secret, GroupSecret::Empty)
     }
 
     /// Restricts writes to peers that have a valid ticket for each validator.

@@ -72,7 +72,6 @@ const DUPLICATE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 const PAUSE_PER_GROUP: Duration = Duration::from_micros(200);
 const PAUSE_PER_TOPIC: Duration = Duration::from_micros(50);
 
-const EMPTY_SECRET: &str = "the collection's secret is empty";
 const OTHER_MACHINE: &str = "this node has joined the group with a state machine of another type";
 
 fn core_config<M: StateMachine>(
@@ -483,7 +482,7 @@ impl Groups {
         let id = *config.group_id();
         let mut joined = self.0.joined.lock();
         let refusal = match joined.get(&id).and_then(Joined::live) {
-            _ if config.has_empty_secret() => Some(Halted::Other(EMPTY_SECRET.into())),
+            _ if let Some(why) = config.refusal => Some(Halted::Other(why.into())),
             None => None,
             Some(existing) => match existing.downcast::<GroupInner<M>>() {
                 Ok(existing) if view_type(existing.view.as_ref()) == view_type(view.as_ref()) => {

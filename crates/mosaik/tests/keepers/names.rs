@@ -76,11 +76,11 @@ async fn taking_or_dropping_a_name_needs_the_right_to_write_it() {
     let clerk = start_node(ruled(site.builder().with_role(Role::Client))).await;
     let stranger = site.client().await;
     let (ours, theirs) = (
-        Cluster::new(&clerk).with_secret("the secret"),
+        Cluster::new(&clerk).with_secret([7; 32]),
         Cluster::new(&stranger),
     );
     for (name, config, text) in [
-        ("a", version(1).with_secret("the secret"), "secret"),
+        ("a", version(1).with_secret([7; 32]), "secret"),
         (
             "b",
             version(1).require_writer_ticket(Clerks::only()),

@@ -24,7 +24,7 @@ fn open() -> CollectionConfig {
 }
 
 fn secret(text: &str) -> CollectionConfig {
-    open().with_secret(text)
+    open().with_secret(format!("{text}: a secret of at least 32 characters"))
 }
 
 fn migrating(old: &CollectionConfig, new: &CollectionConfig) -> CollectionConfig {

@@ -142,7 +142,7 @@ async fn topics() {
 async fn different_secret() {
     let site = Site::new().await;
     let other = start_node(site.builder()).await;
-    let [_own, wrong] = [(&site.beacon, "one"), (&other, "two")].map(|(node, secret)| {
+    let [_own, wrong] = [(&site.beacon, [1; 32]), (&other, [2; 32])].map(|(node, secret)| {
         Map::<u8, u8>::writer_with_config(
             node,
             "m",

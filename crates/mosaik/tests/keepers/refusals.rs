@@ -103,7 +103,7 @@ async fn keys_reach_only_servers_that_meet_the_rule() {
                 builder.require_keeper_ticket(Clerks::only())
             }
         };
-        let secret = CollectionConfig::default().with_secret("the secret");
+        let secret = CollectionConfig::default().with_secret([7; 32]);
         let gated = CollectionConfig::default().require_writer_ticket(Clerks::only());
         let open = |node, name, config: &CollectionConfig| {
             Map::<u64, u64>::writer_with_config(node, name, config.clone())

@@ -25,7 +25,7 @@ use {
         dynamic::{Shape, Value},
         groups::ConsensusConfig,
         inspect::problem_kind,
-        network::control,
+        network::{Secret, control},
     },
     pyo3::Py,
     std::{path::Path, sync::Arc},
@@ -154,6 +154,10 @@ impl Wanted {
     }
 
     fn search(&self, node: &Node, settings: &Settings) -> Result<Search> {
+        let secret = settings.secret.as_ref().map(Secret::from);
+        if let Some(why) = secret.and_then(|secret| secret.weakness()) {
+            return Err(Kind::InvalidValue.of(why));
+        }
         node.with(|network| {
             let search = Search::new(network, &*settings.name, settings.config());
             Ok(self.forms().cloned().fold(search, Search::with_hint))

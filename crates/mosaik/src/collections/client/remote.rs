@@ -82,7 +82,7 @@ impl Remote {
             Some(description.as_str().into()),
         );
         config.hosting_mode = opening.hosting_mode(&site.groups, description);
-        let is_unusable = config.has_empty_secret();
+        let refusal = opening.refusal(&site);
         let store = Store::new(Excerpt::new(KeyHasher::of::<RawKey>(&Digest::zero())));
         let access = ContentAccess::new(
             Arc::new(store),
@@ -103,12 +103,9 @@ impl Remote {
             site: Arc::clone(&site),
             config,
             access: access.clone(),
-            server: watch::Sender::new(Err(if is_unusable {
-                Fault::Invalid("the collection's secret is empty".to_owned())
-            } else {
-                Fault::Offline
-            }
-            .into())),
+            server: watch::Sender::new(Err(refusal
+                .map_or(Fault::Offline, |why| Fault::Invalid(why.to_owned()))
+                .into())),
             recheck: Notify::new(),
             absence: Mutex::default(),
             objection: Mutex::default(),
@@ -131,7 +128,7 @@ impl Remote {
             .then(|| Box::pin(migrate(site, blueprint)) as Migrating);
         let shared = Arc::clone(&connection);
         let handshakes = network.discovery().tasks().spawn_owned(async move {
-            if !is_unusable {
+            if refusal.is_none() {
                 tokio::join!(
                     handshakes::run(Arc::clone(&shared), migration),
                     shared.follow_keepers()

@@ -15,7 +15,10 @@ use {
             state::{Schema, State},
             type_names,
         },
-        groups::{GroupBuilder, GroupConfig, GroupKey, LeadershipPreference, naming::Naming},
+        groups::{
+            GroupBuilder, GroupConfig, GroupKey, LeadershipPreference, naming::Naming,
+            secrets::GroupSecret,
+        },
         network::Network,
         tickets::TicketValidator,
         util::{GroupId, level},
@@ -24,6 +27,9 @@ use {
     mosaik_state::cluster::Level,
     std::sync::Arc,
 };
+
+const UNPROTECTED: &str = "grants do not cover a collection `without_keepers`, so every service could read and \
+    write it. Give it a secret or a ticket rule, or accept that with `without_grants`, which keeps its data";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -77,6 +83,20 @@ impl Opening {
         self.types = type_names::reported(key, value);
         self.has_uuid_keys = key.is_some_and(Shape::has_uuids);
         self
+    }
+
+    /// Says why the collection must not open, because its settings would not keep others out.
+    pub(in crate::collections) fn refusal(&self, site: &Site) -> Option<&'static str> {
+        let config = &self.config;
+        // A migration must reach its predecessor, which is how such a collection gains protection.
+        if self.is_internal && !matches!(config.secret, GroupSecret::Empty) {
+            return None;
+        }
+        let is_unprotected = config.is_without_keepers
+            && !(config.is_without_grants || config.has_secret())
+            && config.tickets.is_empty()
+            && site.discovery.access().is_some();
+        config.weakness.or(is_unprotected.then_some(UNPROTECTED))
     }
 
     /// Returns the collections that this one is to migrate from, directly or not.
@@ -229,6 +249,7 @@ impl<S: Served> Blueprint<S> {
             .groups
             .with_key(GroupKey::new(secret))
             .with_secret(config.secret)
+            .with_refusal(opening.refusal(site))
             .with_hosting_mode(hosting_mode)
             .with_naming(naming)
             .with_name(name.as_deref().unwrap_or_default())

@@ -28,6 +28,7 @@ const TICKET_CLASS: TicketClass = TicketClass::from_bytes(*b"mosaik.derived.memb
 ///
 /// Text is used without its byte order mark and surrounding whitespace, so it can come straight
 /// from a file. 64 hexadecimal digits are the same secret as the 32 bytes that they spell.
+/// A text must have at least 32 characters.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
     digest: Digest,
@@ -36,9 +37,25 @@ pub struct Secret {
 }
 
 impl Secret {
+    /// Says why no collection opens with this secret: it is empty, or a text that peers could guess.
+    pub fn weakness(&self) -> Option<&'static str> {
+        if self.is_empty() {
+            return Some("the collection's secret is empty");
+        }
+        self.is_short.then_some(
+            "the collection's secret has fewer than 32 characters, so peers could guess it. Use a random one, as from \
+             `openssl rand -hex 32`. Data that has the short secret opens with that secret's BLAKE3 hash, as from \
+             `printf %s \"$SECRET\" | b3sum --no-names`; migrate it to the new one",
+        )
+    }
+
+    fn is_empty(&self) -> bool {
+        self.digest == of_text("").digest
+    }
+
     /// Derives a key, which takes some milliseconds. Returns `None` if the secret is empty.
     pub(crate) fn stretch(&self, salt: &Digest) -> Option<Digest> {
-        if self.digest == of_text("").digest {
+        if self.is_empty() {
             return None;
         }
         let mut key = *self.digest.as_bytes();

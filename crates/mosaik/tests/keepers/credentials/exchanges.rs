@@ -1,18 +1,21 @@
-//! Grants on streams and functions.
+//! Grants on streams, functions and channels, and what replaces grants for collections without servers.
 
 use {
     super::{super::problem, DAY, Secured, comes_to, holder},
-    crate::support::{start_node, succeeds, until, within},
+    crate::support::{groups::quick, start_node, succeeds, until, within},
     core::time::Duration,
     futures::{SinkExt, StreamExt, future::join_all},
     mosaik::{
         Network,
+        channels::{Channel, ChannelError, Channels, ConnectError},
+        collections::{CollectionConfig, Lock, Map, PriorityQueue},
         credentials::Credentials,
         deployments::{Configuration, Deployment, Instance},
         functions::{Caller, Handler, caller, handler},
         keepers::{Grant, Right},
         network::{DeriveError, Error},
         streams::{Consumer, Producer, consumer::ConsumerEvent},
+        tickets::{Hs256, Jwt, JwtTicketBuilder},
         topics::Topic,
     },
 };
@@ -155,6 +158,109 @@ async fn each_side_of_a_function_needs_its_right_and_verdicts_outlast_the_server
     calls(None, &chart).await;
 }
 
+/// Returns the opener's and the listener's end of a channel to `host`.
+async fn channel(
+    opener: &Channels,
+    (host, listening): (&Network, &Channels),
+) -> Result<[Channel; 2], ConnectError> {
+    let mut listener = listening.listen("door").unwrap();
+    let opened = opener.connect(host.local().addr(), "door").await?;
+    Ok([
+        opened,
+        within("a channel", listener.accept()).await.unwrap(),
+    ])
+}
+
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_side_of_a_channel_needs_its_right_for_as_long_as_it_is_open() {
+    let (secured, _servers) = Secured::with_servers(1).await;
+    let (shop, till) = (secured.service("shop").await, secured.service("till").await);
+    let host = (&shop, shop.channels());
+    let knocks = async || channel(till.channels(), host).await;
+    comes_to(Some("mosaik grant till --write door"), &knocks).await;
+    let replica = secured.service("shop").await;
+    comes_to(None, async || channel(replica.channels(), host).await).await;
+
+    let naming = shop.channels().require_service("till");
+    let knocks_as = async |opener: &Channels| channel(opener, (&shop, &naming)).await;
+    comes_to(None, async || {
+        knocks_as(&till.channels().require_service("shop")).await
+    })
+    .await;
+    comes_to(Some("mosaik grant shop --work door"), async || {
+        knocks_as(till.channels()).await
+    })
+    .await;
+    comes_to(Some("NotAllowed"), async || {
+        knocks_as(replica.channels()).await
+    })
+    .await;
+
+    let grants = [("till", Right::Write), ("shop", Right::Work)];
+    // The other side closes the channel: first the listener, and then the opener.
+    for ((service, right), checker) in grants.into_iter().zip([1, 0]) {
+        for (service, right) in grants {
+            secured.grant(service, right, "door").await;
+        }
+        comes_to(None, &knocks).await;
+        let mut ends = succeeds("a channel", knocks()).await.map(Channel::split);
+        succeeds("a message", ends[1 - checker].0.send(["hello".into()])).await;
+        let (sender, receiver) = &mut ends[checker];
+        assert_eq!(succeeds("a message", receiver.recv(5)).await, "hello");
+        secured.revoke(service, right, "door").await;
+        assert_eq!(
+            within("the end", receiver.recv(5)).await,
+            Err(ChannelError::Closed)
+        );
+        assert_eq!(
+            sender.send(["secret".into()]).await,
+            Err(ChannelError::Closed)
+        );
+    }
+}
+
+// Guarantees: R5
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_collection_that_no_grant_covers_opens_only_with_other_protection() {
+    type Cards = Map<u8, u8>;
+    let (secured, _servers) = Secured::with_servers(1).await;
+    let shop = secured.service("shop").await;
+    let rule = || Jwt::with_key(Hs256::new([7; 32]));
+    let ticket = JwtTicketBuilder::new(Hs256::new([7; 32])).build(&shop.local().id());
+    shop.discovery().add_ticket(ticket);
+    let exempt = || {
+        CollectionConfig::default()
+            .with_consensus(quick())
+            .without_keepers()
+    };
+
+    for config in [exempt(), exempt().require_writer_ticket(rule())] {
+        let writer = Cards::writer_with_config(&shop, "cards", config.clone());
+        let reader = Cards::reader_with_config(&shop, "cards", config.clone());
+        let client = Cards::client_with_config(&shop, "cards", config.clone());
+        let queue = PriorityQueue::<u8, u8, u8>::writer_with_config(&shop, "jobs", config.clone());
+        let lock = Lock::new_with_config(&shop, "lock", config);
+        let refusal = Some("`without_grants`");
+        comes_to(refusal, async || writer.insert(1, 1).await).await;
+        comes_to(refusal, async || reader.refreshed().await.map(drop)).await;
+        comes_to(refusal, async || client.get(&1).await).await;
+        comes_to(refusal, async || queue.insert(1, 1, 1).await).await;
+        comes_to(refusal, async || lock.acquire().await).await;
+    }
+
+    let unprotected = *Cards::reader_with_config(&shop, "waived", exempt()).group_id();
+    for (name, config) in [
+        ("secret", exempt().with_secret([7; 32])),
+        ("ticket", exempt().require_ticket(rule())),
+        ("waived", exempt().without_grants()),
+    ] {
+        let map = Cards::writer_with_config(&shop, name, config);
+        comes_to(None, async || map.insert(1, 1).await).await;
+        assert_eq!(*map.group_id() == unprotected, name == "waived");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_servers_a_node_waits_unless_it_is_told_and_then_names_its_peers() {
     let secured = Secured::new(false).await;
@@ -205,14 +311,15 @@ async fn a_node_that_starts_while_the_servers_are_down_serves_no_revoked_peer() 
     .await;
     servers.pop().unwrap().stop().await;
 
-    // Unlike a function, a channel has no check of its own.
+    // Without grants, a channel has no check of its own.
     let (shop, thief) = (
         secured.service("shop").await,
         secured.service("stolen").await,
     );
-    let _listener = shop.channels().listen("door").unwrap();
+    let _listener = shop.channels().without_grants().listen("door").unwrap();
     let knocks = async |node: &Network| {
         node.channels()
+            .without_grants()
             .connect(shop.local().addr(), "door")
             .await
             .map(drop)
@@ -292,6 +399,9 @@ async fn grants_cover_derived_networks_and_deployments() {
     is_refused(&inner_till, "mosaik grant till --read shop/cards").await;
     secured.grant("till", Right::Read, "shop/cards").await;
     flows(&mut cards, &mut consumer(&inner_till)).await;
+    let knocks =
+        async || channel(inner_till.channels(), (&inner_shop, inner_shop.channels())).await;
+    comes_to(Some("mosaik grant till --write door"), knocks).await;
 
     let config = Config {
         instance: Instance::new("acme"),

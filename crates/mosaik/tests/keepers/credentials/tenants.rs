@@ -289,7 +289,9 @@ async fn a_readers_replica_passes_nothing_on() {
     )
     .await;
     let (reader, exempt) = (secured.service("reader").await, || {
-        CollectionConfig::default().without_keepers()
+        CollectionConfig::default()
+            .without_keepers()
+            .without_grants()
     });
     // A collection of its own makes the reader serve handles without a replica.
     let (granted, _own) = (
