@@ -1,14 +1,21 @@
 //! Decides which nodes with another release or key may hold this network's data (ADR 73, 74).
 //!
-//! Only a seed counts, or a node with a live note in this user's runtime directory. If every refused peer counted,
-//! a stranger could keep the network from creating anything.
+//! A seed counts, and so does a node with a live note in this user's runtime directory. If every refused peer counted,
+//! a stranger could keep the network from creating anything. So any other key counts only on a newcomer: a node that
+//! found the other key in the local network when it started, and knows neither a cluster nor another machine.
 
 use {
     super::Discovery,
-    crate::{transport::IncompatiblePeer, util::PeerId},
-    core::time::Duration,
+    crate::{peer::PeerEntry, transport::IncompatiblePeer, util::PeerId},
+    core::{
+        sync::atomic::{AtomicBool, Ordering::Relaxed},
+        time::Duration,
+    },
     parking_lot::Mutex,
-    std::collections::{HashMap, VecDeque},
+    std::{
+        collections::{HashMap, HashSet, VecDeque},
+        net::{IpAddr, SocketAddr},
+    },
 };
 
 /// For how long a refusal counts. Seeds and the authors of notes are contacted at least every 5 s.
@@ -22,9 +29,16 @@ pub(super) struct Vouched {
     seeds: Mutex<VecDeque<PeerId>>,
     /// The authors of live notes that are not in the catalog, with their processes if those are visible.
     neighbours: Mutex<HashMap<PeerId, Option<u32>>>,
+    /// The nodes that answered this node's first multicast queries, whose number `mdns` limits.
+    earlier: Mutex<HashSet<PeerId>>,
+    knows_cluster: AtomicBool,
 }
 
 impl Vouched {
+    pub(super) fn add_earlier(&self, peer: PeerId) {
+        self.earlier.lock().insert(peer);
+    }
+
     pub(super) fn add_seed(&self, peer: PeerId) {
         let mut seeds = self.seeds.lock();
         seeds.retain(|seed| *seed != peer);
@@ -51,9 +65,43 @@ impl Discovery {
     /// Returns a running incompatible node that may hold this network's data or locks.
     pub(crate) fn incompatible_peer(&self) -> Option<IncompatiblePeer> {
         let others = self.incompatible_peers(REFUSAL_LIFETIME).into_iter();
-        let vouched = others.filter_map(|(other, is_vouched)| is_vouched.then_some(other));
+        let counted = others.filter(|(other, is_vouched)| {
+            *is_vouched || !other.mismatch.is_release() && self.is_refused_newcomer()
+        });
         // The choice is stable, so that a problem is not raised again for each node in turn.
-        vouched.min_by_key(|other| other.peer)
+        counted
+            .map(|(other, _)| other)
+            .min_by_key(|other| other.peer)
+    }
+
+    /// Notes that this node has found its servers, whose registry knows what exists.
+    pub(crate) fn note_cluster(&self) {
+        self.vouched().knows_cluster.store(true, Relaxed);
+    }
+
+    /// The nodes that refused the newcomer first need not be those that refuse it now, because only a few answer each query.
+    fn is_refused_newcomer(&self) -> bool {
+        if self.vouched().knows_cluster.load(Relaxed) {
+            return false;
+        }
+        let refused = self.links().incompatible_peers(Duration::MAX);
+        let is_earlier = |peer: &PeerId| self.vouched().earlier.lock().contains(peer);
+        refused
+            .iter()
+            .any(|other| !other.mismatch.is_release() && is_earlier(&other.peer))
+            && !self.knows_other_machines()
+    }
+
+    fn knows_other_machines(&self) -> bool {
+        let outside = |entry: &PeerEntry| -> HashSet<IpAddr> {
+            let ips = entry.address().ip_addrs().map(SocketAddr::ip);
+            ips.filter(|ip| !ip.is_loopback()).collect()
+        };
+        let (catalog, own) = (self.catalog(), outside(&self.my_info()));
+        // Machines can share some addresses, such as a container bridge's.
+        catalog
+            .signed_peers()
+            .any(|peer| !outside(peer).is_subset(&own))
     }
 
     /// Returns whether a running node of another release may hold this network's data.

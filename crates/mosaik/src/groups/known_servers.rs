@@ -43,7 +43,7 @@ pub enum Reservation {
     Kept(NetworkId),
     /// Running servers refuse this node, so it cannot learn what they keep.
     Refused,
-    /// A seed or a process on this machine has another release or network key, so this node cannot learn what that node holds.
+    /// A seed, a process on this machine or a node that was in the local network first has another release or network key, so this node cannot learn what that node holds.
     Incompatible(IncompatiblePeer),
 }
 

@@ -161,6 +161,7 @@ impl Locator {
                 .expect("the first cluster is accepted");
         }
         self.is_joining.store(false, Ordering::Release);
+        self.discovery.note_cluster();
     }
 
     /// Returns whether a keeper that is still joining must avoid `cluster`, which matches neither
@@ -185,6 +186,9 @@ impl Locator {
         };
         let Some(now) = stamp else { return Ok(()) };
         let cluster = ClusterId(now.cluster);
+        if before.is_none() {
+            self.discovery.note_cluster();
+        }
         match before {
             Some(before) if ![0, now.epoch.id].contains(&before.epoch.id) => {
                 tracing::warn!(%cluster, "the cluster has been recovered or restored, so its data may have gone back");
