@@ -311,10 +311,18 @@ impl Task {
 
     async fn run_topic(&mut self, sender: &GossipSender, mut receiver: GossipReceiver) -> End {
         let (mut sweeps, mut unused) = (tokio::time::interval(EVICT_INTERVAL), HashSet::new());
+        let mut stranded = HashSet::new();
         sweeps.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while self.departures < MAX_DEPARTURES {
             tokio::select! {
-                _ = sweeps.tick() => unused = self.close_unused(&unused),
+                _ = sweeps.tick() => {
+                    unused = self.close_unused(&unused);
+                    let before = std::mem::replace(&mut stranded, self.stranded());
+                    let peers: Vec<_> = stranded.intersection(&before).copied().collect();
+                    if !peers.is_empty() && sender.join_peers(peers).await.is_err() {
+                        return End::Subscription;
+                    }
+                }
                 command = self.commands.recv() => {
                     let sent = match command {
                         Some(Command::Broadcast(bytes)) => sender.broadcast(bytes).await,
@@ -361,6 +369,16 @@ impl Task {
             .iter()
             .map(iroh::endpoint::Connection::stable_id)
             .collect()
+    }
+
+    /// Returns the neighbours that have no connection. iroh-gossip 0.101 misses the end of a connection on which it
+    /// has stopped sending, and then keeps a neighbour from which nothing arrives. A join restores or removes that one.
+    fn stranded(&self) -> HashSet<PeerId> {
+        let mut neighbors = self.active_view.lock().clone();
+        for connection in self.transport.links().connections_of(iroh_gossip::ALPN) {
+            neighbors.remove(&connection.remote_id());
+        }
+        neighbors
     }
 
     async fn arrived(&mut self, event: Event) {
@@ -424,22 +442,30 @@ mod tests {
             );
             nodes[at].discovery().dial(nodes[0].local().addr()).await;
         }
-        let is_tidy = |node: &Network| {
+        let connected_and_neighbors = |node: &Network| {
             let connections = node.discovery().links().connections_of(iroh_gossip::ALPN);
             let peers: HashSet<_> = connections
                 .iter()
                 .map(<iroh::endpoint::Connection>::remote_id)
                 .collect();
-            !peers.is_empty() && peers == node.discovery().gossip().neighbors()
+            (peers, node.discovery().gossip().neighbors())
+        };
+        let is_tidy = |node: &Network| {
+            let (connected, neighbors) = connected_and_neighbors(node);
+            !connected.is_empty() && connected == neighbors
         };
         let tidy = async {
             while !nodes.iter().all(is_tidy) {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        tokio::time::timeout(testkit::seconds(120), tidy)
-            .await
-            .unwrap();
+        let outcome = tokio::time::timeout(testkit::seconds(120), tidy).await;
+        let untidy = nodes.iter().filter(|node| !is_tidy(node));
+        let untidy: Vec<_> = untidy.map(connected_and_neighbors).collect();
+        assert!(
+            outcome.is_ok(),
+            "connected peers and neighbours: {untidy:#?}"
+        );
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
