@@ -91,6 +91,8 @@ pub(super) async fn watch(links: Links) {
                     links.announce(LinkEvent::Silent(conn.peer()), &links.0.table.lock());
                 }
                 close_if_unused(&links, conn, now);
+            } else if links.is_stranger(conn) {
+                silent = Duration::ZERO;
             } else if is_overdue(conn, silent, SILENCE_TIMEOUT + grace) {
                 tracing::debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
                 conn.set_lost();
@@ -116,6 +118,12 @@ pub(super) async fn watch(links: Links) {
 }
 
 impl Links {
+    /// Returns whether the peer has dialled this node and still owes its proof. Such a peer gets no ping, and the
+    /// handshake's timeout ends its connection.
+    fn is_stranger(&self, conn: &Conn) -> bool {
+        conn.connection.side().is_server() && !self.has_proof(conn)
+    }
+
     /// Pings all peers after a long local pause, and closes the connections that are unresponsive
     /// or whose round-trip time is above `max_wait`.
     ///
@@ -126,6 +134,7 @@ impl Links {
         let before: Vec<_> = self
             .connections()
             .into_iter()
+            .filter(|conn| !self.is_stranger(conn))
             .map(|conn| (received(&conn), conn))
             .collect();
         for (_, conn) in &before {
