@@ -247,20 +247,23 @@ impl Roster {
         known.unwrap_or_else(|| clean_name(&subject.label()))
     }
 
-    /// Cleans a node's text, and replaces the short ids of nodes in it with their names.
+    /// Cleans a node's text, and replaces the short ids of nodes in it with their names. A command in
+    /// backticks keeps its ids, because a name may not be unique or one word.
     pub(super) fn text(&self, text: &str) -> String {
         let text = clean(text, MAX_TEXT_CHARS);
         let is_separator = |letter: char| !letter.is_alphanumeric();
         let mut named = String::with_capacity(text.len());
+        let mut is_command = false;
         for piece in text.split_inclusive(is_separator) {
             let word = piece.trim_end_matches(is_separator);
             // Servers describe each other as `name (id)`.
             let node = self
                 .nodes
                 .get(word)
-                .filter(|node| !named.ends_with(&format!("{} (", node.name)));
+                .filter(|node| !is_command && !named.ends_with(&format!("{} (", node.name)));
             named += node.map_or(word, |node| &node.name);
             named += &piece[word.len()..];
+            is_command ^= piece.ends_with('`');
         }
         named
     }

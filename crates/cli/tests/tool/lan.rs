@@ -5,8 +5,7 @@ use {
         map::{Shell, says},
         tool::{Place, launch},
     },
-    serde_json::Value,
-    testkit::{Namespace, Process, or_skip, seconds, until},
+    testkit::{Namespace, Process, or_skip, seconds, until_some},
 };
 
 /// Creates two connected network namespaces.
@@ -51,7 +50,8 @@ fn machines_find_each_other_on_an_interface_without_the_default_route() {
 }
 
 #[test]
-fn a_newcomer_with_a_wrong_key_founds_nothing_and_blocks_nothing() {
+fn newcomers_with_a_wrong_key_found_nothing_and_block_nothing() {
+    const WHY: &str = "no second copy is created";
     let Some(machines) = or_skip("network namespaces", machines()) else {
         return;
     };
@@ -60,43 +60,52 @@ fn a_newcomer_with_a_wrong_key_founds_nothing_and_blocks_nothing() {
         let tool = shells[machine].command(&format!("{line} -n shop --preset lan"));
         launch(&mut machines[machine].enter(), &tool)
     };
-    let nodes = |machine: usize| {
-        let mut inspect = shells[machine].start("inspect --json");
-        inspect.wait(seconds(60));
-        let report: Value = serde_json::from_str(&inspect.lines().concat()).unwrap();
-        report["nodes"].as_array().unwrap().clone()
-    };
     let server = start(0, "server --data-dir data");
     says(&server, "the server is ready");
 
+    // The newcomers admit each other, which must not reassure them.
     shells[1].output("key create key");
-    let newcomers = [
-        "server --data-dir data",
-        "map keep prices",
-        "queue keep jobs",
-        "lock keep backup",
-    ]
-    .map(|line| start(1, &format!("{line} --network-key-file key")));
-    let is_barred = |node: &Value| node.to_string().contains("no second copy is created");
-    until("every newcomer says why it waits", || {
-        nodes(1).iter().filter(|node| is_barred(node)).count() == newcomers.len()
-    });
-    for node in nodes(1) {
-        let mut groups = node["groups"].as_array().unwrap().iter();
-        assert!(groups.all(|group| group["leader"].is_null()), "{node}");
+    let newcomer = |line: &str| start(1, &format!("{line} --network-key-file key"));
+    let second = newcomer("server --data-dir data");
+    for mut keeper in ["map keep prices", "queue keep jobs", "lock keep backup"].map(newcomer) {
+        assert!(!keeper.wait(seconds(60)).success());
+        says(&keeper, WHY);
     }
+    says(&second, "another network key");
     says(&server, "another network key");
+    let report = until_some("the second server says why it waits", || {
+        let mut inspect = shells[1].start("inspect --json");
+        inspect.wait(seconds(60));
+        Some(inspect.lines().concat()).filter(|report| report.contains(WHY))
+    });
+    assert!(
+        !second.said().concat().contains("the server is ready"),
+        "{report}"
+    );
     start(0, "map set --role client prices apple 45").succeed(seconds(60));
 
     std::fs::write(shells[1].0.file("key"), testkit::NETWORK_KEY).unwrap();
-    let get = start(
-        1,
-        "map get --role client prices apple --network-key-file key",
-    );
+    let get = newcomer("map get --role client prices apple");
     assert_eq!(get.wait_lines(1), ["45"]);
-    until("the newcomers have joined", || {
-        !nodes(1).iter().any(is_barred)
+    says(&second, "gains no vote");
+    // The remedy names the node by an id, which the command takes.
+    let remedy = until_some("the remedy", || {
+        let mut inspect = shells[1].start("inspect --json");
+        inspect.wait(seconds(60));
+        let report = inspect.lines().concat();
+        Some(
+            report
+                .split_once("`mosaik keeper add ")?
+                .1
+                .split_once('`')?
+                .0
+                .to_owned(),
+        )
     });
+    assert!(
+        remedy.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        "{remedy}"
+    );
 }
 
 fn meet(machines: &[Namespace; 2]) {

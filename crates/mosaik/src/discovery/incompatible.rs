@@ -2,20 +2,18 @@
 //!
 //! A seed counts, and so does a node with a live note in this user's runtime directory. If every refused peer counted,
 //! a stranger could keep the network from creating anything. So any other key counts only on a newcomer: a node that
-//! found the other key in the local network when it started, and knows neither a cluster nor another machine.
+//! found the other key in the local network when it started, and knows neither a cluster nor a seed. Other peers
+//! prove nothing, because one wrong file may have been copied to several machines.
 
 use {
     super::Discovery,
-    crate::{peer::PeerEntry, transport::IncompatiblePeer, util::PeerId},
+    crate::{transport::IncompatiblePeer, util::PeerId},
     core::{
         sync::atomic::{AtomicBool, Ordering::Relaxed},
         time::Duration,
     },
     parking_lot::Mutex,
-    std::{
-        collections::{HashMap, HashSet, VecDeque},
-        net::{IpAddr, SocketAddr},
-    },
+    std::collections::{HashMap, HashSet, VecDeque},
 };
 
 /// For how long a refusal counts. Seeds and the authors of notes are contacted at least every 5 s.
@@ -89,19 +87,15 @@ impl Discovery {
         refused
             .iter()
             .any(|other| !other.mismatch.is_release() && is_earlier(&other.peer))
-            && !self.knows_other_machines()
+            && !self.knows_a_seed()
     }
 
-    fn knows_other_machines(&self) -> bool {
-        let outside = |entry: &PeerEntry| -> HashSet<IpAddr> {
-            let ips = entry.address().ip_addrs().map(SocketAddr::ip);
-            ips.filter(|ip| !ip.is_loopback()).collect()
-        };
-        let (catalog, own) = (self.catalog(), outside(&self.my_info()));
-        // Machines can share some addresses, such as a container bridge's.
-        catalog
-            .signed_peers()
-            .any(|peer| !outside(peer).is_subset(&own))
+    fn knows_a_seed(&self) -> bool {
+        let (catalog, own) = (self.catalog(), self.links().local_id());
+        let seeds = self.vouched().seeds.lock();
+        seeds
+            .iter()
+            .any(|seed| *seed != own && catalog.get_signed(seed).is_some())
     }
 
     /// Returns whether a running node of another release may hold this network's data.
