@@ -121,7 +121,7 @@ pub struct GroupConfig {
     pub(crate) hosting_mode: HostingMode,
     pub(crate) naming: Naming,
     /// Why the group must not start.
-    pub(super) refusal: Option<&'static str>,
+    pub(crate) refusal: Option<&'static str>,
 }
 
 impl GroupConfig {

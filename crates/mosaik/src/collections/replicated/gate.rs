@@ -57,10 +57,9 @@ fn lost_name<S: State>(store: &Store<S>, is_kept: bool) -> Option<Error<()>> {
         .then(|| Error::NotKept((), why.to_owned()))
 }
 
-/// Returns an error if the replica has stopped at a feature level that this node lacks.
-pub(super) fn lacks_level(group: &Shared) -> Option<Error<()>> {
-    let halted = group.status.lock().halted.clone()?;
-    matches!(halted, Halted::FeatureLevel { .. }).then_some(Error::Halted((), halted))
+/// Returns the cause if the replica has stopped, or could not start.
+pub(super) fn halted(group: &Shared) -> Option<Error<()>> {
+    Some(Error::Halted((), group.status.lock().halted.clone()?))
 }
 
 impl<S: State> Store<S> {
@@ -195,9 +194,10 @@ impl<S: State> Gate<S> {
         let (verified, group) = (self.verified(), self.group.shared());
         async move {
             verified.await?;
-            answer.await.map(drop).map_err(|error| {
-                lacks_level(&group).unwrap_or_else(|| explain(Error::of_query(error)))
-            })
+            answer
+                .await
+                .map(drop)
+                .map_err(|error| halted(&group).unwrap_or_else(|| explain(Error::of_query(error))))
         }
     }
 
@@ -255,17 +255,18 @@ impl<S: State> Conditions for Gate<S> {
                     .seal
                     .is_some_and(|it| it.phase != Phase::Pending)
             };
-            let outdated = async {
+            let stopped = async {
                 self.group.ended().await;
-                match lacks_level(&self.group.shared()) {
-                    Some(error) => error,
-                    None => core::future::pending().await,
+                match halted(&self.group.shared()) {
+                    Some(error @ Error::Halted((), Halted::FeatureLevel { .. })) => error,
+                    Some(error) if self.group.config().refusal.is_some() => error,
+                    _ => core::future::pending().await,
                 }
             };
-            let mut outdated = core::pin::pin!(outdated);
+            let mut stopped = core::pin::pin!(stopped);
             loop {
                 tokio::select! {
-                    error = &mut outdated => return error,
+                    error = &mut stopped => return error,
                     error = self.confirmed(|| self.objection()) => return error,
                     () = self.store.until(is_final) => if let Some(error) = self.objection() { return error; },
                 }

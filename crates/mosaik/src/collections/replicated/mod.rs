@@ -149,7 +149,7 @@ impl<S: State> Replicated<S> {
         tokio::select! {
             biased;
             result = call => result,
-            () = self.ended() => Err(gate::lacks_level(&self.group.shared()).unwrap_or(Error::NetworkDown)),
+            () = self.ended() => Err(gate::halted(&self.group.shared()).unwrap_or(Error::NetworkDown)),
             _ = self.when.refused() => Err(Error::NotAllowed(())),
             error = self.when.unusable() => Err(error),
             never = remind => never,

@@ -40,10 +40,10 @@ impl Secret {
     /// Says why no collection opens with this secret: it is empty, or a text that peers could guess.
     pub fn weakness(&self) -> Option<&'static str> {
         if self.is_empty() {
-            return Some("the collection's secret is empty");
+            return Some("the secret is empty");
         }
         self.is_short.then_some(
-            "the collection's secret has fewer than 32 characters, so peers could guess it. Use a random one, as from \
+            "the secret has fewer than 32 characters, so peers could guess it. Use a random one, as from \
              `openssl rand -hex 32`. Data that has the short secret opens with that secret's BLAKE3 hash, as from \
              `printf %s \"$SECRET\" | b3sum --no-names`; migrate it to the new one",
         )

@@ -244,6 +244,10 @@ async fn a_collection_that_no_grant_covers_opens_only_with_other_protection() {
         let refusal = Some("`without_grants`");
         comes_to(refusal, async || writer.insert(1, 1).await).await;
         comes_to(refusal, async || reader.refreshed().await.map(drop)).await;
+        comes_to(refusal, async || {
+            Err::<(), _>(reader.when().unusable().await)
+        })
+        .await;
         comes_to(refusal, async || client.get(&1).await).await;
         comes_to(refusal, async || queue.insert(1, 1, 1).await).await;
         comes_to(refusal, async || lock.acquire().await).await;
