@@ -28,7 +28,7 @@ fn check(policy: &Cca, token: impl FnOnce(&[u8; 64]) -> Vec<u8>) -> Result<(), R
     assert!(policy.check(&ticket, &[9; 32], &NETWORK, now).is_err());
     assert!(
         policy
-            .check(&ticket, &PEER, &Digest::random(), now)
+            .check(&ticket, &PEER, &Digest::hash(b"another network"), now)
             .is_err()
     );
     assert!(
