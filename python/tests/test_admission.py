@@ -53,6 +53,16 @@ def test_a_key_admits_its_holders_from_every_source(
         assert stranger.peers() == []
         assert stranger.id not in host.peers()
         assert key not in f"{host.inspect()}{stranger.inspect()}"
+        # The strangers without a key are one user's, and would find each other.
+        stranger.close()
+
+
+def test_a_consumer_without_settings_says_why_it_is_alone(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    consumer = world.node().consumer("readings", float)
+    eventually(lambda: "mosaik key create" in caplog.text)
+    consumer.close()
 
 
 def test_another_runtime_directory_needs_a_key_or_an_open_network(world: World) -> None:

@@ -3,7 +3,7 @@
 use {
     crate::session::{PROGRESS_DELAY, say},
     core::sync::atomic::{AtomicBool, Ordering},
-    mosaik::Network,
+    mosaik::{Network, StreamId},
     std::sync::OnceLock,
 };
 
@@ -35,6 +35,22 @@ pub(crate) async fn explain_solitude() {
     tokio::time::sleep(PROGRESS_DELAY).await;
     if is_alone() {
         say!("{}", explain("no other node was found yet"));
+    }
+    core::future::pending::<()>().await;
+}
+
+/// Like [`explain_solitude`], and also if no peer has been seen to produce `stream`.
+pub(crate) async fn explain_missing_publisher(network: &Network, stream: StreamId) {
+    let mut catalog = network.discovery().catalog_watch();
+    let found =
+        catalog.wait_for(|known| known.peers().any(|peer| peer.streams().contains(&stream)));
+    if tokio::time::timeout(PROGRESS_DELAY, found).await.is_err() {
+        let missing = if is_alone() {
+            "other node"
+        } else {
+            "publisher"
+        };
+        say!("{}", explain(&format!("no {missing} was found yet")));
     }
     core::future::pending::<()>().await;
 }

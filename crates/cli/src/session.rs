@@ -71,8 +71,8 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
         DRAWS.store(true, Ordering::Relaxed);
         return;
     }
-    // The commands have their own warnings about stalls, discarded writes and `min_voters`.
-    let muted = "mosaik::groups::stall=error,\
+    // The commands have their own warnings about stalls, discarded writes, `min_voters` and finding no peer.
+    let muted = "mosaik::groups::stall=error,mosaik::discovery::alone=error,\
                  mosaik::collections::displaced=error,mosaik::collections::config=error";
     let default = if quiet {
         "error"

@@ -122,7 +122,7 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         outcome = copy(&mut consumer, &output, args) => outcome,
         () = opaque.listen() => Ok(()),
         () = refusals => Ok(()),
-        () = reach::explain_solitude() => Ok(()),
+        () = reach::explain_missing_publisher(network, stream) => Ok(()),
         () = output::reader_left() => return Ok(()),
         // Writing failed. Just stop here, because `output.finish()` below returns the error.
         () = output.failed() => Ok(()),

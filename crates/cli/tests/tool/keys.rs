@@ -271,7 +271,15 @@ fn a_timeout_says_how_far_the_node_has_looked() {
 #[test]
 fn a_wait_without_a_timeout_says_how_far_the_node_looks() {
     let shell = Shell(Place::new());
-    let commands = ["sub s", "pub s", "topic sub t", "topic pub t"];
+    // The two nodes of a repeated command find each other, but no counterpart.
+    let commands = [
+        "sub s",
+        "sub two",
+        "sub two",
+        "pub s",
+        "topic sub t",
+        "topic pub t",
+    ];
     let tools = commands.map(|command| {
         let mut tool = shell.command(&format!("{command} -n"));
         Process::start(tool.arg(command).stdin(Stdio::piped()))

@@ -40,6 +40,10 @@ impl fmt::Display for Reach {
                 let remedy = HOW_TO_SHARE.trim_end_matches('.');
                 write!(f, "only this user's processes. {remedy}")
             }
+            _ if *preset == Preset::Local => write!(
+                f,
+                "{audience}. To find other machines, give it a seed, or the preset lan or internet (MOSAIK_PRESET, --preset)"
+            ),
             _ => write!(f, "{audience}"),
         }
     }

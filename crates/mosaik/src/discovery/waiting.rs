@@ -16,7 +16,7 @@ use {
         primitives::Datum,
         transport::Audience,
         util::{
-            FunctionId, StreamId,
+            FunctionId, StreamId, Unlogged,
             inspection::report::{Report, Subject, WaitReport},
         },
     },
@@ -24,12 +24,10 @@ use {
     mosaik_primitives::ShortFmtExt,
     std::{
         collections::{BTreeMap, BTreeSet},
-        io,
         sync::{Arc, Once},
         time::Duration,
     },
     tokio::sync::watch,
-    tracing::{Dispatch, subscriber::NoSubscriber},
 };
 
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
@@ -37,6 +35,9 @@ const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 const MAX_LISTED: usize = 8;
 /// Maximum number of waits in a report. Describing one takes a pass over the catalog.
 const MAX_REPORTED: usize = 64;
+
+/// A program that lacks its network key would otherwise wait for other machines in silence.
+static ALONE: Unlogged = Unlogged::new();
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Need {
@@ -139,14 +140,20 @@ pub(crate) fn for_producers(
     stream: StreamId,
     online: watch::Receiver<bool>,
 ) {
-    // By default, a consumer is online without any producer, and waiting for one is no cause for a warning in the log.
+    // By default, a consumer is online without any producer. Waiting for one is normal, unless no setting has been made and
+    // no node is in sight. The tool has its own message, and mutes this target.
     if discovery.has_default_reach() && tokio::runtime::Handle::try_current().is_ok() {
-        let own = discovery.clone();
+        let (own, state) = (discovery.clone(), online.clone());
+        // An offline consumer gets the other warning.
+        let is_online = move || *state.borrow();
         discovery.tasks().spawn(async move {
-            tokio::time::sleep(EXPLAIN_AFTER).await;
-            if own.catalog().peers_count() == 0 {
-                let seen = explanation(&own.catalog(), Need::Producers(stream));
-                tell_program_without_log(&(seen + &circumstances(&own)));
+            let mut catalog = own.catalog_watch();
+            let found = catalog.wait_for(|known| known.peers_count() > 0);
+            if tokio::time::timeout(EXPLAIN_AFTER, found).await.is_err() && is_online() {
+                let seen =
+                    explanation(&own.catalog(), Need::Producers(stream)) + &circumstances(&own);
+                tracing::warn!(target: "mosaik::discovery::alone", "{seen}");
+                ALONE.tell(seen);
             }
         });
     }
@@ -217,23 +224,10 @@ fn explain_if<T: Send + Sync + 'static>(
             seen += &circumstances(&discovery);
             tracing::warn!("{seen}");
             if discovery.has_default_reach() && discovery.catalog().peers_count() == 0 {
-                tell_program_without_log(&seen);
+                ALONE.tell(seen);
             }
         }
     });
-}
-
-/// Writes one warning per process to standard error, unless the program has a `tracing` subscriber. A program that
-/// lacks its network key would otherwise wait for other machines in silence.
-fn tell_program_without_log(warning: &str) {
-    static TOLD: Once = Once::new();
-    if tracing::dispatcher::get_default(Dispatch::is::<NoSubscriber>) {
-        TOLD.call_once(|| {
-            // The program does not depend on anyone reading this.
-            let _ =
-                io::Write::write_all(&mut io::stderr(), format!("mosaik: {warning}\n").as_bytes());
-        });
-    }
 }
 
 /// Describes the missing peers and the known ones.
@@ -321,7 +315,7 @@ fn consumers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fm
         some => write!(
             text,
             "{some} of {others} peers may consume it, but are not subscribed \
-             (check the item types, tickets, `require` and `online_when`)"
+             (check the item types, grants, tickets, `require` and `online_when`)"
         ),
     }
 }
@@ -334,7 +328,7 @@ fn producers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fm
         return write!(
             text,
             "{some} of {others} peers produce it, but this consumer is not subscribed \
-             (check the item types, tickets, `require` and `online_when`)"
+             (check the item types, grants, tickets, `require` and `online_when`)"
         );
     }
     write!(text, "{}, none of which produces it", found(others))?;
@@ -362,7 +356,7 @@ fn handlers(text: &mut String, catalog: &Catalog, function: &FunctionId) -> core
         ),
         some => write!(
             text,
-            "{some} of {others} peers serve it, but this caller is offline (check the tickets, \
+            "{some} of {others} peers serve it, but this caller is offline (check the grants, tickets, \
              `require` and `online_when`)"
         ),
     }
@@ -397,7 +391,7 @@ fn members(text: &mut String, catalog: &Catalog, group: &Membership) -> core::fm
                 text,
                 "; {peers} with the same key but other heartbeats, panic policy or ticket validators"
             ),
-            Difference::Key => write!(text, "; {peers} in groups with another key"),
+            Difference::Key => write!(text, "; {peers} with another group key"),
         }?;
     }
     Ok(())
@@ -493,7 +487,7 @@ mod tests {
             "found 4 peers, 1 in this group",
             "1 with the same key but min_voters 2",
             "while this node has 3",
-            "1 in groups with another key",
+            "1 with another group key",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }

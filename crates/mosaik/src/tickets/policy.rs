@@ -501,9 +501,9 @@ impl Inner {
             }
             let (peer, owner) = (id.fmt_short(), self.owner);
             if self.is_worth_a_warning(why) {
-                tracing::warn!(%peer, %why, "not admitted by {owner}");
+                tracing::warn!(%peer, %why, "refused a peer for {owner}");
             } else {
-                tracing::info!(%peer, %why, "not admitted by {owner}");
+                tracing::info!(%peer, %why, "refused a peer for {owner}");
             }
         }
         for one in waiting {

@@ -25,6 +25,7 @@ pub(crate) mod space;
 pub(crate) mod texts;
 mod threads;
 mod timeouts;
+mod unlogged;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 
@@ -42,6 +43,7 @@ pub(crate) use {
     short::show_short,
     threads::{Blocking, blocking, spawn_blocking},
     timeouts::{BlockingCalls, SLOW_WARNING_INTERVAL, warn_while_slow},
+    unlogged::Unlogged,
 };
 
 /// The name of the file in a data directory that holds the node's key.

@@ -2,7 +2,10 @@
 
 use {
     futures::SinkExt,
-    mosaik::{Network, StreamConsumer, StreamProducer},
+    mosaik::{
+        Network, StreamConsumer, StreamProducer,
+        collections::{CollectionConfig, Map},
+    },
     testkit::{Process, TempDir, piped, seconds, test_command},
 };
 
@@ -21,11 +24,40 @@ async fn program() {
     if role == "producer" {
         let mut readings = Readings::online_producer(&network).await;
         readings.send(21.5).await.unwrap();
+    } else if role == "map" {
+        let config = CollectionConfig::default().with_secret("sesame");
+        let map = Map::<u8, u8>::writer_with_config(&network, "prices", config);
+        map.when().online().await;
     } else {
         let celsius = Readings::consumer(&network).recv().await.unwrap();
         println!("{celsius} °C");
     }
     network.close().await;
+}
+
+#[test]
+fn programs_without_a_log_name_a_wrong_key_and_a_refused_collection() {
+    let user = TempDir::new("user");
+    let programs = [
+        ("producer", "another network key"),
+        ("consumer", "another network key"),
+        ("map", "fewer than 32 characters"),
+    ]
+    .map(|(role, cause)| {
+        let mut command = test_command(None, "node::users::program");
+        piped(&mut command)
+            .env(ROLE, role)
+            .env("MOSAIK_RUNTIME_DIR", user.file("run"))
+            .env("MOSAIK_PRESET", "local")
+            .env(
+                "MOSAIK_NETWORK_KEY",
+                format!("the-key-of-only-this-program-the-{role}"),
+            );
+        (Process::start(&mut command), cause)
+    });
+    for (program, cause) in &programs {
+        program.wait_said(cause, |line| line.contains(cause).then_some(()));
+    }
 }
 
 #[test]

@@ -322,8 +322,13 @@ pub(crate) struct Join {
 impl Join {
     /// Ends the group without starting it.
     pub(crate) fn refuse(&self, why: Option<Halted>) {
+        static REFUSED: crate::util::Unlogged = crate::util::Unlogged::new();
         if let Some(why) = &why {
             tracing::error!(group = ?self.config.group_id(), %why, "group cannot start on this node");
+            REFUSED.tell(format_args!(
+                "{} cannot start on this node: {why}",
+                self.config.subject().label()
+            ));
         }
         self.shared.end(why);
         self.machine.close();

@@ -9,7 +9,7 @@ use {
             close::{DifferentKey, DifferentUser, DifferentVersion, Reason},
             keys::HOW_TO_SHARE,
         },
-        util::{PeerId, inspection::problem_kind},
+        util::{PeerId, Unlogged, inspection::problem_kind},
     },
     core::{fmt, time::Duration},
     parking_lot::Mutex,
@@ -22,6 +22,8 @@ const MAX_PEERS: usize = 256;
 const LOG_INTERVAL: Duration = Duration::from_mins(10);
 /// Most peers in the log per [`LOG_INTERVAL`], because a stranger can make any number of ids.
 const MAX_LOGGED: usize = 32;
+
+static REFUSED: Unlogged = Unlogged::new();
 
 /// What separates a peer from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,6 +173,7 @@ impl Links {
         };
         if self.0.incompatible.0.lock().record(other, Instant::now()) {
             tracing::warn!("{other}");
+            REFUSED.tell(other);
         }
     }
 

@@ -1,0 +1,29 @@
+//! [`Unlogged`]: tells a program without a log why it will wait in vain.
+
+use {
+    core::fmt::Display,
+    std::{
+        io::{self, Write},
+        sync::Once,
+    },
+    tracing::{Dispatch, subscriber::NoSubscriber},
+};
+
+/// One kind of message, of which a process writes at most one to standard error.
+pub(crate) struct Unlogged(Once);
+
+impl Unlogged {
+    pub(crate) const fn new() -> Self {
+        Self(Once::new())
+    }
+
+    /// Does nothing if the program has a `tracing` subscriber.
+    pub(crate) fn tell(&self, message: impl Display) {
+        if tracing::dispatcher::get_default(Dispatch::is::<NoSubscriber>) {
+            self.0.call_once(|| {
+                // The program does not depend on anyone reading this.
+                let _ = io::stderr().write_all(format!("mosaik: {message}\n").as_bytes());
+            });
+        }
+    }
+}
