@@ -226,7 +226,7 @@ async fn a_collection_that_no_grant_covers_opens_only_with_other_protection() {
     type Cards = Map<u8, u8>;
     let (secured, _servers) = Secured::with_servers(1).await;
     let shop = secured.service("shop").await;
-    let rule = || Jwt::with_key(Hs256::new([7; 32]));
+    let rule = || Jwt::with_key(Hs256::new([7; 32])).allow_non_expiring();
     let ticket = JwtTicketBuilder::new(Hs256::new([7; 32])).build(&shop.local().id());
     shop.discovery().add_ticket(ticket);
     let exempt = || {
