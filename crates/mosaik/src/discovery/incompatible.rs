@@ -2,7 +2,7 @@
 //!
 //! A seed counts, and so does a node with a live note in this user's runtime directory. If every refused peer counted,
 //! a stranger could keep the network from creating anything. So any other key counts only on a newcomer: a node that
-//! found the other key in the local network when it started, and knows neither a cluster nor a seed. Other peers
+//! met another key as it arrived in the local network, and knows neither a cluster nor a seed. Other peers
 //! prove nothing, because one wrong file may have been copied to several machines.
 
 use {
@@ -13,11 +13,17 @@ use {
         time::Duration,
     },
     parking_lot::Mutex,
-    std::collections::{HashMap, HashSet, VecDeque},
+    std::{
+        collections::{HashMap, VecDeque},
+        sync::OnceLock,
+    },
+    tokio::time::Instant,
 };
 
 /// For how long a refusal counts. Seeds and the authors of notes are contacted at least every 5 s.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(20);
+/// A node that is met this soon after the arrival in the local network may have been there first.
+const ARRIVAL: Duration = Duration::from_secs(6);
 const MAX_SEEDS: usize = 1_024;
 
 /// The peers for which the operator vouches.
@@ -27,14 +33,14 @@ pub(super) struct Vouched {
     seeds: Mutex<VecDeque<PeerId>>,
     /// The authors of live notes that are not in the catalog, with their processes if those are visible.
     neighbours: Mutex<HashMap<PeerId, Option<u32>>>,
-    /// The nodes that answered this node's first multicast queries, whose number `mdns` limits.
-    earlier: Mutex<HashSet<PeerId>>,
+    /// When multicast DNS began, which is after the node's start if the machine had no address then.
+    arrived: OnceLock<Instant>,
     knows_cluster: AtomicBool,
 }
 
 impl Vouched {
-    pub(super) fn add_earlier(&self, peer: PeerId) {
-        self.earlier.lock().insert(peer);
+    pub(super) fn note_arrival(&self) {
+        self.arrived.get_or_init(Instant::now);
     }
 
     pub(super) fn add_seed(&self, peer: PeerId) {
@@ -77,16 +83,17 @@ impl Discovery {
         self.vouched().knows_cluster.store(true, Relaxed);
     }
 
-    /// The nodes that refused the newcomer first need not be those that refuse it now, because only a few answer each query.
+    /// Only a few nodes answer each multicast query. So it counts whichever side has found the other, and the nodes that
+    /// refused the newcomer first need not be those that refuse it now.
     fn is_refused_newcomer(&self) -> bool {
-        if self.vouched().knows_cluster.load(Relaxed) {
-            return false;
-        }
-        let refused = self.links().incompatible_peers(Duration::MAX);
-        let is_earlier = |peer: &PeerId| self.vouched().earlier.lock().contains(peer);
-        refused
-            .iter()
-            .any(|other| !other.mismatch.is_release() && is_earlier(&other.peer))
+        let (arrived, refused) = (
+            self.vouched().arrived.get(),
+            self.links().first_refusal_by_key(),
+        );
+        arrived
+            .zip(refused)
+            .is_some_and(|(arrived, refused)| refused < *arrived + ARRIVAL)
+            && !self.vouched().knows_cluster.load(Relaxed)
             && !self.knows_a_seed()
     }
 

@@ -23,11 +23,7 @@ use {
         time::Duration,
     },
     swarm_discovery::{Discoverer, DropGuard, IpClass, Peer, SpawnError},
-    tokio::{
-        runtime::Handle,
-        sync::mpsc,
-        time::{Instant, MissedTickBehavior},
-    },
+    tokio::{runtime::Handle, sync::mpsc, time::MissedTickBehavior},
 };
 
 /// The multicast groups for queries (RFC 6762, section 3).
@@ -35,8 +31,6 @@ const GROUP_V4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(224, 0, 0,
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 /// How long to wait for responses after startup. The first query is sent after 0.7 to 1.4 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_800);
-/// A peer that answers within this time after the first query may have been running before this node.
-const FIRST_ANSWERS: Duration = Duration::from_secs(6);
 /// A peer that keeps answering is contacted at most once in this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of peers that are taken in that time. The rest are found by catalog sync.
@@ -79,17 +73,12 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
         let (sender, mut answers) = mpsc::channel::<EndpointAddr>(MAX_PEERS);
         let (mut settings, mut running, mut warned) = (None, None, false);
         let (mut reach, mut tried) = (None::<Reach>, HashSet::new());
-        // A machine may get its address after the node has started.
-        let mut listens_since = None;
         let mut ticks = tokio::time::interval(RETRY_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 Some(peer) = answers.recv() => {
                     if peer.id != address.id && tried.len() < MAX_PEERS && tried.insert(peer.id) {
-                        if listens_since.is_some_and(|since: Instant| since.elapsed() < FIRST_ANSWERS) {
-                            introducer.state.attempts.vouched.add_earlier(peer.id);
-                        }
                         // A known peer may have moved.
                         introducer.hints.put(peer.clone());
                         introducer.found(peer, FoundBy::Multicast);
@@ -115,9 +104,10 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
                 .map(|it| it.spawn(&name, sender.clone()))
                 .transpose()
             {
+                Ok(None) => {}
                 Ok(responder) => {
                     running = responder;
-                    listens_since = listens_since.or(running.is_some().then(Instant::now));
+                    introducer.state.attempts.vouched.note_arrival();
                 }
                 Err(error) if !std::mem::replace(&mut warned, true) => {
                     tracing::warn!(%error, "multicast DNS is not available");

@@ -131,12 +131,16 @@ struct State {
     /// Each peer's latest refusal, the oldest first.
     refused: VecDeque<(IncompatiblePeer, Instant)>,
     logged: VecDeque<(PeerId, Instant)>,
+    first_by_key: Option<Instant>,
 }
 
 impl State {
     /// Returns whether the refusal belongs in the log.
     fn record(&mut self, other: IncompatiblePeer, now: Instant) -> bool {
         self.forget(&other.peer);
+        if !other.mismatch.is_release() {
+            self.first_by_key.get_or_insert(now);
+        }
         if self.refused.len() == MAX_PEERS {
             self.refused.pop_front();
         }
@@ -179,6 +183,11 @@ impl Links {
 
     pub(super) fn forget_mismatch(&self, peer: &PeerId) {
         self.0.incompatible.0.lock().forget(peer);
+    }
+
+    /// Returns when keys first kept a peer and this node apart.
+    pub(crate) fn first_refusal_by_key(&self) -> Option<Instant> {
+        self.0.incompatible.0.lock().first_by_key
     }
 
     /// Returns the peers that were found incompatible `within` this time, the latest first.
