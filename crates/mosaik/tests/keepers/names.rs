@@ -212,9 +212,11 @@ async fn a_refused_private_copy_outlasts_the_drop_of_its_namesake() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_migration_fills_an_id_that_had_lost_the_name() {
     let (site, _server, client) = one_server().await;
-    let [old, new] = [1, 2].map(|it| Texts::client_with_config(&client, "x", version(it)));
+    let new = Texts::client_with_config(&client, "x", version(2));
     succeeds("a write", new.insert(0, String::new())).await;
     succeeds("emptied", new.clear()).await;
+    // A handle that is opened while the other version has content is refused until its next handshake.
+    let old = Texts::client_with_config(&client, "x", version(1));
     succeeds("a rollback", old.insert(0, "tea".to_owned())).await;
     let other = site.client().await;
     let new = Texts::client_with_config(&other, "x", migrating(1, 2));
