@@ -86,15 +86,21 @@ pub(crate) struct TimeoutArgs {
 }
 
 fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
-    match parse_time(text)? {
+    match parse_wait(text)? {
         Duration::ZERO => Err("the timeout must be positive; omit --timeout to wait indefinitely"),
         time => Ok(time),
     }
 }
 
-/// Parses a duration such as `500ms` or `1h30m`. A number without a unit means seconds.
+/// Parses a duration such as `500ms` or `1h30m`. See [`parse_span`].
 pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
     parse_span(text).map(|span| span.time)
+}
+
+/// Parses how long the command itself waits. Only here does a bare number mean seconds, because a
+/// wait that is too short changes nothing.
+pub(crate) fn parse_wait(text: &str) -> Result<Duration, &'static str> {
+    add_units(text).map(|span| span.time)
 }
 
 /// A duration from the command line.
@@ -105,8 +111,17 @@ pub(crate) struct Span {
     pub(crate) is_ambiguous: bool,
 }
 
-/// Warns of `6M` and `1h30`, which keep their meaning because scripts may rely on it.
+/// Refuses a bare number other than 0. Taking hours or days for seconds would remove data early.
 pub(crate) fn parse_span(text: &str) -> Result<Span, &'static str> {
+    let span = add_units(text)?;
+    if !span.time.is_zero() && text.trim().parse::<f64>().is_ok() {
+        return Err("the time needs a unit, as in 90s, 30m, 12h or 7d");
+    }
+    Ok(span)
+}
+
+/// Warns of `6M` and `1h30`, which keep their meaning because scripts may rely on it.
+fn add_units(text: &str) -> Result<Span, &'static str> {
     let text = text.trim();
     let (mut rest, mut all, mut doubts) = (text, 0.0, Vec::new());
     loop {
@@ -148,7 +163,7 @@ pub(crate) fn parse_span(text: &str) -> Result<Span, &'static str> {
             is_ambiguous: !doubts.is_empty(),
         })
     } else {
-        Err("expected seconds or a duration with a unit: 10, 0.5, 500ms, 2m, 1h30m")
+        Err("expected a duration such as 10s, 500ms, 2m or 1h30m")
     }
 }
 
@@ -283,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_take_an_optional_unit() {
+    fn waits_take_an_optional_unit() {
         for (text, millis) in [
             ("2", 2_000),
             ("0.5", 500),
@@ -296,7 +311,7 @@ mod tests {
             ("7d", 604_800_000),
         ] {
             assert_eq!(
-                parse_time(text),
+                parse_wait(text),
                 Ok(Duration::from_millis(millis)),
                 "{text}"
             );
@@ -304,7 +319,7 @@ mod tests {
         for wrong in [
             "", "s", "-1", "1y", "nan", "inf", "1e99", "2,5", "1h-5m", "h5",
         ] {
-            assert!(parse_time(wrong).is_err(), "{wrong}");
+            assert!(parse_wait(wrong).is_err(), "{wrong}");
         }
     }
 }

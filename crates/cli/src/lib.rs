@@ -59,6 +59,12 @@ fn run(mut arguments: Vec<OsString>) -> u8 {
         io::stderr::never_block();
     }
     session::start_logging(cli.command.draws(), cli.quiet);
+    session::warn_odd_keys(&matches);
+    if let Err(error) = mosaik::network::environment::check_runtime_dir() {
+        let code = Failure::usage(error.to_string()).report();
+        io::stderr::flush();
+        return code;
+    }
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => {

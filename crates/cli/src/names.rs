@@ -98,6 +98,13 @@ pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Parses a tag, rejecting one that no rule of placement may name.
+pub(crate) fn parse_tag(text: &str) -> Result<String, String> {
+    let tag = parse(text)?;
+    mosaik::network::environment::check_tag(&tag)?;
+    Ok(tag)
+}
+
 /// Parses the name of a service or admin, in which case does not matter.
 pub(crate) fn parse_service(text: &str) -> Result<String, &'static str> {
     Ok(parse(text)?.trim_matches(is_space).to_ascii_lowercase())

@@ -144,6 +144,32 @@ pub(crate) fn warn_odd_names<'n>(names: impl IntoIterator<Item = &'n str>) {
     }
 }
 
+/// Warns of stray whitespace in the arguments that choose an entry, a shard or a member of a set.
+pub(crate) fn warn_odd_keys(matches: &ArgMatches) {
+    const KEYS: [&str; 11] = [
+        "key",
+        "keys",
+        "key_prefix",
+        "prefix",
+        "id",
+        "ids",
+        "group",
+        "share",
+        "name",
+        "names",
+        "objects",
+    ];
+    let path = core::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    let Some((_, options)) = path.last() else {
+        return;
+    };
+    // An argument of another type, such as the path of a key file, gives an error.
+    let given = KEYS
+        .iter()
+        .filter_map(|id| options.try_get_many::<String>(id).ok()?);
+    warn_odd_names(given.flatten().map(String::as_str));
+}
+
 impl NetworkArgs {
     /// Returns the preset from `--preset` or the environment.
     pub(crate) fn preset(&self) -> Result<Option<Preset>, Failure> {
@@ -234,10 +260,13 @@ impl NetworkArgs {
 
     /// Reads the file that `--relay-ca` or the environment names.
     fn relay_authorities(&self) -> Result<Option<String>, Failure> {
-        let (source, file) = match (&self.relay_ca, std::env::var_os(RELAY_CA_ENV)) {
+        let (source, file) = match (
+            &self.relay_ca,
+            mosaik::network::environment::path(RELAY_CA_ENV),
+        ) {
             (Some(file), _) => ("--relay-ca", file.clone()),
-            (None, Some(file)) if !file.is_empty() => (RELAY_CA_ENV, file.into()),
-            (None, _) => return Ok(None),
+            (None, Some(file)) => (RELAY_CA_ENV, file),
+            (None, None) => return Ok(None),
         };
         let why = match files::read(&file) {
             Ok(pem) if pem.contains("-----BEGIN CERTIFICATE-----") => return Ok(Some(pem)),

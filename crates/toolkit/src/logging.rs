@@ -15,8 +15,8 @@ static LOGS_WARNINGS: AtomicBool = AtomicBool::new(true);
 /// Starts logging to `stderr`, with the filter in `RUST_LOG` or else `default`.
 pub fn start<W: Write + 'static>(default: &str, stderr: fn() -> W) {
     // Gossip and QUIC warn whenever a peer exits.
-    let filter = std::env::var(EnvFilter::DEFAULT_ENV)
-        .unwrap_or_else(|_| format!("{default},iroh_gossip=error,noq_proto=error"));
+    let filter = mosaik::network::environment::text(EnvFilter::DEFAULT_ENV)
+        .unwrap_or_else(|| format!("{default},iroh_gossip=error,noq_proto=error"));
     // `Endpoint::close` in iroh 1.4 stops the relay task before the task that reads from it, which
     // may then log "relay_recv_channel closed". That is this module's only error, and no caller of
     // `close` can prevent it.

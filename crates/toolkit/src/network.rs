@@ -79,7 +79,7 @@ impl Access {
 pub fn preset(chosen: Option<Preset>) -> Result<Option<Preset>, String> {
     match chosen {
         Some(preset) => Ok(Some(preset)),
-        None if std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty()) => Ok(None),
+        None if mosaik::network::environment::text(Preset::ENV).is_none() => Ok(None),
         None => Preset::from_env()
             .map(Some)
             .map_err(|error| format!("{}: {error}", Preset::ENV)),

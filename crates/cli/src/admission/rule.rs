@@ -6,7 +6,10 @@ use {
         args::parse_time,
         failure::Failure,
         files::in_file,
-        io::numbers,
+        io::{
+            json::{Printer, is_like_number},
+            numbers,
+        },
     },
     core::str::FromStr,
     mosaik::tickets::{ChronoDuration, Jwt, Refusal, VerifyingKey},
@@ -174,9 +177,18 @@ fn setting(text: &str) -> Result<(String, Option<String>), Failure> {
 
 pub(crate) fn parse_claim(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-    let value = match serde_json::from_str(value) {
-        Ok(parsed) => numbers::check_64(value).map(|()| parsed)?,
-        Err(_) => value.into(),
+    let would_change = |number: &str| {
+        format!(
+            "`{number}` would not stay as it is written if it became a number; for text, put it in double quotes"
+        )
     };
-    Ok((name.into(), value))
+    let parsed = match serde_json::from_str(value) {
+        Ok(parsed) => numbers::check_64(value).map(|()| parsed)?,
+        Err(_) if is_like_number(value) => return Err(would_change(value)),
+        Err(_) => return Ok((name.into(), value.into())),
+    };
+    if let Some(number) = Printer::SerdeJson.respelled(value) {
+        return Err(would_change(number));
+    }
+    Ok((name.into(), parsed))
 }

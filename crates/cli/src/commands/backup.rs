@@ -3,7 +3,7 @@
 use {
     crate::{
         failure::Failure,
-        io::{confirm::confirm, units},
+        io::{confirm::confirm, shown::escape_controls, units},
         offsite::{
             catalog::Catalog, location::Location, manifest::Manifest, restore, sealing::SecretKey,
         },
@@ -126,7 +126,7 @@ async fn list(location: &Location, as_json: bool) -> Result<(), Failure> {
             continue;
         };
         let line = if as_json {
-            json!({
+            escape_controls(&json!({
                 "name": backup.to_string(),
                 "epoch": backup.epoch.to_string(),
                 "time": backup.time,
@@ -136,8 +136,7 @@ async fn list(location: &Location, as_json: bool) -> Result<(), Failure> {
                 "uploaded_bytes": manifest.uploaded_bytes,
                 "encrypted": manifest.key.is_some(),
                 "doubtful": backup.is_doubtful,
-            })
-            .to_string()
+            }))
         } else {
             let notes = [
                 manifest.key.as_ref().map(|_| "encrypted"),

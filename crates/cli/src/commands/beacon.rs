@@ -33,7 +33,7 @@ pub(crate) struct BeaconArgs {
         long = "tags",
         value_name = "TAG",
         default_value = "beacon-node",
-        value_parser = names::parse
+        value_parser = names::parse_tag
     )]
     pub(crate) tags: Vec<String>,
     #[command(flatten)]

@@ -5,7 +5,10 @@ use {
         admission::{FunctionTickets, refusal},
         args::{NetworkArgs, TimeoutArgs},
         failure::Failure,
-        io::json::{self, TypeArgs},
+        io::{
+            input,
+            json::{self, TypeArgs},
+        },
         names,
         session::{self, interrupted, meanwhile, say, searching},
     },
@@ -65,7 +68,8 @@ pub(crate) struct CallArgs {
     request: Option<String>,
 }
 
-/// The largest frame, of 64 MiB, takes up to four times as much in JSON.
+const MAX_FRAME_BYTES: usize = 64 << 20;
+/// The largest frame takes up to four times as much in JSON.
 const MAX_INPUT_MEBIBYTES: u64 = 256;
 
 pub(crate) async fn run(mut args: CallArgs) -> Result<(), Failure> {
@@ -74,7 +78,7 @@ pub(crate) async fn run(mut args: CallArgs) -> Result<(), Failure> {
     let request = match args.request.take() {
         Some(request) => request.into_bytes(),
         None if args.show_types => Vec::new(),
-        None => crate::io::input::read_all("a request", MAX_INPUT_MEBIBYTES).await?,
+        None => input::read_all("a request", MAX_INPUT_MEBIBYTES).await?,
     };
     // Text is passed on unchanged if it is UTF-8, so a byte-order mark stays.
     let request = String::from_utf8(request)
@@ -195,7 +199,13 @@ impl Function<'_> {
             });
         }
         let is_empty = text::strip_bom(request).trim().is_empty();
-        let request = json::parse(if is_empty { "null" } else { request }, &shape, *json);
+        let request = if is_empty {
+            "null"
+        } else {
+            input::without_line_ending(request)
+        };
+        let request = json::check_size(request, MAX_FRAME_BYTES)
+            .and_then(|()| json::parse(request, &shape, *json));
         let request = request.map_err(|why| {
             let (function, shape) = (&self.args.function, shape.to_text());
             Failure::new(format!(

@@ -2,7 +2,12 @@
 
 use {
     super::objects::Client,
-    crate::{failure::Failure, io::confirm::confirm, session::say, terminal::text::safe},
+    crate::{
+        failure::Failure,
+        io::{confirm::confirm, shown::escape_controls},
+        session::say,
+        terminal::text::safe,
+    },
     clap::{ArgGroup, Subcommand},
     mosaik::{
         keepers::{Cluster, Error},
@@ -49,7 +54,7 @@ pub(crate) enum ClusterCommand {
         #[arg(value_parser = crate::names::parse)]
         objects: String,
         /// The tag, which servers get from `mosaik server --tag`.
-        #[arg(long, group = "rule", value_parser = crate::names::parse)]
+        #[arg(long, group = "rule", value_parser = crate::names::parse_tag)]
         tag: Option<String>,
         /// Remove the rule for this name or prefix.
         #[arg(long, group = "rule")]
@@ -109,7 +114,9 @@ async fn status(cluster: &Cluster, is_json: bool) -> Result<(), Failure> {
         return Ok(writeln!(
             out,
             "{}",
-            json!({"level": level.current, "newest": level.newest, "servers": servers})
+            escape_controls(
+                &json!({"level": level.current, "newest": level.newest, "servers": servers})
+            )
         )?);
     }
     writeln!(out, "feature level {} of {}", level.current, level.newest)?;

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        args::{NetworkArgs, parse_time},
+        args::{NetworkArgs, parse_wait},
         failure::Failure,
         io::shown::escape_controls,
         names,
@@ -38,7 +38,7 @@ pub(crate) struct DeploymentsArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
     /// How long to search for nodes before listing their deployments.
-    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_time)]
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_wait)]
     pub(crate) wait: Duration,
     /// Print one JSON object per line.
     #[arg(long)]

@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        args::{NetworkArgs, parse_time},
+        args::{NetworkArgs, parse_wait},
         failure::Failure,
-        io::output,
+        io::{output, shown::escape_controls},
         names::Names,
         session::{self, interrupted, say},
     },
@@ -47,7 +47,7 @@ pub(crate) struct DhtArgs {
     )]
     pub(crate) check_status: bool,
     /// How long to wait for nodes and their answers.
-    #[arg(short, long, value_name = "TIME", default_value = "10", value_parser = parse_time)]
+    #[arg(short, long, value_name = "TIME", default_value = "10", value_parser = parse_wait)]
     pub(crate) timeout: Duration,
     /// Print one JSON object per line.
     #[arg(long)]
@@ -200,5 +200,5 @@ fn as_json(peer: &DhtPeer, state: Option<Result<PeerEntry, Obstacle>>) -> String
         }
         None => {}
     }
-    line.to_string()
+    escape_controls(&line)
 }

@@ -6,7 +6,11 @@ use {
         topic::parse::size,
     },
     crate::{
-        failure::Failure, io::units, names::parse_service, session::say, terminal::text::safe,
+        failure::Failure,
+        io::{shown::escape_controls, units},
+        names::parse_service,
+        session::say,
+        terminal::text::safe,
     },
     clap::{ArgGroup, Args},
     mosaik::keepers::{Grant, Grants, Right},
@@ -268,7 +272,7 @@ impl ListArgs {
     fn print(&self, mut listed: Grants) -> Result<(), Failure> {
         self.select(&mut listed);
         let text = if self.json {
-            serde_json::json!(listed).to_string()
+            escape_controls(&serde_json::json!(listed))
         } else {
             tables(&listed).join("\n\n")
         };

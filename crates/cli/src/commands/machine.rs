@@ -13,7 +13,7 @@ use {
     core::time::Duration,
     mosaik::{
         dynamic::{Shape, Value},
-        machines::{Client as Machine, Error, Execute, Types},
+        machines::{Client as Machine, Error, Execute, MAX_COMMAND_BYTES, Types},
         primitives::text,
     },
     std::io::{self, IsTerminal, Write},
@@ -218,15 +218,18 @@ async fn read(what: &str, argument: String) -> Result<String, Failure> {
         say!("reading {what} from standard input; end it with Ctrl-D");
     }
     let bytes = unless_interrupted(input::read_all(what, MAX_INPUT_MEBIBYTES)).await?;
-    text::decode(&bytes)
-        .map_err(|_| Failure::usage("standard input is not valid UTF-8; nothing was sent"))
+    let text = text::decode(&bytes)
+        .map_err(|_| Failure::usage("standard input is not valid UTF-8; nothing was sent"))?;
+    json::check_size(&text, MAX_COMMAND_BYTES)
+        .map_err(|why| Failure::usage(format!("standard input: {why}; nothing was sent")))?;
+    Ok(input::without_line_ending(text::strip_bom(&text)).to_owned())
 }
 
 /// Parses a command or a query. An empty one stands for `null`.
 fn parse(noun: &str, input: &str, shape: &Shape, is_strict: bool) -> Result<Value, Failure> {
-    let parsed = match text::strip_bom(input).trim() {
+    let parsed = match input.trim() {
         "" => json::parse("null", shape, true).map_err(|_| "it is empty".to_owned()),
-        input => json::parse(input, shape, is_strict),
+        _ => json::parse(input, shape, is_strict),
     };
     parsed.map_err(|why| {
         Failure::usage(format!(

@@ -4,10 +4,10 @@ use {
     super::group::parse_id,
     crate::{
         admission::RoleArgs,
-        args::{NetworkArgs, parse_time},
+        args::{NetworkArgs, parse_wait},
         collection::read_secret,
         failure::Failure,
-        io::{confirm::confirm, units},
+        io::{confirm::confirm, shown::escape_controls, units},
         names,
         session::{self, meanwhile, say, searching, unless_interrupted},
         terminal::text::safe,
@@ -47,7 +47,7 @@ pub(crate) struct Client {
     #[command(flatten)]
     network: NetworkArgs,
     /// Give up if no server answers for this long [default: 30s]
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_wait)]
     timeout: Option<Duration>,
     #[command(flatten)]
     role: RoleArgs,
@@ -304,7 +304,9 @@ pub(crate) async fn list(args: ListArgs) -> Result<(), Failure> {
                 writeln!(
                     out,
                     "{}",
-                    json!({ "cluster": cluster, "objects": objects, "hidden": listing.hidden })
+                    escape_controls(
+                        &json!({ "cluster": cluster, "objects": objects, "hidden": listing.hidden })
+                    )
                 )?;
             } else {
                 writeln!(

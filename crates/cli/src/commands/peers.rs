@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        args::{NetworkArgs, parse_time},
+        args::{NetworkArgs, parse_wait},
         failure::Failure,
-        io::output,
+        io::{output, shown::escape_controls},
         names::{self, Names},
         session::{interrupted, say},
     },
@@ -27,7 +27,7 @@ pub(crate) struct PeersArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
     /// How long to search for nodes before listing them.
-    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_time)]
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_wait)]
     pub(crate) wait: Duration,
     /// A stream or tag name to show in place of its id. Repeatable. Not needed for the names
     /// given to `mosaik pub` and `mosaik beacon`, which announce them.
@@ -97,7 +97,7 @@ async fn watch(mut events: Receiver<Event>, json: bool, mut names: Names) -> io:
             Ok(Event::PeerDiscovered(peer)) if json => as_json("came", &peer, &names),
             Ok(Event::PeerUpdated(peer)) if json => as_json("changed", &peer, &names),
             Ok(Event::PeerDeparted(id)) if json => {
-                json!({"event": "left", "id": id.to_string()}).to_string()
+                escape_controls(&json!({"event": "left", "id": id.to_string()}))
             }
             Ok(Event::PeerDiscovered(peer)) => as_text("came  ", &peer, &names),
             Ok(Event::PeerUpdated(peer)) => as_text("changed  ", &peer, &names),
@@ -145,7 +145,7 @@ fn as_json(event: &str, peer: &PeerEntry, names: &Names) -> String {
     let sets = [peer.streams(), peer.functions(), peer.groups(), peer.tags()];
     let named = sets.into_iter().flatten();
     let named = named.filter_map(|id| Some((id.to_string(), names.get(id)?.into())));
-    json!({
+    escape_controls(&json!({
         "event": event,
         "id": peer.id().to_string(),
         "addresses": peer.address().ip_addrs().map(ToString::to_string).collect::<Vec<_>>(),
@@ -156,6 +156,5 @@ fn as_json(event: &str, peer: &PeerEntry, names: &Names) -> String {
         "groups": texts(peer.groups()),
         "tags": texts(peer.tags()),
         "names": named.collect::<serde_json::Map<_, _>>(),
-    })
-    .to_string()
+    }))
 }

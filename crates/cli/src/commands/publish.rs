@@ -172,8 +172,10 @@ fn value_of<I: Datum>(
     if let Some(shape) = producer.shape().filter(is_definite) {
         return json::parse(line, shape, is_strict).map(Some);
     }
-    json::warn_if_fenced(line);
     let value = Value::from_json(line).map_err(|why| why.to_string())?;
+    if !is_strict && let Some(number) = json::Printer::Json.respelled(line) {
+        return Err(json::would_change(number));
+    }
     // The stream has no type, but a program that subscribed later must still be able to read it.
     let Some(shape) = producer.consumer_shape().borrow().clone() else {
         return numbers::check_untyped(line).map(|()| Some(value));

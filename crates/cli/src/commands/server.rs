@@ -61,7 +61,7 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "PATH")]
     leader_location: Option<mosaik::discovery::Location>,
     /// A tag of this server, which `mosaik cluster place` can require for some objects. Repeatable.
-    #[arg(long = "tag", value_name = "TAG", value_parser = crate::names::parse)]
+    #[arg(long = "tag", value_name = "TAG", value_parser = crate::names::parse_tag)]
     tags: Vec<String>,
     /// Serve /livez and /readyz over HTTP.
     #[arg(long, value_name = "ADDRESS:PORT")]

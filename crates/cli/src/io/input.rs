@@ -76,6 +76,12 @@ pub(crate) async fn read_all(what: &str, max_mebibytes: u64) -> Result<Vec<u8>, 
     Ok(bytes)
 }
 
+/// Removes the line ending that `echo` and editors put after a value.
+pub(crate) fn without_line_ending(text: &str) -> &str {
+    let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
+    line.unwrap_or(text)
+}
+
 fn spawn(
     mut reader: impl Read + Send + 'static,
     framing: Framing,

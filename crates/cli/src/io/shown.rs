@@ -223,11 +223,13 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-/// Escapes DEL and the C1 control characters in compact JSON, which `serde_json` leaves as they are.
-pub(crate) fn escape_controls(json: &str) -> String {
+/// Prints JSON, with the DEL and C1 control characters escaped that `serde_json` leaves as they are.
+/// All JSON from `serde_json` goes through here on its way to standard output.
+pub(crate) fn escape_controls(json: &(impl fmt::Display + ?Sized)) -> String {
+    let json = json.to_string();
     let mut escaped = String::with_capacity(json.len());
     for letter in json.chars() {
-        if letter.is_control() {
+        if letter.is_control() && letter >= '\u{7f}' {
             let code = format!("\\u{:04x}", u32::from(letter));
             escaped.push_str(&code);
         } else {

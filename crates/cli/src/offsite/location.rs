@@ -99,6 +99,19 @@ impl Location {
         matches!(self.store, Store::Bucket(_))
     }
 
+    /// Refuses to start using a prefix that still has the comment, quotes or variable that a shell would have removed.
+    /// A directory needs no such check, because it must exist.
+    pub(super) fn check_new(&self) -> Result<(), Failure> {
+        let is_stray = |letter: char| letter.is_whitespace() || "#$\"'`".contains(letter);
+        if self.is_bucket() && self.url.contains(is_stray) {
+            return Err(Failure::usage(format!(
+                "the backup location {:?} is empty, and has a space, a quote, `#` or `$`; remove any comment, quotes or variable from it",
+                self.url
+            )));
+        }
+        Ok(())
+    }
+
     /// Refuses a directory that would put the backups on the server's own disk.
     pub(super) fn check_apart(&self, data_dir: &Path) -> Result<(), Failure> {
         let Store::Directory(root) = &self.store else {

@@ -18,22 +18,26 @@ mod tests;
 mod upload;
 
 use {
-    crate::{args::parse_time, environment, failure::Failure, files::in_file},
+    crate::{args::parse_time, failure::Failure, files::in_file},
     clap::Args,
     core::time::Duration,
     location::Location,
     mosaik::{
         Network,
-        network::control::{Offsite, Owner},
+        network::{
+            control::{Offsite, Owner},
+            environment,
+        },
     },
     sealing::PublicKey,
     std::{
-        env, fs, io,
+        fs, io,
         path::{Path, PathBuf},
     },
     tokio::sync::watch,
 };
 
+const PUBLIC_KEY: &str = "MOSAIK_BACKUP_PUBLIC_KEY";
 /// How often a server looks at its own state.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The number of chunks that are transferred at once.
@@ -79,7 +83,7 @@ impl OffsiteArgs {
     pub(crate) fn open(&self, data_dir: &Path) -> Result<Option<Backups>, Failure> {
         let url = self.url.clone().or_else(|| {
             Some(
-                environment::variable("MOSAIK_BACKUP_TO")?
+                crate::environment::variable("MOSAIK_BACKUP_TO")?
                     .display()
                     .to_string(),
             )
@@ -102,18 +106,16 @@ impl OffsiteArgs {
             ));
         }
         // An empty variable must not switch encryption off.
-        let key = self.public_key.clone().or_else(|| {
-            Some(
-                env::var_os("MOSAIK_BACKUP_PUBLIC_KEY")?
-                    .display()
-                    .to_string(),
-            )
-        });
+        let named = || environment::text(PUBLIC_KEY).unwrap_or_default();
+        let key = self
+            .public_key
+            .clone()
+            .or_else(|| environment::is_set(PUBLIC_KEY).then(named));
         let key = key.as_deref().map(PublicKey::parse).transpose()?;
         let location = Location::open(&url)?;
         location.check_apart(data_dir)?;
         let may_be_plain = self.unencrypted
-            || environment::variable("MOSAIK_BACKUP_UNENCRYPTED").is_some_and(|value| value == "1");
+            || environment::text("MOSAIK_BACKUP_UNENCRYPTED").is_some_and(|value| value == "1");
         if location.is_bucket() && key.is_none() && !may_be_plain {
             return Err(Failure::usage(format!(
                 "backups in {location} would hold all data and a server's identity in clear. Run `mosaik backup keygen backup.key`, \

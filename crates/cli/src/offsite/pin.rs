@@ -57,6 +57,9 @@ impl Backups {
                 .and_then(|manifest| manifest.cluster.parse().ok());
             owner = Some(named.ok_or_else(|| self.location.damaged(&backup.manifest()))?);
         }
+        if owner.is_none() {
+            self.location.check_new()?;
+        }
         let Some(own) = own.filter(|own| owner.is_none_or(|owner| owner == *own)) else {
             return Ok(owner);
         };
@@ -69,8 +72,23 @@ impl Backups {
             .ok_or_else(|| self.location.damaged(PIN))
     }
 
+    /// Returns whether the location has answered, and has neither a pin nor a backup.
+    async fn is_unused(&self) -> bool {
+        let read = async {
+            let catalog = Catalog::read(&self.location).await.ok()?;
+            Some(catalog.newest().is_none() && self.read_pin().await.ok()?.is_none())
+        };
+        timeout(START_TIMEOUT, read).await == Ok(Some(true))
+    }
+
     /// Readies the data directory, and pins a server without data to the location's cluster.
     pub(crate) async fn prepare(&self, mut node: Joining) -> Result<Joining, Failure> {
+        // If the location is silent now, `claim` refuses it later.
+        if let Err(refusal) = self.location.check_new()
+            && self.is_unused().await
+        {
+            return Err(refusal);
+        }
         let owner = self.shown.borrow().owner.clone();
         let marker = self.data_dir.join(TENTATIVE);
         if restore::has_store(&self.data_dir) && !marker.exists() {

@@ -5,6 +5,7 @@ use {
     crate::failure::Failure,
     core::time::Duration,
     hyper::Uri,
+    mosaik::network::environment,
     object_store::{
         ClientConfigKey, ClientOptions, ObjectStore, Result, RetryConfig,
         aws::{AmazonS3Builder, AmazonS3ConfigKey as Key},
@@ -26,17 +27,16 @@ const REQUEST_TIMEOUT: Duration = Duration::from_mins(5);
 fn from_variables() -> Result<AmazonS3Builder, Failure> {
     let mut builder = AmazonS3Builder::new()
         .with_client_options(ClientOptions::new().with_timeout(REQUEST_TIMEOUT));
-    for (name, value) in env::vars_os() {
-        let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
-        let value = value.trim_start_matches('\u{feff}').trim();
+    for (name, _) in env::vars_os() {
+        let name = name.to_string_lossy();
         if name.starts_with("AWS_")
-            && !value.is_empty()
+            && let Some(value) = environment::text(&name)
             && let Ok(key) = name.to_ascii_lowercase().parse()
         {
             // The client panics if it cannot put these into a request.
             let is_valid = match key {
-                Key::Endpoint | Key::S3Endpoint => is_endpoint(value),
-                Key::Region | Key::DefaultRegion => is_name(value),
+                Key::Endpoint | Key::S3Endpoint => is_endpoint(&value),
+                Key::Region | Key::DefaultRegion => is_name(&value),
                 Key::AccessKeyId | Key::Token => value.bytes().all(|byte| byte.is_ascii_graphic()),
                 _ => true,
             };
@@ -80,7 +80,7 @@ pub(super) fn open(path: &str) -> Result<Box<dyn ObjectStore>, Failure> {
     let has_keys = [Key::AccessKeyId, Key::SecretAccessKey]
         .iter()
         .all(|key| builder.get_config_value(key).is_some());
-    if !has_keys && !env::var(PLATFORM_CREDENTIALS).is_ok_and(|value| value.trim() == "1") {
+    if !has_keys && environment::text(PLATFORM_CREDENTIALS).is_none_or(|value| value != "1") {
         return Err(Failure::usage(format!(
             "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. To use the role of this instance, task or pod instead, set {PLATFORM_CREDENTIALS}=1"
         )));

@@ -357,8 +357,7 @@ fn a_killed_keeper_is_forgotten_once_its_directory_is_reused() {
     let shell = Shell(Place::new());
     shell.keeper("MAP --data-dir a").kill();
     std::fs::rename(shell.0.file("a"), shell.0.file("old")).expect("moved");
-    stop(shell.keeper("MAP --data-dir a"));
-    let _other = shell.keeper("-n shop other");
+    let _keeper = shell.keeper("MAP --data-dir a");
     shell.output("inspect --check --strict");
 }
 
@@ -471,9 +470,8 @@ fn values_come_from_standard_input_and_listings_load_back() {
         shell.fails(&format!("map set MAP x --json | {broken}"), 2, "not JSON");
     }
     shell.fails("map set MAP other --if-absnet", 0, "is not an option");
-    shell.output(r#"map set MAP other {"a":1,"a":2}"#);
-    assert_eq!(shell.output("map get MAP other"), [r#"{"a":2}"#]);
-    shell.fails("map set MAP other | {a: 1}", 0, "looks like JSON");
+    shell.fails(r#"map set MAP x --json {"a":1,"a":2}"#, 2, "occurs twice");
+    shell.output("map set MAP other | {a: 1}");
 
     let listing = shell.output("map ls MAP --prefix app/");
     let json = serde_json::json!({"a": 1e21, "z": 1.0});
@@ -495,7 +493,7 @@ fn values_come_from_standard_input_and_listings_load_back() {
 }
 
 #[test]
-fn numbers_are_kept_exactly_or_refused_and_a_markdown_fence_gets_a_warning() {
+fn numbers_are_kept_exactly_or_refused() {
     let shell = Shell(Place::new());
     let _keeper = shell.keeper("MAP");
     shell.output("map set MAP k 9007199254740993");
@@ -514,8 +512,4 @@ fn numbers_are_kept_exactly_or_refused_and_a_markdown_fence_gets_a_warning() {
     );
     shell.fails("map add MAP k 0.5", 1, "would round");
     assert_eq!(shell.output("map get MAP k"), ["9007199254740993"]);
-    says(
-        &shell.feed("map set MAP k", "```json\r\n{}\r\n```\r\n", 0),
-        "Markdown fence",
-    );
 }

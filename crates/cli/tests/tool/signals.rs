@@ -70,7 +70,7 @@ fn a_job_pauses_with_its_worker_and_ends_with_its_script() {
     let _keeper = shell.start("queue keep -n shop jobs");
     shell.output("queue push -n shop jobs a");
     let lease = seconds(2).as_secs_f64();
-    let work = format!("queue work -n shop jobs --lease {lease} --backoff 0");
+    let work = format!("queue work -n shop jobs --lease {lease}s --backoff 0");
     let worker = start(&shell, &work);
     let first = take_id(&shell, "step");
     worker.signal("STOP");

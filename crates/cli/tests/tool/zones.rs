@@ -95,7 +95,7 @@ fn mistakes_in_the_owners_files_are_named() {
         assert_ends(run("sign", &[]), 1, why);
     }
     save_rules(&place, &json!({ "images": [image()] }));
-    assert_ends(run("sign", &["--valid-for", "90"]), 2, "add a unit");
+    assert_ends(run("sign", &["--valid-for", "90"]), 2, "needs a unit");
     assert_ends(run("sign", &[]), 0, "version   1");
     assert_ends(run("sign", &[]), 0, "version   2");
     assert_ends(

@@ -648,6 +648,7 @@ impl NetworkBuilder {
     /// A cancelled call stops what it has started, in the background.
     #[mosaik_macros::precompiled]
     pub async fn build(self) -> Result<Network, Error> {
+        environment::check_runtime_dir()?;
         // Boxed to keep the caller's future small.
         Box::pin(Network::start(self.config()?)).await
     }

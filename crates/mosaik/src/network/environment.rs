@@ -7,8 +7,10 @@ pub use {
     crate::util::{
         paths::{anchored, has_secret_label, shown_path, sync_parent},
         private_file::check_private,
+        variables::{RUNTIME_DIR, is_set, path, text},
     },
     mistakes::Mistake,
+    mosaik_state::cluster::placement::check_tag,
 };
 use {
     super::{
@@ -48,16 +50,6 @@ pub const OPEN: &str = "MOSAIK_OPEN";
 fn invalid(variable: &'static str, problem: impl Display) -> Error {
     let problem = problem.to_string();
     Error::Environment { variable, problem }
-}
-
-/// Returns a variable without the spaces and line ends that files of variables leave around it.
-pub fn path(variable: &str) -> Option<PathBuf> {
-    let value = env::var_os(variable)?;
-    let path = value.to_str().map_or_else(
-        || PathBuf::from(&value),
-        |text| strip_bom(text).trim().into(),
-    );
-    (!path.as_os_str().is_empty()).then_some(path)
 }
 
 fn parse<T, E: Display>(
@@ -105,7 +97,7 @@ pub fn cluster() -> Result<Option<super::keepers::ClusterId>, Error> {
 /// A variable that is blank, or lacks its suffix, must not leave the node open.
 pub fn credentials_file() -> Result<Option<PathBuf>, Error> {
     match path(CREDENTIALS_FILE) {
-        None if env::var_os(CREDENTIALS_FILE).is_some() => {
+        None if is_set(CREDENTIALS_FILE) => {
             Err(invalid(CREDENTIALS_FILE, "the variable is set, but empty"))
         }
         None if path("MOSAIK_CREDENTIALS").is_some() => Err(invalid(
@@ -118,19 +110,18 @@ pub fn credentials_file() -> Result<Option<PathBuf>, Error> {
 
 /// An empty variable counts, so that it is refused instead of leaving the node without its key.
 pub(super) fn has_network_key() -> bool {
-    env::var_os(NETWORK_KEY).is_some() || env::var_os(NETWORK_KEY_FILE).is_some()
+    is_set(NETWORK_KEY) || is_set(NETWORK_KEY_FILE)
 }
 
 pub(super) fn network_key() -> Result<Option<String>, String> {
-    let text = env::var_os(NETWORK_KEY).map(std::ffi::OsString::into_string);
-    text.transpose().map_err(|_| "not UTF-8".to_owned())
+    let key = is_set(NETWORK_KEY).then(|| path(NETWORK_KEY).unwrap_or_default());
+    let key = key.map(|key| key.into_os_string().into_string());
+    key.transpose().map_err(|_| "not UTF-8".to_owned())
 }
 
 pub(super) fn network_key_file() -> Result<Option<PathBuf>, String> {
     match path(NETWORK_KEY_FILE) {
-        None if env::var_os(NETWORK_KEY_FILE).is_some() => {
-            Err("the variable is set, but empty".to_owned())
-        }
+        None if is_set(NETWORK_KEY_FILE) => Err("the variable is set, but empty".to_owned()),
         file => Ok(file),
     }
 }
@@ -172,6 +163,15 @@ pub fn parse_external_address(text: &str) -> Result<SocketAddr, String> {
 pub fn check_data_dir(directory: &Path) -> Result<(), Error> {
     let checked = Mistake::in_directory(directory).check(&DATA_DIR, Some(directory));
     checked.map_err(|why| invalid(DATA_DIR, format_args!("{why}: {}", directory.display())))
+}
+
+/// Checks the value of [`RUNTIME_DIR`]. In another directory, a node would find none of its peers.
+pub fn check_runtime_dir() -> Result<(), Error> {
+    let Some(directory) = path(RUNTIME_DIR) else {
+        return Ok(());
+    };
+    let checked = Mistake::in_directory(&directory).check(&RUNTIME_DIR, None);
+    checked.map_err(|why| invalid(RUNTIME_DIR, format_args!("{why}: {}", directory.display())))
 }
 
 fn derive_identity(text: &str) -> Result<SecretKey, &'static str> {

@@ -51,11 +51,8 @@ impl Preset {
     /// The preset named by the environment variable `MOSAIK_PRESET`, or else the default for `audience`.
     #[doc(hidden)]
     pub fn default_for(audience: Audience) -> Result<Self, UnknownPreset> {
-        match (std::env::var(Self::ENV), audience) {
-            (Ok(name), _) if !name.trim().is_empty() => name.parse(),
-            (Err(std::env::VarError::NotUnicode(name)), _) => {
-                Err(UnknownPreset(name.to_string_lossy().into_owned()))
-            }
+        match (crate::util::variables::text(Self::ENV), audience) {
+            (Some(name), _) => name.parse(),
             (_, Audience::ThisUser) => Ok(Self::Local),
             (_, Audience::TicketHolders) => Ok(Self::Lan),
             (_, Audience::KeyHolders | Audience::Everybody) => Ok(Self::Internet),

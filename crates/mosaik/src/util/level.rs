@@ -6,8 +6,8 @@ use {mosaik_state::cluster::Level, std::sync::LazyLock};
 /// The variable lets tests run this build as the next release.
 pub(crate) fn newest() -> Level {
     static NEWEST: LazyLock<Level> =
-        LazyLock::new(|| match std::env::var("MOSAIK_PRETEND_LEVEL") {
-            Ok(number) if number == Level::PRETENDED.to_string() => Level::PRETENDED,
+        LazyLock::new(|| match super::variables::text("MOSAIK_PRETEND_LEVEL") {
+            Some(number) if number == Level::PRETENDED.to_string() => Level::PRETENDED,
             _ => Level::NEWEST,
         });
     *NEWEST

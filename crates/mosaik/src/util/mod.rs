@@ -26,6 +26,7 @@ pub(crate) mod texts;
 mod threads;
 mod timeouts;
 mod unlogged;
+pub(crate) mod variables;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 

@@ -109,6 +109,8 @@ fn list<T>(
         }
         elements.push(element(scanner)?);
     }
+    // A vector starts with room for four elements, which would multiply the memory of short lists.
+    elements.shrink_to_fit();
     Ok(elements)
 }
 

@@ -65,6 +65,12 @@ pub fn check_untyped(json: &str) -> Result<(), String> {
     check(json, |probe| probe.find(&is_rounded).is_none())
 }
 
+/// Returns the first number in valid JSON that `print` writes in another way, such as `1.10`.
+pub fn respelled(json: &str, print: impl Fn(&Value) -> String) -> Option<&str> {
+    let mut words = numbers(json).map(|at| &json[at]);
+    words.find(|word| Value::from_json(word).is_ok_and(|number| print(&number) != *word))
+}
+
 fn refuse(number: Option<&str>) -> Result<(), String> {
     number.map_or(Ok(()), |number| {
         Err(format!(

@@ -31,6 +31,17 @@ pub const MAX_LOGS: usize = 512;
 pub const MAX_TAG_RULES: usize = 256;
 const MAX_TAG_BYTES: usize = 128;
 
+/// Fails with the reason if no rule may name `tag`.
+pub fn check_tag(tag: &str) -> Result<(), String> {
+    let is_plain = tag.trim() == tag && !tag.contains(char::is_control);
+    if is_plain && (1..=MAX_TAG_BYTES).contains(&tag.len()) {
+        return Ok(());
+    }
+    Err(format!(
+        "a tag has 1 to {MAX_TAG_BYTES} bytes, without control characters or spaces at its ends"
+    ))
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unit {
     pub holders: Vec<Digest>,
@@ -311,13 +322,8 @@ impl State {
     pub fn check_tag_rule(&self, pattern: &str, tag: Option<&str>) -> Result<(), String> {
         check_pattern(pattern, MAX_PATTERN_BYTES)?;
         let tags = &self.placement.tags;
-        let is_plain = |tag: &str| tag.trim() == tag && !tag.contains(char::is_control);
+        tag.map_or(Ok(()), check_tag)?;
         match tag {
-            Some(tag) if !(1..=MAX_TAG_BYTES).contains(&tag.len()) || !is_plain(tag) => {
-                Err(format!(
-                    "a tag has 1 to {MAX_TAG_BYTES} bytes, without control characters or spaces at its ends"
-                ))
-            }
             Some(_) if tags.len() >= MAX_TAG_RULES && !tags.contains_key(pattern) => Err(format!(
                 "at most {MAX_TAG_RULES} names and prefixes can require a tag"
             )),

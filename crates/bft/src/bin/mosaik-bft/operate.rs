@@ -187,7 +187,7 @@ impl Command {
                 if let Some(path) = &path {
                     receipts::check_unused(path, sealed)?;
                 }
-                let is_set = |name| std::env::var_os(name).is_some_and(|it| !it.is_empty());
+                let is_set = |name| mosaik::network::environment::path(name).is_some();
                 if !IDENTITY_VARIABLES.into_iter().any(is_set) {
                     eprintln!(
                         "warning: this entry is signed with a throwaway key, so its receipt identifies nobody; \

@@ -8,7 +8,7 @@ mod snp;
 mod tdx;
 
 use {
-    crate::failure::Failure,
+    crate::{failure::Failure, io::shown::escape_controls},
     clap::{Args, Subcommand},
     collateral::{COLLATERAL_HELP, CollateralArgs, collateral},
     measure::{MEASURE_HELP, MeasureArgs, measure},
@@ -105,7 +105,7 @@ pub(crate) async fn run(command: &AttestCommand) -> Result<(), Failure> {
     };
     let mut out = io::stdout().lock();
     if form.json {
-        return Ok(writeln!(out, "{}", Value::Object(shown))?);
+        return Ok(writeln!(out, "{}", escape_controls(&Value::Object(shown)))?);
     }
     for (name, value) in shown {
         let text = match &value {

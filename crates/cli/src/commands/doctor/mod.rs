@@ -6,7 +6,7 @@ mod examine;
 
 use {
     crate::{
-        args::{NetworkArgs, parse_time},
+        args::{NetworkArgs, parse_wait},
         failure::Failure,
         io::output,
         names,
@@ -46,7 +46,7 @@ pub(crate) struct DoctorArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
     /// How long to search for peers.
-    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "15", value_parser = parse_time)]
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "15", value_parser = parse_wait)]
     pub(crate) wait: Duration,
     /// Print the diagnosis as one JSON object.
     #[arg(long)]

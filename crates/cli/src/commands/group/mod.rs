@@ -11,6 +11,7 @@ use {
         failure::Failure,
         io::{
             confirm::{confirm, warn_below_min_voters},
+            shown::escape_controls,
             units,
         },
         session::{is_interrupted, meanwhile, say, unless_interrupted},
@@ -69,7 +70,7 @@ async fn status(args: &StatusArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     for (_, node) in &nodes {
         if args.json {
-            writeln!(out, "{}", as_json(node))?;
+            writeln!(out, "{}", escape_controls(&as_json(node)))?;
         } else {
             write!(out, "{}", as_text(node))?;
         }

@@ -117,6 +117,8 @@ pub(crate) enum MapCommand {
             allow_hyphen_values = true
         )]
         if_value: Option<String>,
+        #[command(flatten)]
+        format: FormatArgs,
         /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers.
         #[arg(long, conflicts_with_all = ["prefix", "if_value"], value_parser = crate::names::parse_id)]
         id: Option<String>,
@@ -195,7 +197,7 @@ pub(crate) struct SetArgs {
     value: Option<String>,
     #[command(flatten)]
     format: FormatArgs,
-    /// Remove the key after this time, unless it is set again: `30`, `500ms`, `2m`. Time in which
+    /// Remove the key after this time, unless it is set again: `30s`, `500ms`, `2m`. Time in which
     /// no keeper leads does not count [default: never, or with --if-value as before]
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     ttl: Option<Duration>,
@@ -315,9 +317,10 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
             map,
             key: Some(key),
             if_value,
+            format,
             id,
             ..
-        } => write::remove(map, key, if_value.as_deref(), id.as_deref()).await,
+        } => write::remove(map, key, if_value.as_deref(), *format, id.as_deref()).await,
         MapCommand::Rm { map, prefix, .. } => {
             let prefix = prefix.as_deref().expect("clap requires a key or a prefix");
             write::remove_prefix(map, prefix).await

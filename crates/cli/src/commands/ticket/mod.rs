@@ -11,6 +11,7 @@ use {
         admission::{Trust, bare_token},
         failure::Failure,
         files::{self, create_secret_file, in_file, read_secret},
+        io::shown::escape_controls,
     },
     args::{InspectArgs, IssueArgs, KeyArgs, Lifetime, VerifyArgs},
     mosaik::{
@@ -107,6 +108,7 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
 fn inspect(args: &InspectArgs) -> Result<(), Failure> {
     let token = Unproven::read(token(args.token.as_deref())?.as_bytes())?;
     let claims = serde_json::to_string_pretty(&token.claims.all).map_err(io::Error::from)?;
+    let claims = escape_controls(&claims);
     let key = token.key.map(|key| format!(" by the key {key:?}"));
     let (algorithm, key) = (token.algorithm, key.unwrap_or_default());
     write(&format!(

@@ -8,8 +8,7 @@ use {
         failure::Failure,
         io::{
             input::{self, Framing},
-            json::warn_if_fenced,
-            numbers, uuids,
+            json::{self, Printer},
         },
         session::say,
     },
@@ -18,17 +17,18 @@ use {
     core::cell::Cell,
     mosaik::{
         dynamic::Value,
-        topics::{Batch, Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, Publish, Publisher, Receipt},
+        topics::{
+            Batch, Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, MAX_ITEM_BYTES, Publish, Publisher,
+            Receipt,
+        },
     },
-    std::{
-        io::{self, IsTerminal, Write},
-        sync::Once,
-    },
+    std::io::{self, IsTerminal, Write},
 };
 
 pub(super) const HELP: &str = "\
 If a program has published to the topic, each item must be JSON that fits its type. Otherwise an item is
-JSON if it is an object, an array or a number, and text if not. The command succeeds once a majority of the
+JSON if `sub` would print it as it was written, apart from its layout, and text if not. An object or array
+with a number such as 1.10 needs --json. The command succeeds once a majority of the
 servers has synced every item. It stops at the first item that is refused, and says how many were acknowledged.";
 
 const BATCH: usize = 8_192;
@@ -88,12 +88,6 @@ fn field(item: &Value, path: &str) -> Result<String, Failure> {
     found.ok_or_else(|| Failure::usage(format!("the field {path:?} is missing or empty")))
 }
 
-/// Returns whether the text after an opening bracket is more like a broken array than a log line, which goes on after its bracket.
-fn is_like_array(inside: &str) -> bool {
-    let after = inside.split_once(']').map_or("", |it| it.1.trim());
-    after.is_empty() || after.starts_with([',', ']'])
-}
-
 /// Counts the acknowledged items.
 #[derive(Default)]
 struct Tally {
@@ -123,56 +117,14 @@ impl Tally {
 
 impl PubArgs {
     fn value(&self, line: &str, publisher: &Publisher<Value>) -> Result<Value, Failure> {
-        let fitting = |value: Value| publisher.check(&value).map(|()| value);
-        let as_text = || fitting(Value::Text(line.to_owned()));
-        if self.format.text {
-            return Ok(as_text()?);
-        }
-        warn_if_fenced(line);
-        uuids::warn_if_unmarked(line, |probe| publisher.check(probe).is_ok());
-        let is_structured = line.trim_start().starts_with(['{', '[']);
-        // A log line may well start with a bracket, as in `[INFO]`.
-        let inside = line.trim_start_matches(['[', ' ', '\t']);
-        let is_meant_as_json =
-            is_structured && (inside.is_empty() || inside.starts_with(['{', '"']));
-        let json = match Value::from_json(line) {
-            Ok(json) => json,
-            Err(why)
-                if self.format.json || is_meant_as_json || is_structured && as_text().is_err() =>
-            {
-                return Err(Failure::usage(format!(
-                    "{why}. Put each item on one line (`jq -c`), or pass --text"
-                )));
-            }
-            Err(why) => {
-                static WARNED: Once = Once::new();
-                if is_structured && is_like_array(inside) {
-                    WARNED.call_once(|| say!(
-                        "warning: {:?} looks like a JSON array, but is not: {why}. Such items are taken as text; \
-                         --json refuses them, --text accepts them",
-                        format!("{line:.60}")
-                    ));
-                }
-                return Ok(as_text()?);
-            }
+        json::check_size(line, MAX_ITEM_BYTES).map_err(Failure::usage)?;
+        let fit = |value: &Value| {
+            publisher
+                .check(value)
+                .map_err(|why| Failure::from(why).to_string())
         };
-        // Text such as 1.10 must come back as it was written.
-        if !self.format.json
-            && !is_structured
-            && plain(&json) != line
-            && let Ok(text) = as_text()
-        {
-            return Ok(text);
-        }
-        match fitting(json) {
-            Ok(json) => numbers::check(line, |probe| publisher.check(probe).is_ok())
-                .map(|()| json)
-                .map_err(Failure::usage),
-            Err(misfit) => as_text()
-                .ok()
-                .filter(|_| !self.format.json)
-                .ok_or_else(|| misfit.into()),
-        }
+        let read = json::read(line, self.format.get(), Printer::Plain, fit);
+        read.map(|(value, ())| value).map_err(Failure::usage)
     }
 
     fn item(&self, line: &[u8], publisher: &Publisher<Value>) -> Result<Publish, Failure> {

@@ -5,7 +5,7 @@ use {
     crate::{
         failure::Failure,
         files::{self, create_secret_file, in_file, read},
-        session::{say, warn_odd_names},
+        session::say,
     },
     core::time::Duration,
     mosaik::{
@@ -85,7 +85,6 @@ pub(super) fn read_manifest(path: &Path) -> Result<Manifest, Failure> {
 }
 
 pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
-    warn_odd_names([args.name.as_str()]);
     let directory = &args.directory.directory;
     let secret = args
         .key

@@ -7,7 +7,7 @@ mod orders;
 
 use {
     crate::{
-        args::{NetworkArgs, parse_time},
+        args::{NetworkArgs, parse_time, parse_wait},
         failure::Failure,
     },
     clap::{Args, Subcommand, ValueHint},
@@ -51,7 +51,7 @@ pub(crate) enum ZoneCommand {
         #[command(flatten)]
         directory: DirectoryArg,
         /// How long the manifest is valid. The zone stops when it expires.
-        #[arg(long, value_name = "TIME", default_value = "90d", value_parser = parse_validity)]
+        #[arg(long, value_name = "TIME", default_value = "90d", value_parser = parse_time)]
         valid_for: Duration,
         /// The manifest's version [default: one more than that of manifest.json]
         #[arg(long, value_name = "NUMBER")]
@@ -122,7 +122,7 @@ pub(crate) struct ContactArgs {
     #[command(flatten)]
     network: NetworkArgs,
     /// Give up after this time.
-    #[arg(long, value_name = "TIME", default_value = "90", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", default_value = "90", value_parser = parse_wait)]
     timeout: Duration,
 }
 
@@ -131,14 +131,6 @@ pub(crate) struct GuestsArg {
     /// Wait until this many guests answer.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     guests: usize,
-}
-
-/// A bare number would mean seconds, and the zone would stop almost at once.
-fn parse_validity(text: &str) -> Result<Duration, &'static str> {
-    if text.trim().parse::<f64>().is_ok() {
-        return Err("add a unit, as in 90d or 12h");
-    }
-    parse_time(text)
 }
 
 pub(crate) async fn run(command: ZoneCommand) -> Result<(), Failure> {

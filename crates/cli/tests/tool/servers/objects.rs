@@ -87,7 +87,7 @@ fn writes_with_an_id_take_effect_once(shell: &Shell) {
         ("map add counts k --id c", 1, "a different write"),
         ("map rm counts k --id a", 1, "a different write"),
         ("map add prices tea --id f", 1, "a map of integers"),
-        ("map add counts k --ttl 1 --id f", 2, "cannot be used with"),
+        ("map add counts k --ttl 1s --id f", 2, "cannot be used with"),
         (
             "map set counts k 1 --if-absent --id f",
             2,

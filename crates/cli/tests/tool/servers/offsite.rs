@@ -434,6 +434,14 @@ fn a_server_comes_back_from_s3_and_outlasts_a_read_only_or_unreachable_bucket() 
         "s3://absent: The specified bucket does not exist (NoSuchBucket)",
     );
 
+    for stray in [" # production", "'", "-$STAGE"] {
+        let line =
+            format!("server -n shop --data-dir a --backup-unencrypted --backup-to | {URL}{stray}");
+        let mut server = start("writer", &line);
+        assert_eq!(server.wait(seconds(60)).code(), Some(2));
+        says(&server, "remove any comment");
+    }
+
     let first = serve("writer", "a");
     output(&format!("map set {CLIENT} prices tea 1"));
     let epoch = next_backup(&[first]);

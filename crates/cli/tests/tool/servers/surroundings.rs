@@ -72,7 +72,7 @@ fn ambiguous_durations_get_a_warning_and_sizes_take_units() {
         ("topic pub --after 1h30", true),
         ("topic pub --after 1h30m", false),
         ("queue push --after 3M", true),
-        ("queue push --after 30", false),
+        ("queue push --after 30s", false),
         ("-q credentials token --expires-in 6M", true),
         ("lock --lease 5000MS", false),
         ("pub --frames=64KiB", false),

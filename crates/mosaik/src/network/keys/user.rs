@@ -32,7 +32,7 @@ fn directories() -> Vec<io::Result<PathBuf>> {
 /// Windows gives only the user access to `LOCALAPPDATA`.
 #[cfg(not(unix))]
 fn directories() -> Vec<io::Result<PathBuf>> {
-    let directory = std::env::var_os("LOCALAPPDATA").map(|base| Path::new(&base).join("mosaik"));
+    let directory = crate::util::variables::path("LOCALAPPDATA").map(|base| base.join("mosaik"));
     let create = |directory: PathBuf| fs::create_dir_all(&directory).map(|()| directory);
     directory.map(create).into_iter().collect()
 }

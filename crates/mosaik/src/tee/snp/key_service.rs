@@ -2,11 +2,15 @@
 
 use {
     super::{Product, Report, SigningKey},
-    crate::{tee::http, transport::Preset, util::impl_debug},
+    crate::{
+        tee::http,
+        transport::Preset,
+        util::{impl_debug, variables},
+    },
     core::{fmt, time::Duration},
     parking_lot::Mutex,
     reqwest::{StatusCode, Url},
-    std::{env, fs, sync::Arc},
+    std::{fs, sync::Arc},
     tokio::time::{Instant, sleep},
 };
 
@@ -89,7 +93,7 @@ impl KeyService {
     /// Uses the server that [`Self::URL_ENV`] names. If it names none, uses AMD's with
     /// [`Preset::Internet`], and fails with the other presets.
     pub fn from_env(preset: Preset) -> Result<Self, KeyServiceError> {
-        let service = match variable(Self::URL_ENV) {
+        let service = match variables::unquoted(Self::URL_ENV) {
             Some(url) if !url.eq_ignore_ascii_case("off") => Self::at(&url)
                 .map_err(|why| KeyServiceError::Setting(format!("{}: {why}", Self::URL_ENV))),
             None if preset == Preset::Internet => Self::at(AMD),
@@ -101,7 +105,7 @@ impl KeyService {
     /// Trusts the [certificates](Self::with_certificates) in the file that [`Self::CA_ENV`] names,
     /// if it is set.
     pub fn with_env_certificates(self) -> Result<Self, KeyServiceError> {
-        let Some(file) = variable(Self::CA_ENV) else {
+        let Some(file) = variables::unquoted(Self::CA_ENV) else {
             return Ok(self);
         };
         let invalid = |why: &dyn fmt::Display| {
@@ -196,10 +200,4 @@ impl KeyService {
         }
         Err(KeyServiceError::Busy(pause()))
     }
-}
-
-/// Reads a variable without the spaces and quotes that env files leave around it.
-fn variable(name: &str) -> Option<String> {
-    let value = env::var_os(name)?.to_string_lossy().into_owned();
-    Some(value.trim().trim_matches(['"', '\'']).to_owned()).filter(|value| !value.is_empty())
 }

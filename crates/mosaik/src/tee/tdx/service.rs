@@ -2,11 +2,14 @@
 
 use {
     super::{Collateral, CollateralStore, Family, MAX_COLLATERAL, supply::Supply},
-    crate::tee::http::{self, Client, Response},
+    crate::{
+        tee::http::{self, Client, Response},
+        util::variables,
+    },
     core::{fmt, time::Duration},
     mosaik_attest::{Refusal, tdx::Answers},
     reqwest::Url,
-    std::{env, fs},
+    std::fs,
 };
 
 const INTEL: &str = "https://api.trustedservices.intel.com";
@@ -97,7 +100,7 @@ impl CollateralService {
     /// the environment names. Returns `None` if the URL is `off`.
     pub fn from_env(default: Option<Self>) -> Result<Option<Self>, FetchError> {
         let invalid = |why| FetchError::Setting(format!("{}: {why}", Self::URL_ENV));
-        let service = match variable(Self::URL_ENV) {
+        let service = match variables::unquoted(Self::URL_ENV) {
             Some(url) if url.eq_ignore_ascii_case("off") => None,
             Some(url) => Some(Self::at(&url).map_err(invalid)?),
             None => default,
@@ -108,7 +111,7 @@ impl CollateralService {
     /// Trusts the [certificates](Self::with_certificates) in the file that `MOSAIK_PCCS_CA` names,
     /// if it is set.
     pub fn with_env_certificates(self) -> Result<Self, FetchError> {
-        let Some(file) = variable(Self::CA_ENV) else {
+        let Some(file) = variables::unquoted(Self::CA_ENV) else {
             return Ok(self);
         };
         let invalid =
@@ -236,11 +239,4 @@ fn chained<'a>(answer: &'a Response, name: &str) -> Result<(&'a [u8], &'a str), 
     let missing = || Refusal::Malformed(format!("the header {name} is missing"));
     let chain = chain.ok_or_else(missing).map_err(FetchError::Answer)?;
     Ok((&answer.body, chain))
-}
-
-/// Reads an environment variable, without the spaces and quotes that env files leave around it.
-pub(super) fn variable(name: &str) -> Option<String> {
-    let value = env::var_os(name)?.to_string_lossy().into_owned();
-    let value = value.trim().trim_matches(['"', '\'']);
-    (!value.is_empty()).then(|| value.to_owned())
 }

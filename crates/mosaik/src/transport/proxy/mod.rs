@@ -7,11 +7,7 @@ mod bypass;
 mod tunnel;
 
 use {
-    bypass::Bypass,
-    core::fmt,
-    data_encoding::HEXLOWER_PERMISSIVE,
-    iroh::RelayUrl,
-    std::{env, fmt::Write},
+    bypass::Bypass, core::fmt, data_encoding::HEXLOWER_PERMISSIVE, iroh::RelayUrl, std::fmt::Write,
 };
 
 /// The proxy settings of a node.
@@ -43,7 +39,7 @@ pub(crate) struct ProxyError(String);
 
 impl Proxies {
     pub(crate) fn from_env() -> Self {
-        Self::read(|name| Some(env::var_os(name)?.to_string_lossy().into_owned()))
+        Self::read(crate::util::variables::text)
     }
 
     fn read(variable: impl Fn(&str) -> Option<String>) -> Self {

@@ -5,7 +5,7 @@
 
 use {
     super::note::{EXPIRY, Note},
-    crate::util::{NetworkId, PeerId, paths::anchored},
+    crate::util::{NetworkId, PeerId, paths::anchored, variables},
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     rustix::{
@@ -15,7 +15,6 @@ use {
     },
     std::{
         collections::{BTreeMap, BTreeSet},
-        ffi::OsString,
         fs::File,
         io::{Read, Write},
         os::unix::fs::{DirBuilderExt, MetadataExt},
@@ -63,10 +62,6 @@ fn as_first_resolved(base: PathBuf) -> PathBuf {
 impl Location {
     /// Returns all directories in which this user's nodes advertise their addresses for `network`.
     pub(super) fn all(network: &NetworkId) -> Vec<Self> {
-        let from_env = |name: &str| {
-            let value = std::env::var_os(name).filter(|value: &OsString| !value.is_empty());
-            value.map(PathBuf::from)
-        };
         let user = rustix::process::geteuid().as_raw();
         // A process running as root may inherit another user's `XDG_RUNTIME_DIR`, and must not
         // write there.
@@ -74,7 +69,7 @@ impl Location {
             let metadata = std::fs::metadata(path);
             metadata.is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)
         };
-        let bases = bases(user, from_env, std::env::temp_dir(), is_own);
+        let bases = bases(user, variables::path, std::env::temp_dir(), is_own);
         let bases = bases.into_iter();
         bases
             .map(|base| Self::under(as_first_resolved(base), network))
@@ -132,7 +127,7 @@ fn bases(
     temporary: PathBuf,
     is_own: impl Fn(&Path) -> bool,
 ) -> Vec<PathBuf> {
-    if let Some(only) = from_env("MOSAIK_RUNTIME_DIR") {
+    if let Some(only) = from_env(variables::RUNTIME_DIR) {
         return vec![only.join("mosaik")];
     }
     let session = from_env("XDG_RUNTIME_DIR");

@@ -1,7 +1,10 @@
 //! [`Files`]: collateral that an operator puts on a machine without access to a server.
 
 use {
-    crate::tee::tdx::{Collateral, CollateralStore, MAX_BUNDLE, service::variable},
+    crate::{
+        tee::tdx::{Collateral, CollateralStore, MAX_BUNDLE},
+        util::variables,
+    },
     chrono::Utc,
     mosaik_attest::Refusal,
     std::{
@@ -32,7 +35,7 @@ pub(super) struct Files {
 impl Files {
     pub(super) fn from_env() -> Option<Self> {
         Some(Self {
-            path: crate::util::paths::anchored(variable(COLLATERAL_ENV)?),
+            path: crate::util::paths::anchored(variables::unquoted(COLLATERAL_ENV)?),
             read: BTreeMap::new(),
             reported: BTreeSet::new(),
         })

@@ -9,10 +9,9 @@ use {
         network::host::Host,
         tee::tdx::{
             CollateralService, CollateralStore, Family, FetchError, Quote, TrustAnchor, collateral,
-            service::variable,
         },
         transport::Preset,
-        util::NetworkId,
+        util::{NetworkId, variables},
     },
     chrono::Utc,
     core::time::Duration,
@@ -92,8 +91,8 @@ impl Supply {
     fn has_source(&self, store: &CollateralStore) -> bool {
         *store.anchor() == TrustAnchor::Intel
             || matches!(*self.choice.lock(), Choice::Server(_))
-            || variable(CollateralService::URL_ENV).is_some()
-            || variable(COLLATERAL_ENV).is_some()
+            || variables::unquoted(CollateralService::URL_ENV).is_some()
+            || variables::unquoted(COLLATERAL_ENV).is_some()
     }
 
     /// Notes that a peer has `family`, and returns whether its collateral is looked after already.
