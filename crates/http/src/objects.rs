@@ -125,7 +125,7 @@ pub(crate) async fn choice_of(context: &Context, object: &Object) -> Result<Choi
     let silent =
         || Kind::Unavailable.because(format_args!("no server has told the types of {object}"));
     let (of, (min, max)) = search.registered(&object.id).await.ok_or_else(silent)?;
-    let config = config.with_voters(min, max);
+    let config = config.with_found_voters(min, max);
     if of.group_id(name, &config) != object.id {
         return Err(Kind::Conflict.because(format_args!(
             "{object} has consensus settings of its own, with which a gateway cannot open it"

@@ -6,5 +6,6 @@
 
 pub mod catalog;
 pub mod consensus;
+pub mod founding;
 pub mod store;
 pub mod subscription;

@@ -355,15 +355,20 @@ class Network:
         lease: float = 10,
         version: int | None = None,
         keep: bool = False,
+        min_voters: int | None = None,
         secret: str | None = None,
         require_ticket: Rules = (),
         require_writer_ticket: Rules = (),
         timeout: float = 30,
     ) -> Lock:
-        """Opens a lock without acquiring it. A dead holder loses it after `lease`. See `map`."""
+        """Opens a lock without acquiring it. A dead holder loses it after `lease`. See `map`.
+
+        Without servers, a network that reaches other machines needs `min_voters` beside `keep`:
+        more than half of all voters on each of them, or 1 on the only one that may create the lock.
+        """
         at_least(1, lease=lease)
         settings = collection(
-            name, version, keep, secret, require_ticket, require_writer_ticket, timeout
+            name, version, keep, secret, require_ticket, require_writer_ticket, timeout, min_voters
         )
         return Lock(await run(_native.Lock.open(self._node, False, lease, settings)), self._session)
 
@@ -374,6 +379,7 @@ class Network:
         lease: float = 10,
         version: int | None = None,
         keep: bool = False,
+        min_voters: int | None = None,
         secret: str | None = None,
         require_ticket: Rules = (),
         require_writer_ticket: Rules = (),
@@ -382,7 +388,7 @@ class Network:
         """Opens a collection of named locks. The settings are those of `lock`."""
         at_least(1, lease=lease)
         settings = collection(
-            name, version, keep, secret, require_ticket, require_writer_ticket, timeout
+            name, version, keep, secret, require_ticket, require_writer_ticket, timeout, min_voters
         )
         return Locks(await run(_native.Lock.open(self._node, True, lease, settings)), self._session)
 

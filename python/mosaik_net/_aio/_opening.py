@@ -33,10 +33,14 @@ def collection(
     rules: Rules,
     writer_rules: Rules,
     timeout: float,
+    min_voters: int | None = None,
 ) -> dict[str, object]:
     at_least(0, timeout=timeout)
+    if min_voters is not None and (isinstance(min_voters, bool) or min_voters not in range(1, 6)):
+        raise InvalidValueError(f"min_voters must be from 1 to 5, not {min_voters!r}")
     identity = _identity(version, secret, rules, writer_rules)
-    return {"name": named(name), "keep": keep, "timeout": timeout, **identity}
+    stated = {"keep": keep, "min_voters": min_voters, "timeout": timeout}
+    return {"name": named(name), **stated, **identity}
 
 
 async def opened(

@@ -64,6 +64,13 @@ impl Test {
     }
 
     pub(super) fn command(&self) -> Command {
+        let mut command = self.plain_command();
+        // The tests' notes on data directories stay out of the developer's own.
+        command.env("XDG_STATE_HOME", env::temp_dir().join("mosaik-tests-state"));
+        command
+    }
+
+    fn plain_command(&self) -> Command {
         let mut command = match &self.runner {
             Runner::Binary(binary) => cargo::without_package(binary.command()),
             Runner::Python(python) => return python.pytest(&self.target, &self.name),

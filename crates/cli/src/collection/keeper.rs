@@ -103,11 +103,10 @@ pub(crate) async fn keep<C: Collection>(
     let directory = keep.data_dir();
     let node = Node::start(args, types, Role::Keeper(directory.as_deref())).await?;
     let may_fork = args.min_voters.is_none() && args.role.role()?.is_none();
-    if C::KIND != Kind::Map && may_fork && node.reaches_other_machines()? {
+    if C::KIND == Kind::Queue && may_fork && node.reaches_other_machines()? {
         say!(
-            "keepers that start apart can both hand out a {}; with three keepers, --role keeper:3 \
-             prevents that, and keeps existing data",
-            if C::KIND == Kind::Lock { "lock" } else { "job" }
+            "keepers that start apart can both hand out a job; with three keepers, --role keeper:3 \
+             prevents that, and keeps existing data"
         );
     }
     node.run(succeed_on_signal(), async |collection: &C, _| {

@@ -86,7 +86,7 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Make this machine forget a network's servers, so that nodes without a role may create their names again.
+    /// Make this machine forget a network's servers and stopped data directories, so that their names and a new cluster can be created.
     Forget,
 }
 
@@ -130,12 +130,14 @@ async fn forget(args: &KeeperArgs) -> Result<(), Failure> {
         id == Digest::from(network)
             || parse_id(network).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
     };
-    let had_notes = mosaik::groups::forget_servers(&selects)
-        .map_err(|why| Failure::new(format!("cannot change the runtime directory: {why}")))?;
+    let had_notes = mosaik::groups::forget_notes(&selects)
+        .map_err(|why| Failure::new(format!("cannot remove the notes: {why}")))?;
     if had_notes {
-        say!("this machine has forgotten the servers of {network:?}; their data is unchanged");
+        say!(
+            "this machine has forgotten the servers and stopped nodes of {network:?}; their data is unchanged"
+        );
     } else {
-        say!("this machine knows no servers of {network:?}");
+        say!("this machine knows no servers of {network:?}, and no stopped nodes");
     }
     Ok(())
 }

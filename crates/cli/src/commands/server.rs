@@ -54,6 +54,10 @@ pub(crate) struct ServerArgs {
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     listen: ListenArgs,
+    /// Found a new cluster, although this machine knows of another one in the network, as after emptying
+    /// the data directory. Refused if the directory has data.
+    #[arg(long)]
+    new_cluster: bool,
     /// Under server:N, replace a server that has been missing for this long, or for 10s beside a new server without data [default: 60s]
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     replace_after: Option<Duration>,
@@ -99,7 +103,7 @@ fn health_of(network: &Network) -> Health {
     }
 }
 
-pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
+pub(crate) async fn run(mut args: ServerArgs) -> Result<(), Failure> {
     let role = args.role.role()?.unwrap_or(Role::Keeper { of: 1 });
     if role == Role::Client {
         return Err(Failure::usage(
@@ -116,7 +120,9 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     while serve(&args, role, &directory, backups.as_ref(), listener.as_ref())
         .await?
         .is_continue()
-    {}
+    {
+        args.new_cluster = false;
+    }
     Ok(())
 }
 
@@ -137,6 +143,9 @@ async fn serve(
     let node = args.role.apply(node)?.with(|mut builder| {
         if let Some(location) = args.leader_location.clone() {
             builder = builder.with_leader_location(location);
+        }
+        if args.new_cluster {
+            builder = builder.new_cluster();
         }
         if args.network.access.open {
             builder = builder.allow_any_server();

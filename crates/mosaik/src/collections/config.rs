@@ -36,6 +36,7 @@ pub struct CollectionConfig {
     /// See [`Secret::weakness`].
     pub(super) weakness: Option<&'static str>,
     pub(super) is_without_grants: bool,
+    pub(super) is_with_voters: bool,
     pub(super) is_without_vote: bool,
     pub(super) is_without_keepers: bool,
     pub(super) version: u32,
@@ -54,10 +55,8 @@ impl CollectionConfig {
 
     /// Sets the consensus settings of the group that replicates the collection.
     ///
-    /// **[`Once`](super::Once) and compare-exchange guarantees depend on `min_voters`.** With the
-    /// default of 1, partitioned writers each bootstrap their own collection. These merge when the
-    /// partition heals, and only one of two conflicting values survives. To prevent this, set
-    /// `min_voters` to more than half of all writer nodes that can ever start.
+    /// Without servers or seeds, writers on machines that cannot see each other each found the collection, and the losing
+    /// side of the later merge gets an error. A `min_voters` of more than half of all writers prevents that.
     #[must_use]
     pub const fn with_consensus(mut self, consensus: ConsensusConfig) -> Self {
         self.consensus = consensus;
@@ -66,8 +65,24 @@ impl CollectionConfig {
 
     /// Sets the [`min_voters`](ConsensusConfig::min_voters) and
     /// [`max_voters`](ConsensusConfig::max_voters) of the consensus settings.
+    ///
+    /// On a network that reaches other machines, a node founds a [`Lock`](super::Lock) without servers only with this
+    /// setting, or with a `min_voters` above 1. A value of 1 declares this node the only founder; with a
+    /// `max_voters` of 5, it keeps the default's id, so the other nodes need no setting.
     #[must_use]
     pub const fn with_voters(mut self, min_voters: u32, max_voters: u32) -> Self {
+        self.is_with_voters = true;
+        self.with_found_voters(min_voters, max_voters)
+    }
+
+    pub(super) const fn has_stated_voters(&self) -> bool {
+        self.is_with_voters || self.consensus.min_voters > 1
+    }
+
+    /// Like [`Self::with_voters`], for the numbers that a search has found or assumed.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_found_voters(mut self, min_voters: u32, max_voters: u32) -> Self {
         self.consensus.min_voters = min_voters;
         self.consensus.max_voters = max_voters;
         self

@@ -242,23 +242,13 @@ impl Discovery {
         self.0.reach.to_string()
     }
 
-    /// Returns a configured bootstrap peer that is not in the catalog.
-    pub(crate) fn silent_seed(&self) -> Option<String> {
-        let mut seeds = self.0.config.bootstrap_peers.iter().map(|seed| seed.id);
-        let fixed =
-            seeds.find(|seed| *seed != self.links().local_id() && self.entry(seed).is_none());
-        let named = || {
-            Some(
-                self.seeds()
-                    .into_iter()
-                    .find(|seed| seed.is_silent(&self.0.state.snapshot()))?
-                    .seed
-                    .to_string(),
-            )
-        };
-        fixed
-            .map(|seed| seed.fmt_short().to_string())
-            .or_else(named)
+    /// Names the seeds that do not answer, unless a majority does.
+    pub(crate) fn silent_seeds(&self) -> Option<String> {
+        let (fixed, named) = (&self.0.config.bootstrap_peers, &self.0.seeds);
+        if fixed.is_empty() && named.is_empty() {
+            return None;
+        }
+        seeds::silent(fixed, &self.seeds(), &self.0.state.snapshot())
     }
 
     pub(super) fn vouched(&self) -> &super::incompatible::Vouched {

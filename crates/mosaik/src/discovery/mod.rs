@@ -52,6 +52,7 @@ pub(crate) mod signed;
 #[path = "../peer/version.rs"]
 pub(crate) mod version;
 
+pub(crate) use bootstrap::rendezvous::StateDirectory;
 #[cfg(unix)]
 pub(crate) use bootstrap::rendezvous::control_directories;
 #[cfg(unix)]

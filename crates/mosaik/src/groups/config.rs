@@ -188,6 +188,12 @@ impl GroupConfig {
         &self.kind
     }
 
+    /// Stands for the group's kind and name, whatever its types and settings.
+    pub(crate) fn name_key(&self) -> Digest {
+        let of_program = || self.key.fingerprint().derive(&*self.name);
+        self.naming.key.unwrap_or_else(of_program)
+    }
+
     /// Returns whether the group runs a program's own state machine.
     pub(crate) fn is_programs(&self) -> bool {
         *self.kind == *PROGRAMS && !matches!(self.hosting_mode, HostingMode::Registry(_))

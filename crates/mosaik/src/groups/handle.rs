@@ -124,10 +124,7 @@ impl<M: StateMachine> Group<M> {
         let shared = Arc::clone(&self.0.shared);
         move || {
             let blocked = shared.blocked.borrow();
-            blocked
-                .not_kept
-                .clone()
-                .or_else(|| blocked.namesake.clone())
+            blocked.not_kept.clone().or_else(|| blocked.namesake())
         }
     }
 

@@ -22,6 +22,7 @@ mod cursor;
 mod driver;
 mod error;
 mod event;
+pub(crate) mod founding;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 pub(crate) mod grants;
@@ -29,7 +30,6 @@ mod handle;
 mod index;
 pub(crate) mod keeping;
 mod key;
-pub(crate) mod known_servers;
 mod lanes;
 pub(crate) mod leading;
 mod link;
@@ -38,7 +38,6 @@ mod machine;
 mod manage;
 mod metrics;
 pub(crate) mod naming;
-pub(crate) mod origins;
 pub(crate) mod peer_policy;
 mod query;
 pub(crate) mod records;
@@ -110,7 +109,7 @@ pub use {
 #[doc(hidden)]
 pub use {
     driver::proposing::results::ResultSlot,
-    known_servers::{Reservation, forget_servers, reservation},
+    founding::{Reservation, forget_notes, reservation},
 };
 
 /// How many groups under keepers start, or learn of a lost or new peer, at a time (ADR 52).

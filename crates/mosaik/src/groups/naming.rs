@@ -39,8 +39,15 @@ pub(crate) const GENERATIONS_FILE: &str = "generations";
 pub(crate) use mosaik_state::cluster::registry::TOPIC_PREFIX;
 
 #[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Naming {
-    /// Stands for the name and the kind, but not the types or settings.
+    /// Stands for a collection's name and kind, but not its types or settings.
+    pub(crate) key: Option<Digest>,
+    /// Whether the group is a lock for which the program has stated no `min_voters`.
+    pub(crate) lacks_founder: bool,
+    /// Whether the group is the registry, and the operator has asked for a new cluster.
+    pub(crate) is_new_cluster: bool,
+    /// The `key`, if the node's data directory records it.
     pub(crate) name: Option<Digest>,
     /// What the servers' registry would call the collection, unless that is exempt from them.
     pub(crate) on_servers: Option<Digest>,

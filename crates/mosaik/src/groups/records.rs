@@ -118,10 +118,7 @@ impl Records {
         let mut is_founded =
             |id| has_history(store, id).map_err(|error| Halted::Storage(error.to_string().into()));
         let mut record = Record {
-            name: config
-                .key()
-                .fingerprint()
-                .derive(config.subject().name.as_str()),
+            name: config.name_key(),
             versions: Vec::new(),
         };
         let mut namesakes = Vec::new();

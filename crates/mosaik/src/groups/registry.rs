@@ -17,6 +17,7 @@ use {
             warden::Warden,
         },
         error::Halted,
+        founding::{directories::OwnNotes, settings::Unopened},
         handle::{Group, Inner as GroupInner},
         keeping::{NodeRole, RoleState, Signals},
         key::GroupKey,
@@ -45,7 +46,9 @@ use {
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
     mosaik_storage::DiskStore,
+    mosaik_storage::LogStore,
     parking_lot::Mutex,
+    std::collections::BTreeSet,
     std::{
         collections::BTreeMap,
         io,
@@ -151,6 +154,7 @@ struct Inner {
     joins: watch::Sender<bool>,
     /// Weak, because handles may outlive the node, and must not keep its directory locked.
     disk: Weak<Option<DiskStore>>,
+    notes: Weak<OwnNotes>,
 }
 
 /// A joined group, valid while handles to it exist.
@@ -274,6 +278,19 @@ impl Groups {
         let data_dir = store.as_ref().map(|store| store.inner().directory());
         let token_floor = data_dir.and_then(TokenFloor::open).map(Arc::new);
         let disk = store.as_ref().map(|store| store.inner().clone());
+        // A zone's register decides what may be founded. A store that cannot be read is reported when a group opens.
+        let stored = disk
+            .clone()
+            .filter(|_| warden.is_none())
+            .and_then(|mut disk| disk.groups().ok());
+        let stored = data_dir.zip(stored.map(BTreeSet::from_iter));
+        let notes = stored
+            .as_ref()
+            .filter(|_| discovery.uses_runtime_directory());
+        let notes = notes.map(|(directory, stored)| {
+            Arc::new(OwnNotes::open(links.network_id(), directory, stored))
+        });
+        let unopened = stored.map(|(directory, stored)| Arc::new(Unopened::new(directory, stored)));
         let inbox = Arc::<Inbox>::default();
         let slots = Arc::<AtomicU32>::default();
         let driver = Driver::new(
@@ -285,6 +302,7 @@ impl Groups {
             Arc::clone(&slots),
             store,
         )
+        .with_notes(unopened, notes.clone())
         .with_warden(warden.clone());
         links.tasks().spawn(driver.run());
         links.tasks().spawn(watch_duplicate_identity(
@@ -306,6 +324,7 @@ impl Groups {
             changes: Changes::default(),
             joins: watch::Sender::new(false),
             disk: Arc::downgrade(&held),
+            notes: notes.as_ref().map_or_default(Arc::downgrade),
         }));
         secrets::start(groups.clone(), discovery.clone(), disk);
         links.tasks().spawn(async move {
@@ -424,6 +443,11 @@ impl Groups {
                 .directory()
                 .to_owned(),
         )
+    }
+
+    /// Returns the notes on the data directory, if the node has any and is running.
+    pub(crate) fn notes(&self) -> Option<Arc<OwnNotes>> {
+        self.0.notes.upgrade()
     }
 
     pub(crate) fn has_role(&self) -> bool {

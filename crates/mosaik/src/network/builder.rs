@@ -378,6 +378,13 @@ impl NetworkBuilder {
         self
     }
 
+    /// Lets a blank server found a cluster, although this machine knows of another one in the network. It overrides no
+    /// [pin](Self::with_cluster). The node does not start if its data directory has data, so this cannot stay in a configuration.
+    pub const fn new_cluster(mut self) -> Self {
+        self.keepers.is_new_cluster = true;
+        self
+    }
+
     /// Lets a node with [`Role::Server`](keepers::Role::Server) start without a network key or a [rule for keepers](Self::require_keeper_ticket), although
     /// other machines can reach it. Any node of the network can then gain a vote. A rule that is set still applies.
     pub const fn allow_any_server(mut self) -> Self {

@@ -54,3 +54,33 @@ mod tests {
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 }
+
+/// Several processes may remove the same file.
+pub(crate) fn unless_missing(removal: io::Result<()>) -> io::Result<()> {
+    match removal {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// If a folder has `limit` entries, removes a quarter of that number: the oldest that are `expendable`.
+pub(crate) fn make_room(
+    folder: &Path,
+    limit: usize,
+    expendable: impl Fn(&Path) -> bool,
+) -> io::Result<()> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut entries: Vec<_> = entries.map(|entry| entry.path()).collect();
+    if entries.len() < limit {
+        return Ok(());
+    }
+    entries.sort_by_cached_key(|entry| entry.metadata().and_then(|file| file.modified()).ok());
+    let oldest = entries.iter().filter(|entry| expendable(entry));
+    oldest.take(limit / 4).try_for_each(|entry| {
+        unless_missing(if entry.is_dir() {
+            fs::remove_dir_all(entry)
+        } else {
+            fs::remove_file(entry)
+        })
+    })
+}

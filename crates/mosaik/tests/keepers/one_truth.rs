@@ -49,7 +49,7 @@ async fn writers_without_a_role_wait_for_the_stopped_servers_that_their_machine_
 
     let _server = Running::start(site.keeper("a", 1), Server::new()).await;
     kinds.have(Some("tea")).await;
-    assert!(mosaik::groups::forget_servers(&|id| id == *node.network_id()).unwrap());
+    assert!(mosaik::groups::forget_notes(&|id| id == *node.network_id()).unwrap());
 }
 
 // Guarantees: R1

@@ -293,7 +293,7 @@ impl Core {
             Input::Forget => self.forget(out),
             Input::Permitted(token) => self.on_permitted(token),
             Input::Remove(member) => self.on_leave_request(member, member, out),
-            Input::Refused(refused) => self.on_refused(refused),
+            Input::Barred(bar) => self.on_barred(bar),
         }
     }
 

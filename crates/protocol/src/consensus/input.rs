@@ -108,9 +108,8 @@ pub enum Input {
     Permitted(u64),
     /// Ask the leader to remove the given member, without retrying. A running member will rejoin.
     Remove(Member),
-    /// Whether an authenticated member refuses to admit this node. While one does, this node does
-    /// not bootstrap a group of its own.
-    Refused(bool),
+    /// What keeps this member from bootstrapping a group, if anything does.
+    Barred(Option<crate::founding::Bar>),
     /// Whether a discovered peer of the group is connected, but has neither sent its hello
     /// message nor been rejected. While `true`, this member waits longer before it bootstraps a
     /// new group, because that peer may already belong to one.
@@ -150,8 +149,6 @@ pub enum Horizon {
     Machine,
     /// On other machines too. Newcomers wait for the whole bootstrap delay.
     Network,
-    /// Behind a configured seed that has yet to answer. No group is bootstrapped meanwhile.
-    SilentSeed,
 }
 
 /// A write to the store.

@@ -184,7 +184,8 @@ impl Core {
             _ => self.log.membership().voters().len() as u32,
         };
         let sees = match &self.role {
-            Role::Fresh(fresh) => fresh.sees(),
+            // A founder leaves out the members that do not see it.
+            Role::Fresh(fresh) if !self.stands_aside() => fresh.sees(),
             _ => Vec::new(),
         };
         Box::new(Hello {

@@ -40,6 +40,7 @@ settings! {
         name: String,
         version: Option<u32>,
         keep: bool,
+        min_voters: Option<u32>,
         secret: Option<String>,
         require_ticket: Vec<Validator>,
         require_writer_ticket: Vec<Validator>,
@@ -83,6 +84,7 @@ pub(super) struct Wanted {
     keys: Vec<Shape>,
     value: Option<Shape>,
     version: Option<u32>,
+    min_voters: Option<u32>,
 }
 
 /// A type, and the voter limits.
@@ -109,6 +111,7 @@ impl From<CollectionType> for Wanted {
             keys: Vec::new(),
             value: None,
             version: None,
+            min_voters: None,
         }
     }
 }
@@ -142,6 +145,7 @@ impl Wanted {
             keys: hinted,
             value,
             version: None,
+            min_voters: None,
         })
     }
 
@@ -209,6 +213,15 @@ impl Wanted {
                     .any(|it| it.value_outline() == of.value_outline()))
     }
 
+    fn allows_choice(&self, (of, min_voters, _): &Choice) -> bool {
+        self.allows(of) && self.min_voters.is_none_or(|stated| stated == *min_voters)
+    }
+
+    fn with_own_voters(&self, of: &CollectionType) -> Choice {
+        let (of, usual, max_voters) = with_usual_voters(of);
+        (of, self.min_voters.unwrap_or(usual), max_voters)
+    }
+
     /// Returns the collections of the wanted kind that are in use.
     fn candidates(&self, found: Vec<Found>) -> impl Iterator<Item = Choice> {
         let kind = |of: &CollectionType| of.to_string().split(' ').next().map(str::to_owned);
@@ -224,9 +237,10 @@ impl Wanted {
     fn among(&self, name: &str, found: Vec<Found>) -> Result<Option<Choice>> {
         let written = found.iter().filter(|it| !it.is_unwritten).cloned();
         let is_unwritten = self.candidates(written.collect()).next().is_none();
-        let (mut allowed, others): (Vec<_>, Vec<_>) =
-            self.candidates(found).partition(|it| self.allows(&it.0));
-        let own = with_usual_voters(&self.new);
+        let (mut allowed, others): (Vec<_>, Vec<_>) = self
+            .candidates(found)
+            .partition(|choice| self.allows_choice(choice));
+        let own = self.with_own_voters(&self.new);
         if is_unwritten && allowed.len() > 1 && allowed.contains(&own) {
             if self.value.is_some() {
                 return Ok(Some(own));
@@ -241,6 +255,11 @@ impl Wanted {
                 .join(" and a ")
         };
         match allowed.len() {
+            0 if let Some((_, theirs, _)) = others.iter().find(|other| self.allows(&other.0)) => {
+                Err(Kind::WrongType.of(format_args!(
+                    "{name:?} exists with min_voters={theirs}. State that number, or none"
+                )))
+            }
             0 if !others.is_empty() => Err(Kind::WrongType.of(format_args!(
                 "{name:?} is a {}, but this program's types make it a {}. State its types and version, \
                  or change them with migrating_from=",
@@ -273,7 +292,11 @@ impl Wanted {
         config: CollectionConfig,
         (of, min, max): Choice,
     ) -> Result<(C, Option<C::Replica>)> {
-        let (of, config) = (self.shaped(of), config.with_voters(min, max));
+        let (of, config) = (self.shaped(of), config.with_found_voters(min, max));
+        let config = match settings.min_voters {
+            Some(_) => config.with_voters(min, max),
+            None => config,
+        };
         node.with(|network| {
             let replica = settings
                 .keep
@@ -292,7 +315,8 @@ impl Wanted {
         source: Option<Arc<migration::Source>>,
     ) -> Result<(Node, C, (CollectionType, usize))> {
         let _ending = source.as_ref().map(|it| it.ended.clone().drop_guard());
-        let (name, wanted) = (settings.name.clone(), self.with_version(settings.version));
+        let (name, mut wanted) = (settings.name.clone(), self.with_version(settings.version));
+        wanted.min_voters = settings.min_voters;
         let search = wanted.search(node, settings)?;
         let (client, choice) = match &source {
             Some(source) => Box::pin(source.migrate::<C>(&wanted, node, settings, &search)).await?,
@@ -321,9 +345,9 @@ impl Wanted {
         let known: Vec<_> = self.candidates(unwritten).collect();
         loop {
             sleep(REVIEW_INTERVAL).await;
-            let other = self
-                .candidates(search.results())
-                .find(|it| self.allows(&it.0) && *it != choice && !known.contains(it));
+            let other = self.candidates(search.results()).find(|other| {
+                self.allows_choice(other) && *other != choice && !known.contains(other)
+            });
             if let Some((other, ..)) = other
                 && client.is_empty().await.unwrap_or(false)
             {
@@ -386,7 +410,7 @@ impl Wanted {
                 None => current()?,
             };
             loop {
-                let choice = chosen.unwrap_or_else(|| with_usual_voters(own));
+                let choice = chosen.unwrap_or_else(|| self.with_own_voters(own));
                 let (client, replica) =
                     self.open::<C>(node, settings, settings.config(), choice.clone())?;
                 let group = settings.group(&choice);
@@ -427,7 +451,7 @@ impl Wanted {
         }
         let (of, group) = (
             self.new.to_string(),
-            settings.group(&with_usual_voters(&self.new)),
+            settings.group(&self.with_own_voters(&self.new)),
         );
         let reservation = node.with(|network| {
             Ok(mosaik::groups::reservation(
@@ -466,6 +490,20 @@ fn unserved<T>(node: &Node, settings: &Settings, search: &Search, exists: bool) 
     let causes = problems
         .iter()
         .filter(|it| it.is_error && it.subject.name == name);
+    let bars = [
+        problem_kind::STORED_ELSEWHERE,
+        problem_kind::SILENT_SEEDS,
+        problem_kind::NO_FOUNDER,
+    ];
+    if let Some(bar) = causes
+        .clone()
+        .find(|cause| bars.contains(&cause.kind.as_str()))
+    {
+        return Err(Kind::Unavailable.of(format_args!(
+            "no node has served {name:?} within {limit:?}: {}. {}",
+            bar.detail, bar.remedy
+        )));
+    }
     let causes: String = causes
         .flat_map(|it| [it.detail.trim_end_matches('.'), ". "])
         .collect();

@@ -24,6 +24,7 @@ use {
     mosaik_protocol::consensus::{
         Config, Founding, Horizon, Input, Keeping, Member, MergePolicy, Preference,
     },
+    mosaik_protocol::founding::Bar,
 };
 
 /// The timeout, in virtual time, of an assertion that starts with `Soon`.
@@ -198,7 +199,17 @@ const ACTIONS: &[Action] = &[
     }),
     ("{nodes} wait|waits for a seed", |stage, holes| {
         each(stage, holes, |world, node| {
-            world.input(node, Input::Horizon(Horizon::SilentSeed))
+            world.input(node, Input::Barred(Some(Bar::SilentSeeds)))
+        })
+    }),
+    ("{nodes} leave|leaves founding to others", |stage, holes| {
+        each(stage, holes, |world, node| {
+            world.input(node, Input::Barred(Some(Bar::NoFounder)))
+        })
+    }),
+    ("{nodes} may found", |stage, holes| {
+        each(stage, holes, |world, node| {
+            world.input(node, Input::Barred(None))
         })
     }),
     ("{nodes} is|are copied", |stage, holes| {

@@ -6,7 +6,7 @@
 //! take the file lock shared, so that the two kinds never overlap when a keeper comes or goes.
 //!
 //! A file lock says nothing about other machines. On a network that reaches them, there is no host.
-//! Nor is there one for a lock that servers are known to keep.
+//! Nor is there one for a lock that servers or a stopped keeper are known to have.
 
 use {
     super::RunArgs,

@@ -115,6 +115,9 @@ impl Opening {
             || self.config.migration.is_some());
         let value = schema.shape().filter(|_| needs_alternatives);
         Naming {
+            key: Some(self.store.derive(S::KIND)),
+            lacks_founder: S::IS_LOCK && !self.config.has_stated_voters(),
+            is_new_cluster: false,
             is_unlisted: false,
             // Servers compare their collections by content, and a lock has none to leave behind.
             name: (!self.is_internal && !S::IS_LOCK).then(|| self.store.derive(S::KIND)),

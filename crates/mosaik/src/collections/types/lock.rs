@@ -4,7 +4,6 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, StoreId, Token, Version, When,
-            config::warn_if_split_brain_possible,
             lifecycle::lifecycle,
             locks::{
                 disposal::Disposal,
@@ -79,8 +78,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// gives up its place at once. If the next waiter leaves the lock free for one to two seconds, as
 /// when its node has died, it is passed over. Up to 16,384 waiters have a place; others wait for one.
 ///
-/// **With the default settings, two partitioned nodes can both hold the lock.** [Keepers](crate::keepers) prevent
-/// that, as does a `min_voters` of more than half of all nodes that open it. A group
+/// On a network that reaches other machines, founding a lock takes [servers](crate::keepers) or a stated
+/// [`min_voters`](CollectionConfig::with_voters). Other nodes only join it, and their calls fail with
+/// [`Error::NotKept`] if nobody has founded it within 15 s. A group
 /// restored from a backup may reissue tokens that it issued after the backup.
 ///
 /// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or
@@ -124,11 +124,6 @@ impl Lock {
         config: impl Into<CollectionConfig>,
     ) -> Self {
         let config = config.into();
-        warn_if_split_brain_possible(
-            &config.consensus,
-            config.is_founded_once(network.groups()),
-            "two nodes can have the same lock",
-        );
         let shared = Self::blueprint(store_id.into(), config).open(network, Role::Writer);
         Self {
             disposal: Disposal::new(network, &shared),

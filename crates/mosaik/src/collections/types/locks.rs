@@ -5,7 +5,6 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, Guard, StoreId, When,
-            config::warn_if_split_brain_possible,
             lifecycle::lifecycle,
             locks::{holding::Holding, target::LockTarget},
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
@@ -69,11 +68,6 @@ impl Locks {
         config: impl Into<CollectionConfig>,
     ) -> Self {
         let config = config.into();
-        warn_if_split_brain_possible(
-            &config.consensus,
-            config.is_founded_once(network.groups()),
-            "two nodes can have the same lock",
-        );
         Self {
             shared: Self::blueprint(store_id.into(), config).open(network, Role::Writer),
             local: network.local().id(),

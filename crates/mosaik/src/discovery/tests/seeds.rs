@@ -51,7 +51,7 @@ async fn answering_at_a_seed_gives_a_node_no_trust() {
             problem()
         );
         assert!(
-            known(refusing.discovery()).is_empty() && refusing.discovery().silent_seed().is_some()
+            known(refusing.discovery()).is_empty() && refusing.discovery().silent_seeds().is_some()
         );
         refusing.close().await;
     }

@@ -1,22 +1,36 @@
 //! [`Blocked`]: why this node cannot use a group.
 
-use crate::{discovery::TicketVersion, groups::stall::Stall, util::PeerId};
+use {
+    super::membership::founding::Reason,
+    crate::{discovery::TicketVersion, groups::stall::Stall, util::PeerId},
+    mosaik_protocol::founding::Bar,
+};
 
 /// The reasons why a group is unusable. They are copied from the group's status, so that
 /// pending calls can watch for changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,
-    /// Why the keepers refuse to create the group.
+    /// Why the keepers or this node refuse to create the group, once that has lasted.
     pub(crate) not_kept: Option<String>,
     /// Why this node does not found the group. It may still join it.
-    pub(crate) namesake: Option<String>,
+    pub(crate) bar: Option<(Bar, Reason)>,
     pub(crate) refused_by: Option<PeerId>,
     /// The tickets that were refused. Without them, adding a ticket does not suspend the refusal.
     pub(crate) refused_tickets: Option<TicketVersion>,
 }
 
 impl Blocked {
+    /// Returns the text of an error if the name is stored under another id.
+    pub(crate) fn namesake(&self) -> Option<String> {
+        Some(self.reason(Bar::Namesake)?.text(Bar::Namesake))
+    }
+
+    pub(crate) fn reason(&self, wanted: Bar) -> Option<&Reason> {
+        let (bar, reason) = self.bar.as_ref()?;
+        (*bar == wanted).then_some(reason)
+    }
+
     /// Returns the member that refuses this node, unless it has yet to judge a new ticket.
     pub(crate) fn refuser(&self) -> Option<PeerId> {
         let tickets = self.refused_tickets.as_ref();

@@ -3,7 +3,7 @@
 use {
     super::{io::Io, member::Member},
     crate::{
-        groups::origins::Origin,
+        groups::founding::directories::Origin,
         util::inspection::{problem_kind, report::Problem},
     },
     core::time::Duration,
@@ -38,6 +38,8 @@ pub(super) enum Finding {
 
 #[derive(Debug, Default)]
 pub(super) struct Health {
+    /// The founding that was last noted, and whether the member could vote then.
+    origin: Option<(Digest, bool)>,
     shown: Vec<Finding>,
     /// The last merge, and when it stops being reported.
     merged: Option<(Finding, Instant)>,
@@ -90,37 +92,39 @@ impl Member {
     }
 
     /// Notes from which founding the state descends. Keepers and zones prevent a second one by themselves.
-    pub(super) fn review_origin(&self, status: &Status, io: &Io) {
-        if self.shared.kept.is_some() || io.warden.is_some() || status.commit.is_zero() {
+    pub(super) fn review_origin(&mut self, status: &Status, io: &Io) {
+        if self.shared.kept.is_some()
+            || io.warden.is_some()
+            || status.commit.is_zero()
+            || !io.discovery.uses_runtime_directory()
+        {
             return;
         }
-        let (founding, group) = (
-            Digest::from_bytes(self.core.origin().0),
-            self.config.group_id(),
-        );
-        let mut known = self.shared.origin.lock();
-        if known.as_ref().is_some_and(|it| it.founding == founding) {
+        let founding = Digest::from_bytes(self.core.origin().0);
+        // A writer does not always continue from a reader's copy, so that copy bars nothing.
+        let noted = (founding, !self.membership.observes());
+        if self.health.origin.replace(noted) == Some(noted) {
             return;
         }
-        let origin = known.insert(Origin::new(
-            io.discovery.links().network_id(),
-            group,
+        let origin = Origin {
+            network: *io.links.network_id(),
+            name: self.config.name_key(),
+            group: *self.config.group_id(),
             founding,
-        ));
-        if let Some(disk) = io.disk.as_ref().filter(|_| self.log.is_durable())
-            && let Err(error) = origin.note(disk.directory())
+        };
+        if let Some(notes) = io
+            .notes
+            .as_ref()
+            .filter(|_| noted.1 && self.log.is_durable())
         {
-            tracing::info!(?group, %error, "cannot write to the runtime directory, so a second copy may go unnoticed");
+            notes.note(&origin);
         }
-        if status.role == RoleName::Leader
-            && let Some(Problem {
-                kind,
-                detail,
-                remedy,
-                ..
-            }) = origin.problem(&self.config.subject())
-        {
-            tracing::warn!(?group, "{kind}: {detail}. {remedy}");
+        *self.shared.origin.lock() = Some(origin);
+    }
+
+    pub(super) fn forget_origin(&self, io: &Io) {
+        if let Some(notes) = &io.notes {
+            notes.forget(&self.config.name_key(), self.config.group_id());
         }
     }
 

@@ -9,7 +9,11 @@ use {
     },
     crate::{
         discovery::{Discovery, Presence},
-        groups::{Config, Warden, store::Disk},
+        groups::{
+            Config, Warden,
+            founding::{directories::OwnNotes, settings::Unopened},
+            store::Disk,
+        },
         transport::links::Links,
         util::{Backoff, PeerId},
     },
@@ -57,6 +61,8 @@ pub(super) struct Io {
     presence: Option<(ProcessId, Presence)>,
     pub(super) holders: Holders,
     pub(super) records: Arc<crate::groups::records::Records>,
+    pub(super) unopened: Option<Arc<Unopened>>,
+    pub(super) notes: Option<Arc<OwnNotes>>,
     /// If set, all groups are guarded.
     pub(super) warden: Option<Arc<dyn Warden>>,
     /// The incarnation with which the last guarded member started.
@@ -99,6 +105,8 @@ impl Io {
             presence: None,
             holders: Holders::default(),
             records: Arc::default(),
+            unopened: None,
+            notes: None,
             warden: None,
             incarnation: 0,
             asking: HashSet::new(),

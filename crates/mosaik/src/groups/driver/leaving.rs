@@ -127,6 +127,7 @@ impl Member {
         self.shared.end(why);
         if disposal != Disposal::Keep {
             self.log.erase(io);
+            self.forget_origin(io);
         }
         if disposal == Disposal::Release {
             io.release(*self.config.group_id());

@@ -20,6 +20,7 @@ use {
     core::time::Duration,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{self, Body, Core, Input, Outputs, Restored, StartError},
+    mosaik_protocol::founding::Bar,
     std::{collections::VecDeque, sync::Arc},
 };
 
@@ -101,12 +102,7 @@ impl Member {
             Ok(core) => core,
             Err(error) => return Err(NotStarted { join, error }),
         };
-        // A single keeper bootstraps at once, so the core must know first what bars that.
-        let is_barred = !join.shared.namesakes.lock().is_empty()
-            || super::membership::incompatible_peer(&join.config, io).is_some();
-        if is_barred {
-            core.handle(io.now, Input::Refused(true), &mut outputs);
-        }
+        core.handle(io.now, Input::Barred(Some(Bar::Refused)), &mut outputs);
         if let Some(kept) = &join.shared.kept {
             core.handle(
                 io.now,
@@ -141,11 +137,11 @@ impl Member {
         member.note_preference(preference);
         member.restore_state(chunks, io);
         member.execute_outputs(&mut outputs, io);
-        member.review_servers(io);
-        member.review_namesakes(io);
-        if is_barred {
-            member.review_founding(io);
+        if member.shared.kept.is_some() {
+            // From now on, the servers' registry knows whether the group exists.
+            member.forget_origin(io);
         }
+        member.review_founding(io);
         Ok(member)
     }
 
@@ -182,7 +178,7 @@ impl Member {
                 }
             }
             Action::Keep => {
-                self.review_namesakes(io);
+                self.review_founding(io);
                 if let Some(keeping) = self
                     .shared
                     .kept
@@ -242,9 +238,7 @@ impl Member {
         if self.log.compaction.is_frozen() {
             return self.over.is_none();
         }
-        self.review_horizon(io);
-        self.review_servers(io);
-        self.review_namesakes(io);
+        self.review_founding(io);
         self.update_clock(io);
         self.review_holders(io);
         self.report_applied(io);

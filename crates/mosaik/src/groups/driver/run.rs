@@ -12,6 +12,7 @@ use {
         setup::{Join, Machine},
         timers::Timer,
     },
+    crate::groups::founding::{directories::OwnNotes, settings::Unopened},
     crate::{
         discovery::{Catalog, Discovery, SharedKey},
         groups::{
@@ -99,6 +100,15 @@ impl Drop for CloseInbox {
 }
 
 impl Driver {
+    pub(crate) fn with_notes(
+        mut self,
+        unopened: Option<Arc<Unopened>>,
+        notes: Option<Arc<OwnNotes>>,
+    ) -> Self {
+        (self.io.unopened, self.io.notes) = (unopened, notes);
+        self
+    }
+
     pub(crate) fn new(
         inbox: Arc<Inbox>,
         links: &Links,
@@ -379,6 +389,7 @@ impl Driver {
         let inbox = Arc::clone(&self.io.inbox);
         let (records, mut alternatives) = (Arc::clone(&self.io.records), join.alternatives());
         alternatives.retain(|(id, _)| !self.by_id.contains_key(id));
+        let unopened = self.io.unopened.clone();
         self.io.spawn_blocking(move || {
             let (id, fresh) = (*join.config.group_id(), join.core.incarnation);
             let opened = reader.inner().place().and_then(|place| {
@@ -399,7 +410,11 @@ impl Driver {
             });
             if opened.is_ok() {
                 join.objection = join
-                    .check_store(&mut reader.inner().clone(), &records, alternatives)
+                    .check_store(
+                        &mut reader.inner().clone(),
+                        (&records, unopened.as_deref()),
+                        alternatives,
+                    )
                     .err();
             }
             // Drop first, so that this handle cannot keep the store open after the result is sent.

@@ -179,7 +179,7 @@ pub(crate) struct Shared {
     pub(crate) describe: OnceLock<Box<Describe>>,
     pub(crate) topics: OnceLock<Box<dyn crate::groups::keeping::HeldTopics>>,
     pub(crate) writes: FailedWrites,
-    pub(crate) origin: Mutex<Option<crate::groups::origins::Origin>>,
+    pub(crate) origin: Mutex<Option<crate::groups::founding::directories::Origin>>,
     /// Whether a majority of the voters has another state than this member.
     pub(crate) is_outvoted: core::sync::atomic::AtomicBool,
     /// When this member last gave up its side of a fork, and began to join the other.

@@ -15,13 +15,16 @@ use {
 const BESIDE: [&str; 4] = [
     crate::groups::records::FILE,
     crate::util::IDENTITY_FILE,
-    super::names::FILE,
+    crate::groups::founding::names::FILE,
     crate::groups::naming::GENERATIONS_FILE,
 ];
 
 /// Those of [`BESIDE`] that a spread cluster's backup takes from its coordinator alone.
 #[cfg(unix)]
-pub(super) const OF_COORDINATOR: [&str; 2] = [crate::util::IDENTITY_FILE, super::names::FILE];
+pub(super) const OF_COORDINATOR: [&str; 2] = [
+    crate::util::IDENTITY_FILE,
+    crate::groups::founding::names::FILE,
+];
 
 /// A summary of the data that a backup or restore copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

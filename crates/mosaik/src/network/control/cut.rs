@@ -94,7 +94,7 @@ impl Cut {
 }
 
 pub(super) fn record(backup: &Path, outside: &str) -> Result<(), Refused> {
-    super::names::replace(&backup.join(FILE), outside.as_bytes()).map_err(|error| {
+    crate::util::replace_file(&backup.join(FILE), outside.as_bytes()).map_err(|error| {
         Refused::new(format_args!(
             "the backup is complete, but its file {FILE} is not: {error}"
         ))

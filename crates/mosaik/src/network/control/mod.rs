@@ -14,7 +14,6 @@ mod listed;
 #[cfg(unix)]
 mod local;
 mod message;
-mod names;
 mod offsite;
 mod overview;
 mod revival;
@@ -28,11 +27,7 @@ mod verify;
 
 use {
     super::{inspect::Inspector, keepers::Keeper, store::Opened},
-    crate::{
-        groups::origins,
-        transport::{links::Links, tasks::Tasks},
-    },
-    mosaik_storage::LogStore,
+    crate::transport::{links::Links, tasks::Tasks},
     std::sync::Arc,
 };
 
@@ -82,10 +77,6 @@ pub(super) fn start(
 ) {
     let (tasks, groups) = (links.tasks(), &inspector.groups);
     if let Some(disk) = &disk {
-        // A store that cannot be read is reported when a group opens.
-        if let Ok(stored) = disk.store.clone().groups() {
-            origins::forget_except(links.network_id(), &disk.directory, &stored);
-        }
         tasks.spawn(revival::run(
             disk.directory.clone(),
             groups.clone(),

@@ -4,7 +4,7 @@
 //! outlasts a crash, and never applies to a later outage.
 
 use {
-    super::{GroupOverview, Refused, blocking, names::replace, stopped},
+    super::{GroupOverview, Refused, blocking, stopped},
     crate::{discovery::Discovery, groups::Groups, util::GroupId},
     core::time::Duration,
     mosaik_storage::LogStore,
@@ -31,7 +31,7 @@ fn write(path: &Path, groups: &[GroupId]) -> Result<(), Refused> {
     let written = if groups.is_empty() {
         fs::remove_file(path)
     } else {
-        replace(path, &bytes)
+        crate::util::replace_file(path, &bytes)
     };
     written.map_err(|error| Refused::new(format_args!("{}: {error}", path.display())))
 }

@@ -1,13 +1,12 @@
-//! Finds groups that are stored with other settings than the program now uses.
-//!
-//! Settings are hashed into a group's id, so changing one opens a new, empty group. The store
-//! records only ids, so this module tries other consensus settings until the resulting id matches a
-//! stored one. `names` finds the collections whose types or validators have changed.
+//! Reports the groups that are stored with other settings than the program now uses.
 
 use {
-    super::{Refused, blocking, names::Names},
+    super::{Refused, blocking},
     crate::{
-        groups::{self, ConsensusConfig, GroupConfig, Groups, Overview, PanicPolicy},
+        groups::{
+            GroupConfig, Groups, Overview,
+            founding::{names::Names, settings},
+        },
         transport::tasks::Tasks,
         util::{
             GroupId,
@@ -15,14 +14,10 @@ use {
         },
     },
     core::fmt,
-    mosaik_primitives::ShortFmtExt,
     mosaik_storage::{DiskStore, LogStore},
     serde::{Deserialize, Serialize},
-    std::collections::{BTreeMap, BTreeSet, HashSet, btree_map::Entry},
+    std::collections::{BTreeMap, BTreeSet, btree_map::Entry},
 };
-
-/// Highest `max_voters` to try when guessing a stored group's settings, besides the current value.
-const MAX_VOTERS_TRIED: u32 = 9;
 
 /// A stored group that differs from a joined one only in its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,62 +34,12 @@ pub struct OtherSettings {
 
 impl fmt::Display for OtherSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            id,
-            commands,
-            differences,
-            ..
-        } = self;
-        write!(
-            f,
-            "stored as group {} with {differences}, up to command {commands}",
-            id.short()
-        )
+        f.write_str(&settings::describe(
+            self.id,
+            &format!("with {}", self.differences),
+            self.commands,
+        ))
     }
-}
-
-fn candidates(now: &ConsensusConfig) -> HashSet<ConsensusConfig> {
-    let mut candidates = HashSet::new();
-    for timing in [now, &ConsensusConfig::default()] {
-        for panic_policy in [PanicPolicy::Halt, PanicPolicy::Skip] {
-            let own = now.validate().is_ok().then_some(now.max_voters);
-            for max_voters in (1..=MAX_VOTERS_TRIED).chain(own) {
-                candidates.extend((1..=max_voters).map(|min_voters| ConsensusConfig {
-                    heartbeat_interval: timing.heartbeat_interval,
-                    heartbeat_jitter: timing.heartbeat_jitter,
-                    max_missed_heartbeats: timing.max_missed_heartbeats,
-                    min_voters,
-                    max_voters,
-                    panic_policy,
-                    ..now.clone()
-                }));
-            }
-        }
-    }
-    candidates
-}
-
-fn differences(stored: &ConsensusConfig, now: &ConsensusConfig) -> String {
-    macro_rules! compare {
-        ($($field:ident),*) => {
-            [$((stored.$field != now.$field).then(|| {
-                format!("{} = {:?} (now {:?})", stringify!($field), stored.$field, now.$field)
-            })),*]
-        };
-    }
-    let compared = compare!(
-        min_voters,
-        max_voters,
-        panic_policy,
-        heartbeat_interval,
-        heartbeat_jitter,
-        max_missed_heartbeats
-    );
-    compared
-        .into_iter()
-        .flatten()
-        .collect::<Vec<_>>()
-        .join(", ")
 }
 
 /// Returns the non-empty groups in `unused` that differ from `config` only in their consensus
@@ -105,26 +50,32 @@ pub(super) fn find(
     config: &GroupConfig,
 ) -> Result<Vec<OtherSettings>, Refused> {
     let mut found = Vec::new();
-    if unused.is_empty() {
-        return Ok(found);
-    }
-    for candidate in candidates(config.consensus()) {
-        let id = config.id_with(&candidate);
-        if !unused.contains(&id) {
-            continue;
-        }
-        let commands = commands(store, id)?;
-        if commands > 0 {
+    for (id, stored) in settings::guess(unused, config) {
+        if let commands @ 1.. = settings::commands(store, id).map_err(Refused::new)? {
             found.push(OtherSettings {
                 id,
                 commands,
-                min_voters: candidate.min_voters,
-                differences: differences(&candidate, config.consensus()),
+                min_voters: stored.min_voters,
+                differences: settings::differences(&stored, config.consensus()),
             });
         }
     }
-    found.sort_by_key(|other| other.id);
     Ok(found)
+}
+
+fn describe_others(
+    store: &mut DiskStore,
+    unused: &BTreeSet<GroupId>,
+    config: &GroupConfig,
+    names: &Names,
+) -> Result<BTreeMap<GroupId, String>, Refused> {
+    let mut others = BTreeMap::new();
+    for (id, difference) in settings::namesakes(unused, config, names) {
+        if let commands @ 1.. = settings::commands(store, id).map_err(Refused::new)? {
+            others.insert(id, settings::describe(id, &difference, commands));
+        }
+    }
+    Ok(others)
 }
 
 /// Raises a problem for each joined group that is stored with other settings, until the program
@@ -188,44 +139,6 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
         tokio::time::sleep(groups.pause_after_pass()).await;
     }
     Ok(())
-}
-
-fn describe_others(
-    store: &mut DiskStore,
-    unused: &BTreeSet<GroupId>,
-    config: &GroupConfig,
-    names: &Names,
-) -> Result<BTreeMap<GroupId, String>, Refused> {
-    let mut others = BTreeMap::new();
-    for (id, difference) in names.namesakes(config, unused) {
-        if let commands @ 1.. = commands(store, id)? {
-            others.insert(
-                id,
-                format!(
-                    "stored as group {}, {difference}, up to command {commands}",
-                    id.short()
-                ),
-            );
-        }
-    }
-    others.extend(
-        find(store, unused, config)?
-            .iter()
-            .map(|other| (other.id, other.to_string())),
-    );
-    Ok(others)
-}
-
-fn commands(store: &mut DiskStore, id: GroupId) -> Result<u64, Refused> {
-    // Check that the group still exists, because opening an erased group would recreate it.
-    if store.load(id).map_err(Refused::new)?.is_none() {
-        return Ok(0);
-    }
-    Ok(groups::stored(store, id)
-        .map_err(Refused::new)?
-        .status
-        .last
-        .as_u64())
 }
 
 fn stranded(config: &GroupConfig, others: &[&str]) -> Problem {

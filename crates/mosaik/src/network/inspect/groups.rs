@@ -5,6 +5,7 @@ use {
         GroupReport, MemberReport, Problem, Report, Subject,
         problems::{error, list, warning},
     },
+    crate::groups::founding::directories,
     crate::{
         discovery::{Discovery, waiting::Need},
         groups::{Durability, GroupStatus, Groups, Halted, Overview, is_forming},
@@ -23,7 +24,7 @@ const MISSING_AFTER_MS: u64 = 2_000;
 
 pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report) {
     let local = discovery.links().local_id();
-    let mut joined = groups.overview();
+    let (mut joined, mut notes) = (groups.overview(), None);
     joined.sort_by_key(|group| *group.config.group_id());
     for group in joined {
         let overview = GroupOverview::joined(&group, &local);
@@ -67,9 +68,12 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
                 .iter()
                 .all(|problem| problem.kind != problem_kind::FORKED_GROUP)
         });
-        report
-            .problems
-            .extend(origin.and_then(|origin| origin.problem(&subject)));
+        report.problems.extend(origin.and_then(|origin| {
+            origin.problem(
+                notes.get_or_insert_with(|| directories::of(&origin.network)),
+                &subject,
+            )
+        }));
         if is_forming(&status) && !is_kept {
             forming(&group, discovery, &subject, report);
         }

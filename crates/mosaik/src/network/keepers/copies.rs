@@ -147,10 +147,16 @@ impl Copies {
                 ..Self::default()
             })
         });
-        read.await
+        let copies = read
+            .await
             .map_err(io::Error::from)
             .flatten()
-            .map_err(Error::DataDir)
+            .map_err(Error::DataDir)?;
+        if settings.is_new_cluster && !copies.stored.lock().is_empty() {
+            let why = "--new-cluster (`new_cluster`) is only for a blank data directory, and this one has data: start without it";
+            return Err(super::RoleError(why.to_owned()).into());
+        }
+        Ok(copies)
     }
 
     pub(super) fn note(&self, group: &GroupId) -> Option<Note> {

@@ -56,6 +56,11 @@ pub(super) fn start(
     locator: &Arc<Locator>,
     stored: Copies,
 ) -> (Option<Arc<Keeper>>, Option<Arc<Registrar>>) {
+    if matches!(settings.role, None | Some(Role::Client))
+        && let Some(notes) = node.groups.notes()
+    {
+        notes.forget_lost_cluster();
+    }
     let Some(role) = settings.role else {
         return (None, None);
     };

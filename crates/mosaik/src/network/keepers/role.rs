@@ -135,6 +135,7 @@ pub(crate) struct Settings {
     /// Whether this process has made up the network's name, so that there are no other keepers to
     /// wait for.
     pub(crate) is_first: bool,
+    pub(crate) is_new_cluster: bool,
     pub(crate) offsite: Option<tokio::sync::watch::Receiver<super::offsite::Offsite>>,
     pub(crate) allows_any_server: bool,
     pub(crate) leader_location: Option<crate::discovery::Location>,
@@ -156,6 +157,9 @@ impl Settings {
             Some(_) if is_gated && !has_rule => {
                 "the network requires tickets, so say which nodes may be keepers \
                  (`require_keeper_ticket` or `with_keeper_ids`; --require-keeper-ticket or --keeper-id)"
+            }
+            None | Some(Role::Client) if self.is_new_cluster => {
+                "`new_cluster` has no effect without the role server:N or keeper:N"
             }
             None | Some(Role::Client) if self.leader_location.is_some() => {
                 "`with_leader_location` has no effect without the role server:N or keeper:N"

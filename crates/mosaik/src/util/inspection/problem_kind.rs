@@ -213,10 +213,25 @@ kinds! {
         SECOND_COPY = "second copy" {
             severity: "error",
             meaning: "Without servers, a data directory on this machine holds a separately created \
-                copy of the group, as when a writer started empty while the one with the data was \
+                copy of the group, as when a writer on another machine started empty while the one with the data was \
                 down.",
             remedy: "Start the old one, so that the copies [merge](merging.md), or remove its \
                 directory.",
+        }
+        STORED_ELSEWHERE = "stored elsewhere" {
+            severity: "error",
+            meaning: "Another data directory on this machine holds the name, so the node [founds no empty copy](without-servers.md#founding).",
+            remedy: "Start the node that has the directory. If its data is obsolete, remove it, or run `mosaik keeper forget`.",
+        }
+        SILENT_SEEDS = "silent seeds" {
+            severity: "error",
+            meaning: "No majority of the node's seeds has answered for 15 s, so the node [founds nothing](without-servers.md#founding).",
+            remedy: "Start or reconnect the seeds, or remove those that are gone for good.",
+        }
+        NO_FOUNDER = "no founder" {
+            severity: "error",
+            meaning: "A lock has not appeared for 15 s, and this node does not found it, because it reaches other machines.",
+            remedy: "Use servers, or [state `min_voters`](locks.md#across-machines).",
         }
         NO_RELAY = "no relay" {
             severity: "warning",

@@ -234,20 +234,19 @@ impl Core {
             }
             return;
         }
-        if !self.is_observer() && !self.must_not_bootstrap() {
+        if !self.is_observer() && !self.stands_aside() && !self.must_not_bootstrap() {
             self.bootstrap_if_due(me, out);
         }
     }
 
-    /// Records whether peers refuse to admit this node. Time spent being refused does not count
-    /// towards the delay before this node bootstraps a group of its own.
-    pub(crate) fn on_refused(&mut self, refused: bool) {
+    /// Time spent being barred does not count towards the delay before this node bootstraps a group of its own.
+    pub(crate) const fn on_barred(&mut self, bar: Option<crate::founding::Bar>) {
         if let Role::Fresh(fresh) = &mut self.role
-            && self.lineages.refused
+            && self.lineages.bar.is_some()
         {
             fresh.since = self.now;
         }
-        self.lineages.refused = refused;
+        self.lineages.bar = bar;
     }
 
     /// Asks `contact` to admit this member to `lineage`. Unlike other messages, the request is

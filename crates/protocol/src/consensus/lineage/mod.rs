@@ -45,8 +45,7 @@ pub(super) struct Lineages {
     rival: Option<Box<Rival>>,
     /// The last reported reason why the group cannot make progress.
     stall: Option<Stall>,
-    /// Whether a member refuses to admit this node. See `Input::Refused`.
-    refused: bool,
+    bar: Option<crate::founding::Bar>,
     attempt: Attempt,
     /// When this keeper may propose a genesis again.
     propose_at: Instant,

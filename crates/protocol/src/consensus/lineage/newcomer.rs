@@ -1,11 +1,14 @@
 //! Keeps a fresh member from bootstrapping an empty group while a peer holds the group's state.
 
-use crate::consensus::{
-    core::{Core, Role},
-    ids::{Lineage, PeerKey},
-    input::{Horizon, Outputs},
-    lineage::{leaderless::Stall, survey::Report},
-    mutants::mutant,
+use crate::{
+    consensus::{
+        core::{Core, Role},
+        ids::{Lineage, PeerKey},
+        input::Outputs,
+        lineage::{leaderless::Stall, survey::Report},
+        mutants::mutant,
+    },
+    founding::Bar,
 };
 
 impl Core {
@@ -36,8 +39,22 @@ impl Core {
         let is_recovering = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
         let is_held = self.holders().next().is_some() && !mutant!("found-beside-state")
             || self.silent_holder().is_some();
-        let awaits_seed = self.lineages.survey.horizon == Horizon::SilentSeed;
-        self.lineages.refused || awaits_seed || is_held && !is_recovering
+        match self.lineages.bar {
+            None | Some(Bar::NoFounder) => is_held && !is_recovering,
+            // An operator who recovers the group has given up the other copies.
+            Some(Bar::StoredElsewhere) => !is_recovering,
+            Some(_) => true,
+        }
+    }
+
+    /// Returns whether this member leaves bootstrapping to others, and joins their group afterwards.
+    pub(crate) fn stands_aside(&self) -> bool {
+        self.lineages.bar == Some(Bar::NoFounder)
+    }
+
+    /// Returns whether a running peer is known to hold the group's state.
+    pub fn is_beside_state(&self) -> bool {
+        self.holders().next().is_some() || self.silent_holder().is_some()
     }
 
     /// Returns a peer on this machine that holds the group's state but has sent no hello about it.

@@ -153,7 +153,7 @@ impl Source {
         let key_form = self.wanted.key_form(&old.0).unwrap_or(0);
         let mut config = settings.config().migrating_dynamically(
             &self.wanted.shaped(old.0.clone()),
-            self.settings.config().with_voters(old.1, old.2),
+            self.settings.config().with_found_voters(old.1, old.2),
             new,
             self.options.converts.then(|| self.conversion(key_form)),
         );

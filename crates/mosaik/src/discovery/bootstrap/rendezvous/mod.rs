@@ -25,6 +25,8 @@ mod presence;
 #[cfg(unix)]
 mod removed;
 #[cfg(unix)]
+mod state;
+#[cfg(unix)]
 mod watch;
 
 #[cfg(unix)]
@@ -44,6 +46,8 @@ pub(crate) use presence::Presence;
 #[cfg(unix)]
 pub use removed::RemovedFile;
 #[cfg(unix)]
+pub(crate) use state::StateDirectory;
+#[cfg(unix)]
 pub(in crate::discovery) use watch::{Rendezvous, start};
 
 #[cfg(not(unix))]
@@ -51,6 +55,25 @@ use {
     crate::util::{GroupId, NetworkId, PeerId},
     std::collections::{BTreeMap, BTreeSet, HashMap},
 };
+
+/// Only Unix has a state directory.
+#[cfg(not(unix))]
+pub(crate) enum StateDirectory {}
+
+#[cfg(not(unix))]
+impl StateDirectory {
+    pub(crate) const fn find() -> Option<Self> {
+        None
+    }
+
+    pub(crate) const fn path(&self) -> &std::path::Path {
+        match *self {}
+    }
+
+    pub(crate) const fn create(&self) -> std::io::Result<()> {
+        match *self {}
+    }
+}
 
 /// A stub for non-Unix systems, which cannot check whether a local node's process is running.
 #[cfg(not(unix))]

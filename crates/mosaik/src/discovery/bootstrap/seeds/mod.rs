@@ -17,6 +17,7 @@ use {
     },
     futures::{StreamExt, stream},
     iroh::EndpointAddr,
+    mosaik_protocol::founding::are_seeds_silent,
     std::collections::{BTreeMap, BTreeSet},
     tokio::{
         sync::watch,
@@ -48,14 +49,44 @@ pub struct SeedStatus {
     pub problem: Option<String>,
 }
 
-impl SeedStatus {
-    /// Returns whether nodes that this node has not met may be behind the seed.
-    pub(in crate::discovery) fn is_silent(&self, catalog: &Catalog) -> bool {
-        match self.seed.id() {
-            Some(id) => catalog.get_signed(&id).is_none(),
-            None => self.peers.is_empty() || self.problem.is_some(),
-        }
-    }
+/// Names the seeds that do not answer, unless a majority does. A name counts once, however many nodes it lists.
+pub(in crate::discovery) fn silent(
+    fixed: &[EndpointAddr],
+    named: &[SeedStatus],
+    catalog: &Catalog,
+) -> Option<String> {
+    let own = catalog.local_id();
+    let is_other = |peer: &PeerId| *peer != own && catalog.get_signed(peer).is_some();
+    let ids = fixed.iter().map(|seed| seed.id);
+    let ids: BTreeSet<_> = ids
+        .chain(named.iter().filter_map(|status| status.seed.id()))
+        .collect();
+    let by_id = ids
+        .iter()
+        .map(|id| (id.fmt_short().to_string(), *id == own || is_other(id)));
+    let by_name = named
+        .iter()
+        .filter(|status| status.seed.id().is_none())
+        .map(|status| {
+            let is_only_own = status.problem.is_none() && status.peers.iter().eq([&own]);
+            (
+                status.seed.to_string(),
+                is_only_own || status.peers.iter().any(is_other),
+            )
+        });
+    let seeds: BTreeMap<_, _> = by_id.chain(by_name).collect();
+    let silent: Vec<_> = seeds
+        .iter()
+        .filter(|(_, answers)| !**answers)
+        .map(|(seed, _)| seed.as_str())
+        .collect();
+    let (listed, answered) = (seeds.len(), seeds.len() - silent.len());
+    are_seeds_silent(listed, answered).then(|| {
+        format!(
+            "only {answered} of {listed} seeds answer (not {})",
+            silent.join(", ")
+        )
+    })
 }
 
 /// Starts following `seed` from a node that is `bound` to these addresses.

@@ -128,11 +128,6 @@ impl Log {
     pub(super) fn erase(&self, io: &mut Io) {
         if let (Store::Disk(log), Some(disk)) = (&self.store, &mut io.disk) {
             disk.remove(log.group(), io.now);
-            crate::groups::origins::forget(
-                io.discovery.links().network_id(),
-                disk.directory(),
-                &log.group(),
-            );
         }
     }
 }

@@ -9,7 +9,10 @@ use {
                 io::{Io, peer_key},
                 member::Member,
             },
-            known_servers::KnownServers,
+            founding::{
+                directories::{self, Note},
+                servers::KnownServers,
+            },
         },
         util::{GroupId, PeerId},
     },
@@ -33,9 +36,21 @@ pub(crate) struct Holders {
     is_thorough: bool,
     /// What is known of servers, and until when that is reused.
     servers: Option<(KnownServers, Instant)>,
+    directories: (Vec<Note>, Instant),
 }
 
 impl Io {
+    /// Returns the notes on the network's data directories on this machine.
+    pub(in crate::groups::driver) fn directories(&mut self) -> &[Note] {
+        if self.now >= self.holders.directories.1 && self.discovery.uses_runtime_directory() {
+            self.holders.directories = (
+                directories::of(self.links.network_id()),
+                self.now + SCAN_INTERVAL,
+            );
+        }
+        &self.holders.directories.0
+    }
+
     pub(super) fn known_servers(&mut self) -> &KnownServers {
         self.holders
             .servers

@@ -4,19 +4,16 @@ pub(crate) mod admission;
 mod bond;
 pub(super) mod catalog;
 mod commands;
+pub(super) mod founding;
 mod handshake;
 pub(super) mod holders;
-mod horizon;
 mod messages;
 mod namesakes;
 mod peer_policy;
 pub(super) mod peers;
 pub(super) mod probe;
 mod refusals;
-mod servers;
 mod urgency;
-
-pub(super) use servers::incompatible_peer;
 
 use {
     super::{
@@ -27,8 +24,8 @@ use {
     admission::Admission,
     bond::{Bond, Up},
     catalog::Listed,
-    mosaik_protocol::consensus::{Core, Horizon, PeerKey},
-    namesakes::{Namesake, Namesakes},
+    mosaik_protocol::consensus::{Core, PeerKey},
+    namesakes::Namesake,
     probe::Probing,
     std::collections::{BTreeMap, BTreeSet},
 };
@@ -53,10 +50,9 @@ pub(super) struct Membership {
     /// Whether this member has only ever been an observer.
     observes: bool,
     probing: Probing,
-    /// What the consensus core was last told about undiscovered members.
-    horizon: Horizon,
-    namesakes: Namesakes,
-    servers: servers::Servers,
+    /// The ids that compatible value types give the collection.
+    alternatives: Vec<Namesake>,
+    barred: founding::Barred,
     /// Whether a problem says that a peer has other commands.
     has_conflict: bool,
 }
@@ -75,9 +71,8 @@ impl Membership {
             wanted: BTreeSet::new(),
             observes,
             probing: Probing::default(),
-            horizon: Horizon::default(),
-            namesakes: Namesakes::new(alternatives),
-            servers: servers::Servers::default(),
+            alternatives,
+            barred: founding::Barred::default(),
             has_conflict: false,
         }
     }

@@ -5,16 +5,13 @@
 //! if its sender has proven that it knows the group key and has tickets that this node
 //! accepts.
 
-use {
-    crate::{
-        discovery::TicketVersion,
-        groups::{
-            driver::{io::Io, member::Member},
-            keeping::HostingMode,
-        },
-        util::PeerId,
+use crate::{
+    discovery::TicketVersion,
+    groups::{
+        driver::{io::Io, member::Member},
+        keeping::HostingMode,
     },
-    mosaik_protocol::consensus::Input,
+    util::PeerId,
 };
 
 /// Records whether this node and a peer accepted each other's handshakes. Reset when a
@@ -37,16 +34,6 @@ pub(crate) struct Evidence {
 }
 
 impl Member {
-    /// Tells the core whether a group that this member founded would be a second copy.
-    pub(crate) fn review_founding(&mut self, io: &mut Io) {
-        let membership = &self.membership;
-        let is_barred = membership.is_refused
-            || membership.has_conflict
-            || membership.namesakes.exist()
-            || membership.servers.bar_founding();
-        self.handle(Input::Refused(is_barred), io);
-    }
-
     /// Checks whether a member refuses to admit this node, and tells consensus and the application.
     pub(crate) fn review_refusals(&mut self, io: &mut Io) {
         if self.membership.has_conflict {

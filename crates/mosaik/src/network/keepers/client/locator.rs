@@ -11,7 +11,7 @@ use {
     crate::{
         discovery::Discovery,
         functions::{CallError, Functions},
-        groups::{GroupConfig, keeping::HostingMode, known_servers},
+        groups::{GroupConfig, founding::servers, keeping::HostingMode},
         network::inspect::Inspector,
         tickets::{Jwt, Policy},
         util::{PeerId, blocking, impl_debug},
@@ -491,7 +491,7 @@ impl Locator {
                 _ => None,
             };
             let discovery = self.discovery.clone();
-            blocking(move || known_servers::note_use(&discovery, cluster, group, name)).await;
+            blocking(move || servers::note_use(&discovery, cluster, group, name)).await;
         }
     }
 

@@ -15,6 +15,7 @@ use {
         groups::{
             Consistency, Group, Halted, Overview, WAKING,
             keeping::{HostingMode, Signals},
+            naming::Naming,
             peer_policy::PeerPolicy,
             sweep::{Scope, Sweep},
         },
@@ -115,6 +116,10 @@ impl Keeper {
             .with_key(super::registry::NAME)
             .with_name(super::registry::NAME)
             .with_hosting_mode(HostingMode::Registry(of))
+            .with_naming(Naming {
+                is_new_cluster: settings.is_new_cluster,
+                ..Naming::default()
+            })
             .with_state_machine(Registry {
                 state: sender,
                 changes: local.groups.changes().clone(),

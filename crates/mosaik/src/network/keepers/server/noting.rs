@@ -2,7 +2,7 @@
 
 use {
     super::{Keeper, registry::State},
-    crate::{groups::known_servers, util::blocking},
+    crate::{groups::founding::servers, util::blocking},
     core::time::Duration,
     mosaik_primitives::Digest,
     mosaik_state::cluster::registry::{Standing, TOPIC_PREFIX},
@@ -32,9 +32,7 @@ fn keys(state: &State) -> Vec<Digest> {
 
 impl Keeper {
     pub(super) async fn note_names(&self) {
-        let directory = self.node.groups.directory();
-        let Some(directory) = directory.filter(|_| self.node.discovery.uses_runtime_directory())
-        else {
+        let Some(notes) = self.node.groups.notes() else {
             return;
         };
         let (mut state, mut changed) = (self.state.clone(), self.changed.subscribe());
@@ -43,10 +41,12 @@ impl Keeper {
             // noted.
             if let Some(identity) = self.identity().filter(|own| self.is_confirmed(own)) {
                 let keys = keys(&state.borrow_and_update());
-                let (discovery, directory) = (self.node.discovery.clone(), directory.clone());
+                let (discovery, notes) =
+                    (self.node.discovery.clone(), std::sync::Arc::clone(&notes));
                 let pause = PAUSE_PER_KEY * keys.len() as u32;
                 blocking(move || {
-                    known_servers::note_server(&discovery, identity.cluster, &directory, &keys);
+                    notes.note_cluster();
+                    servers::note_server(&discovery, identity.cluster, notes.directory(), &keys);
                 })
                 .await;
                 sleep(pause).await;

@@ -2,6 +2,7 @@
 
 use {
     super::{Keeper, Refusal, Role, refusals::show},
+    crate::groups::Shared,
     crate::{
         credentials::Refused,
         groups::{GroupStatus, Overview, Standing},
@@ -9,6 +10,7 @@ use {
         util::inspection::{node, problem_kind},
     },
     mosaik_primitives::{Digest, ShortFmtExt},
+    mosaik_protocol::founding::Bar,
 };
 
 pub(super) fn names(nodes: impl Iterator<Item = Digest>) -> Option<String> {
@@ -18,6 +20,14 @@ pub(super) fn names(nodes: impl Iterator<Item = Digest>) -> Option<String> {
 
 fn has_leader(group: &Overview) -> bool {
     group.shared.leadership.borrow().leader.is_some()
+}
+
+/// Fails if `bar` keeps this node from founding the group.
+fn check_bar(group: &Shared, bar: Bar) -> Result<(), Refusal> {
+    match group.blocked.borrow().reason(bar) {
+        Some(reason) => Err(Refusal::unavailable(reason.detail.clone(), &reason.remedy)),
+        None => Ok(()),
+    }
 }
 
 impl Keeper {
@@ -93,7 +103,7 @@ impl Keeper {
                 // Skip the groups that report their own cause: a stall if they have a history, or a
                 // name conflict.
                 let wait = (!group.shared.has_history()
-                    && group.shared.blocked.borrow().namesake.is_none())
+                    && group.shared.blocked.borrow().namesake().is_none())
                 .then(|| registry.clone().or_else(|| self.check_group(group).err()));
                 show(
                     group,
@@ -308,6 +318,12 @@ impl Keeper {
             self.running().len(),
             self.role.keepers().unwrap_or_default(),
         );
+        let registry = self.registry.shared();
+        check_bar(&registry, Bar::StoredElsewhere)?;
+        // Otherwise the seeds are probably the missing servers.
+        if running >= of as usize {
+            check_bar(&registry, Bar::SilentSeeds)?;
+        }
         Err(self.miscount().unwrap_or_else(|| match status.lineage {
             Some(_) if status.leader.is_none() && self.are_all_connected(&status) => Refusal::unavailable("the keepers' registry has no leader", "All keepers are connected, and may only be busy. Check their load and disks."),
             Some(_) if status.leader.is_none() => Refusal::unavailable("the keepers' registry has no leader", "Start or reconnect a majority of the keepers. If a majority has lost its data, see `mosaik keeper recover`."),
@@ -344,6 +360,7 @@ impl Keeper {
         }
         self.check_room()?;
         self.check_machine_name(group)?;
+        check_bar(&group.shared, Bar::StoredElsewhere)?;
         Err(match self.role {
             Role::Adopting { .. } => Refusal::unavailable(
                 "the keepers are adopting, so they found no new group",

@@ -270,7 +270,7 @@ impl Keeper {
                 .as_ref()
                 .map(ToString::to_string);
             let why = halted
-                .or_else(|| group.shared.blocked.borrow().namesake.clone())
+                .or_else(|| group.shared.blocked.borrow().namesake())
                 .or_else(|| Some(self.check_machine_name(group).err()?.to_string()))
                 .or_else(|| {
                     let is_awaited = !self.exists(id) && !*group.shared.ended.borrow();

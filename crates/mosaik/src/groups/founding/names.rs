@@ -1,25 +1,24 @@
 //! [`Names`]: a file in the data directory that says which collections the stored groups are.
 //!
 //! The store has only ids, from which types and validators cannot be recovered. The file only serves to
-//! report stranded data, so a node works without it.
+//! find stranded data, so a node works without it.
 
 use {
     crate::{
         groups::{GroupConfig, Overview},
         primitives::Datum,
-        util::GroupId,
+        util::{GroupId, replace_file},
     },
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::{
         collections::{BTreeMap, BTreeSet},
-        fs,
-        io::{self, Write},
+        fs, io,
         path::{Path, PathBuf},
     },
 };
 
-pub(super) const FILE: &str = "collections";
+pub(crate) const FILE: &str = "collections";
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Note {
@@ -30,14 +29,14 @@ struct Note {
     predecessors: Vec<GroupId>,
 }
 
-pub(super) struct Names {
+pub(crate) struct Names {
     path: PathBuf,
     notes: BTreeMap<GroupId, Note>,
 }
 
 impl Names {
     /// Reads the notes on the `stored` groups. Blocks.
-    pub(super) fn read(directory: &Path, stored: &BTreeSet<GroupId>) -> Self {
+    pub(crate) fn read(directory: &Path, stored: &BTreeSet<GroupId>) -> Self {
         let path = directory.join(FILE);
         let read =
             fs::read(&path).and_then(|bytes| BTreeMap::decode(&bytes).map_err(io::Error::other));
@@ -52,7 +51,7 @@ impl Names {
     }
 
     /// Notes the collections among `joined`. Blocks.
-    pub(super) fn note(&mut self, joined: &[Overview]) {
+    pub(crate) fn note(&mut self, joined: &[Overview]) {
         let mut is_changed = false;
         for Overview { config, shared, .. } in joined {
             let Some(name) = config.naming.name else {
@@ -82,11 +81,11 @@ impl Names {
     }
 
     fn write(&self) -> io::Result<()> {
-        replace(&self.path, &self.notes.encode().map_err(io::Error::other)?)
+        replace_file(&self.path, &self.notes.encode().map_err(io::Error::other)?)
     }
 
     /// Returns whether one of the two groups migrates from the other. The migration reports on them.
-    pub(super) fn are_related(&self, one: &GroupId, other: &GroupId) -> bool {
+    pub(crate) fn are_related(&self, one: &GroupId, other: &GroupId) -> bool {
         let follows = |new, old| {
             self.notes
                 .get(new)
@@ -95,8 +94,15 @@ impl Names {
         follows(one, other) || follows(other, one)
     }
 
+    /// Returns whether a stored collection migrates from `group`.
+    pub(crate) fn is_superseded(&self, group: &GroupId) -> bool {
+        self.notes
+            .values()
+            .any(|note| note.predecessors.contains(group))
+    }
+
     /// Returns those of the `unused` groups that have the name of `config`, each with the difference.
-    pub(super) fn namesakes(
+    pub(crate) fn namesakes(
         &self,
         config: &GroupConfig,
         unused: &BTreeSet<GroupId>,
@@ -110,14 +116,14 @@ impl Names {
             .map_or_else(Vec::new, |guess| guess(config.kind()));
         let guessed = guesses
             .iter()
-            .map(|kind| (config.id_as(kind), format!("a {kind}")));
+            .map(|kind| (config.id_as(kind), format!("as a {kind}")));
         let noted = self
             .notes
             .iter()
             .filter(|(_, note)| Some(note.name) == naming.name)
             .filter_map(|(id, note)| {
                 let difference = if note.kind != config.kind() {
-                    format!("a {}", note.kind)
+                    format!("as a {}", note.kind)
                 } else if note.validators != config.auth_signature() {
                     "with other validators".to_owned()
                 } else if note.consensus != config.consensus().digest() {
@@ -133,21 +139,6 @@ impl Names {
             .filter(|(id, _)| unused.contains(id))
             .collect()
     }
-}
-
-/// Replaces a file atomically. Only its owner may read it, like the rest of a data directory.
-pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let (unfinished, mut options) = (path.with_extension("new"), fs::File::options());
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(&unfinished)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(unfinished, path)
 }
 
 crate::util::pinned::shapes!("the names of stored collections": Note);

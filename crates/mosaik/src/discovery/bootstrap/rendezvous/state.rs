@@ -1,0 +1,82 @@
+//! The user's state directory, for the notes that must survive a reboot.
+
+use {
+    super::runtime_directories,
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::{
+        env, fs, io,
+        os::unix::fs::{DirBuilderExt, MetadataExt, symlink},
+        path::{Path, PathBuf},
+    },
+};
+
+/// Each value of `MOSAIK_RUNTIME_DIR` has a scope. Beyond this number, the oldest unused ones are removed.
+const MAX_SCOPES: usize = 256;
+/// Links a scope to its runtime directory.
+const RUNTIME: &str = "runtime";
+
+/// The part of the state directory that belongs to this process's runtime directories.
+#[derive(Debug)]
+pub(crate) struct StateDirectory {
+    path: PathBuf,
+    /// The runtime directory, if `MOSAIK_RUNTIME_DIR` has chosen it.
+    runtime: Option<PathBuf>,
+}
+
+impl StateDirectory {
+    /// Returns `None` if the user has no state directory. Creates nothing there.
+    pub(crate) fn find() -> Option<Self> {
+        let stated = env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+        // The specification of the base directories says to ignore a relative path.
+        let home = stated.filter(|path| path.is_absolute()).or_else(|| {
+            Some(
+                env::home_dir()
+                    .filter(|home| home.is_dir())?
+                    .join(".local/state"),
+            )
+        })?;
+        // Root may have inherited another user's variables.
+        let nearest = home.ancestors().find_map(|path| fs::metadata(path).ok())?;
+        if nearest.uid() != rustix::process::geteuid().as_raw() {
+            return None;
+        }
+        let runtime = match env::var_os("MOSAIK_RUNTIME_DIR").filter(|value| !value.is_empty()) {
+            Some(_) => Some(runtime_directories("user").pop()?.ok()?),
+            None => None,
+        };
+        let scope = runtime.as_ref().map_or_else(
+            || "default".to_owned(),
+            |path| {
+                let hash = Digest::hash(path.as_os_str().as_encoded_bytes());
+                hash.short().to_string()
+            },
+        );
+        let path = home.join("mosaik").join(scope);
+        Some(Self { path, runtime })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn create(&self) -> io::Result<()> {
+        if self.path.exists() {
+            return Ok(());
+        }
+        let mut builder = fs::DirBuilder::new();
+        builder.recursive(true).mode(0o700).create(&self.path)?;
+        let Some(runtime) = &self.runtime else {
+            return Ok(());
+        };
+        match symlink(runtime, self.path.join(RUNTIME)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
+        }
+        let is_unused = |scope: &Path| {
+            let link = scope.join(RUNTIME);
+            link.is_symlink() && !link.exists()
+        };
+        let scopes = self.path.parent().unwrap_or(&self.path);
+        crate::util::make_room(scopes, MAX_SCOPES, is_unused)
+    }
+}

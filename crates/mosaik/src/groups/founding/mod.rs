@@ -1,0 +1,80 @@
+//! What this machine knows of data that may exist, so that no node founds a second copy.
+//!
+//! [`mosaik_protocol::founding`] has the rule, and `driver/membership/founding.rs` applies it to each member. Here are its
+//! sources: the other data `directories` on this machine, the `servers` that it knows of, and the `names` and
+//! `settings` in the node's own directory. The notes guard against mistakes, and are no part of consensus.
+
+pub(crate) mod directories;
+pub(crate) mod names;
+mod reservation;
+pub(crate) mod servers;
+pub(crate) mod settings;
+
+pub use reservation::{Reservation, reservation};
+use {
+    crate::{
+        discovery::{StateDirectory, runtime_directories},
+        util::{NetworkId, unless_missing},
+    },
+    mosaik_primitives::{Digest, ShortFmtExt},
+    std::{
+        fs, io,
+        path::{Path, PathBuf},
+    },
+};
+
+const MAX_NOTES: usize = 4_096;
+
+fn children(folder: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.take(MAX_NOTES).map(|entry| entry.path())
+}
+
+/// Returns the folder `name` in each runtime directory. Discovery reports the unusable ones.
+fn runtime_roots(name: &str) -> impl Iterator<Item = PathBuf> {
+    runtime_directories(name).into_iter().flatten()
+}
+
+/// Returns the folder `name` in each runtime directory, and in the state directory.
+fn roots(name: &str) -> impl Iterator<Item = PathBuf> {
+    let lasting = StateDirectory::find().map(|state| state.path().join(name));
+    runtime_roots(name).chain(lasting)
+}
+
+/// Like [`roots`], for the notes on a data `directory`, which would be useless inside it.
+fn roots_for(name: &str, directory: &Path) -> Vec<PathBuf> {
+    let state = StateDirectory::find().filter(|state| !state.path().starts_with(directory));
+    let lasting = state.and_then(|state| match state.create() {
+        Ok(()) => Some(state.path().join(name)),
+        Err(error) => {
+            tracing::debug!(%error, "cannot use the state directory, so the notes on data directories end with a reboot");
+            None
+        }
+    });
+    runtime_roots(name).chain(lasting).collect()
+}
+
+/// Returns the same path, whichever one leads to the directory.
+fn real_path(directory: &Path) -> PathBuf {
+    fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned())
+}
+
+/// Names a data directory in the notes.
+fn note_name(directory: &Path) -> String {
+    let hash = Digest::hash(real_path(directory).as_os_str().as_encoded_bytes());
+    hash.short().to_string()
+}
+
+/// Implements `mosaik keeper forget` for the networks that `selects` accepts. Returns whether any had notes.
+pub fn forget_notes(selects: &dyn Fn(NetworkId) -> bool) -> io::Result<bool> {
+    let of_servers = servers::all_networks();
+    let stopped = directories::all().filter(|note| !note.is_in_use());
+    let mut had_notes = false;
+    for (network, folder) in of_servers.chain(stopped.map(|note| (note.network, note.folder))) {
+        if selects(network) {
+            unless_missing(fs::remove_dir_all(folder))?;
+            had_notes = true;
+        }
+    }
+    Ok(had_notes)
+}
