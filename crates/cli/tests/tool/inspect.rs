@@ -234,7 +234,7 @@ fn a_killed_durable_keeper_fails_the_check_whatever_else_runs_and_a_stopped_one_
 }
 
 #[test]
-fn a_copy_that_is_founded_beside_a_stopped_keeper_is_an_error_until_either_is_gone() {
+fn a_copy_that_comes_beside_a_stopped_keeper_is_an_error_until_either_is_gone() {
     let shell = Shell(Place::new());
     let ends: [(_, fn(Process)); 2] = [("map", drop), ("queue", stop)];
     for (kind, end) in ends {
@@ -244,7 +244,12 @@ fn a_copy_that_is_founded_beside_a_stopped_keeper_is_an_error_until_either_is_go
                 &format!("{kind} keep -n shop {kind} --data-dir {kind}-{directory}"),
             )
         };
+        // While the first directory is away, as if on another machine, nothing bars a second founding.
+        stop(keep("new"));
+        let [new, away] = ["new", "away"].map(|name| shell.0.file(&format!("{kind}-{name}")));
+        std::fs::rename(&new, &away).unwrap();
         end(keep("old"));
+        std::fs::rename(&away, &new).unwrap();
         let new = keep("new");
         assert_strict(&shell, "", 1, &format!("{kind}-old holds a copy"));
         let old = (kind == "map").then(|| keep("old"));

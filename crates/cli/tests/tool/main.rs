@@ -18,6 +18,7 @@ mod deployments;
 mod disks;
 mod failures;
 mod finding;
+mod founding;
 mod functions;
 mod groups;
 mod input;

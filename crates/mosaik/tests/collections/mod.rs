@@ -7,6 +7,8 @@ mod dead_letters;
 mod durable;
 mod equality;
 mod expiry;
+#[cfg(unix)]
+mod founding;
 #[cfg(target_os = "linux")]
 mod full_disk;
 mod handles;

@@ -4,8 +4,7 @@ use {
     crate::support::{
         data_dirs,
         groups::{join_with, late, quick, together},
-        isolated, knowing, network_id, node, node_knowing, nodes_on_disk, on_disk, start_node,
-        succeeds, until, within,
+        network_id, node, node_knowing, nodes_on_disk, on_disk, succeeds, until, within,
     },
     mosaik::{
         Digest, Network,
@@ -13,10 +12,7 @@ use {
         groups::{ConsensusConfig, MergePolicy},
         inspect::Problem,
     },
-    std::{
-        fs,
-        time::{Duration, Instant},
-    },
+    std::fs,
     testkit::TempDir,
 };
 
@@ -192,17 +188,4 @@ async fn a_group_that_outlives_its_only_disk_says_so() {
     let keeper = on_disk(id, directory.path(), Some(&others[0])).await;
     let _kept = join_with(&keeper, quick());
     until("its end", || !is_reported()).await;
-}
-
-// Guarantees: H1 to H4
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_seed_delays_a_new_group() {
-    let id = network_id();
-    let seed = start_node(isolated(id)).await;
-    let address = seed.local().addr();
-    within("closed", seed.close()).await;
-    let started = Instant::now();
-    let node = start_node(knowing(id, address)).await;
-    within("online", join_with(&node, quick()).when().online()).await;
-    assert!(started.elapsed() >= Duration::from_millis(2_500));
 }

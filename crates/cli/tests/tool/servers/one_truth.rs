@@ -17,7 +17,7 @@ fn peer(server: &Process) -> String {
     format!("--peer {}", line.rsplit(' ').next().unwrap())
 }
 
-/// Checks that only `keep` creates a collection called `kept`, with a warning, and that no command recommends `keep`.
+/// Checks that no command creates a collection called `kept`, or recommends `keep`.
 fn assert_no_private_copy(shell: &Shell, why: &str) {
     let lines = [
         "lock -n shop kept --timeout 5 -- true",
@@ -35,8 +35,8 @@ fn assert_no_private_copy(shell: &Shell, why: &str) {
     for keeper in
         ["lock", "map", "queue"].map(|kind| shell.start(&format!("{kind} keep -n shop kept")))
     {
-        assert!(says(&keeper, "is a private copy").contains(why));
-        says(&keeper, "can be used");
+        assert!(says(&keeper, "no private copy is created").contains(why));
+        assert!(!keeper.said().concat().contains("can be used"));
         stop(keeper);
     }
 }

@@ -335,7 +335,7 @@ kinds! {
         }
         KEPT_BY_SERVERS = "kept by servers" {
             severity: "error",
-            meaning: "A writer without a role [creates no private copy](without-servers.md#beside-servers), because servers keep the name or refuse the node.",
+            meaning: "A writer without a role [creates no private copy](without-servers.md#founding), because servers keep the name or refuse the node.",
             remedy: "Start the servers, or give the node credentials. If they are gone for good, run `mosaik keeper forget`.",
         }
         SECOND_CLUSTER = "second cluster" {
