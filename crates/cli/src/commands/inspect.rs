@@ -85,7 +85,6 @@ async fn report(watcher: &mut Watcher, args: &InspectArgs) -> Result<(), Failure
             }
             overview = next(watcher, args).await;
         }
-        overview.problems.append(&mut overview.unseen);
         let printed = print(&overview, args);
         verdict(&overview, args.strict)?;
         return Ok(printed?);

@@ -9,11 +9,12 @@ use {
             Link, Node, NodeState, Overview, Problem, Refusal, Severity, Silence, Ticket, Wait,
         },
         plans,
-        roster::{Roster, clean_name},
+        roster::{Roster, clean_name, short},
+        servers, unserved,
     },
     mosaik::{
-        Digest, PeerId,
-        inspect::{self, LocalNode, Report, problem_kind},
+        Digest,
+        inspect::{self, LocalNode, Report, StoppedDirectory, problem_kind},
     },
     std::{
         cmp::Reverse,
@@ -68,14 +69,20 @@ pub(super) struct Combiner {
 }
 
 impl Combiner {
-    /// `own` is the tool's own node, which is left out.
-    pub(super) fn combine(&mut self, seen: &[Seen<'_>], own: Option<PeerId>) -> Overview {
+    /// `own` is the report of the tool's own node, which only says which servers there are.
+    pub(super) fn combine(
+        &mut self,
+        seen: &[Seen<'_>],
+        own: Option<&Report>,
+        directories: &[StoppedDirectory],
+    ) -> Overview {
         let up = seen.iter().filter(|seen| seen.state == NodeState::Up);
         let pairs: Vec<_> = up
             .filter_map(|it| Some((it.latest?, it.previous)))
             .collect();
         let reports: Vec<&Report> = pairs.iter().map(|(report, _)| *report).collect();
-        let own = own.map(|id| id.fmt_short().to_string());
+        let with_own: Vec<_> = reports.iter().copied().chain(own).collect();
+        let own = own.map(|report| short(&report.node.id));
         let roster = Roster::new(seen, &reports, own.as_deref());
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let mut overview = Overview {
@@ -104,6 +111,12 @@ impl Combiner {
         overview.networks = networks.into_iter().collect();
         let absent = overview.nodes.iter().filter_map(problem_of_node);
         overview.problems.extend(absent);
+        overview
+            .problems
+            .extend(servers::uninspected(seen, &with_own));
+        overview
+            .problems
+            .extend(unserved::problems(directories, seen, &with_own));
         let order = |it: &Problem| (it.severity, it.kind.clone(), it.subject.clone());
         overview.problems.sort_by_cached_key(order);
         overview

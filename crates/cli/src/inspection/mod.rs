@@ -2,7 +2,7 @@
 //! `mosaik top` and `mosaik dashboard` show.
 //!
 //! `source` and `watcher` choose and ask the nodes. `combine`, `roster`, `plans` and `activity` merge their
-//! reports, without I/O.
+//! reports, without I/O. `servers` and `unserved` add the problems that no report has.
 
 mod activity;
 mod combine;
@@ -13,6 +13,7 @@ mod roster;
 mod servers;
 mod source;
 pub(crate) mod text;
+mod unserved;
 mod watcher;
 
 pub(crate) use {overview::Overview, source::SourceArgs, watcher::Watcher};

@@ -18,9 +18,6 @@ pub(crate) struct Overview {
     pub(crate) networks: Vec<String>,
     /// Errors first, then warnings.
     pub(crate) problems: Vec<Problem>,
-    /// Warnings about what could not be seen. They are problems only for a check.
-    #[serde(skip)]
-    pub(crate) unseen: Vec<Problem>,
     pub(crate) nodes: Vec<Node>,
     /// One entry for each pair of connected nodes.
     pub(crate) links: Vec<Link>,

@@ -8,15 +8,20 @@ use {
         Overview,
         combine::{Combiner, Seen},
         overview::{NodeState, Silence},
-        servers,
     },
     core::time::Duration,
     mosaik::{
         Network, NetworkId, PeerId,
         gateway::is_unanswered,
-        inspect::{InspectError, LocalNode, Remote, Report, local_nodes},
+        inspect::{
+            InspectError, LocalNode, Remote, Report, StoppedDirectory, local_nodes,
+            stopped_directories,
+        },
     },
-    std::collections::{BTreeMap, BTreeSet},
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::Arc,
+    },
     tokio::{
         sync::watch,
         task::JoinSet,
@@ -41,7 +46,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Watcher {
     overviews: watch::Receiver<Overview>,
     task: AbortOnDropHandle<()>,
-    network: Option<Network>,
+    network: Option<Arc<Network>>,
 }
 
 impl Watcher {
@@ -61,20 +66,19 @@ impl Watcher {
 
     fn start(mut nodes: Nodes, network: Option<Network>) -> Self {
         let (sender, overviews) = watch::channel(Overview::default());
-        // The search for peers has ended, so this lists the servers.
-        let own = network.as_ref().map(Network::inspect);
+        let network = network.map(Arc::new);
+        let own = network.clone();
         let task = tokio::spawn(async move {
             let mut combiner = Combiner::default();
             let mut ticks = interval(INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
+                // Read first, so that a node which starts meanwhile answers for its data.
+                let directories = nodes.directories();
                 nodes.round(ROUND_TIMEOUT).await;
-                let seen = nodes.seen();
-                sender.send_replace(Overview {
-                    unseen: servers::uninspected(&seen, own.as_ref()),
-                    ..combiner.combine(&seen, nodes.own_id())
-                });
+                let own = own.as_deref().map(Network::inspect);
+                sender.send_replace(combiner.combine(&nodes.seen(), own.as_ref(), &directories));
             }
         });
         Self {
@@ -93,8 +97,10 @@ impl Watcher {
 
     /// Leaves the network, if the watcher has joined it.
     pub(crate) async fn close(self) {
-        drop(self.task);
-        if let Some(network) = self.network {
+        self.task.abort();
+        // The task only ends by being cancelled, or with a panic that `next` has reported.
+        let _ = self.task.await;
+        if let Some(network) = self.network.and_then(Arc::into_inner) {
             network.close().await;
         }
     }
@@ -215,6 +221,12 @@ impl Nodes {
         self.round(REMOTE_SILENCE).await;
         // Rates need some time between two reports.
         sleep(Duration::from_millis(100)).await;
+    }
+
+    fn directories(&self) -> Vec<StoppedDirectory> {
+        let mut directories = stopped_directories();
+        directories.retain(|directory| self.only.is_none_or(|only| only == directory.network));
+        directories
     }
 
     fn sources(&self) -> BTreeSet<Source> {

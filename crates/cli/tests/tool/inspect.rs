@@ -4,6 +4,7 @@ use {
     crate::{
         map::{Shell, says, stop},
         planted::{HOSTILE, NETWORK, PAYLOAD, PROBLEMS, Planted},
+        servers::server,
         tool::Place,
     },
     mosaik::{
@@ -213,7 +214,7 @@ fn assert_strict(shell: &Shell, options: &str, code: i32, text: &str) {
 }
 
 #[test]
-fn a_killed_durable_keeper_fails_the_check_whatever_else_runs_and_a_stopped_one_only_if_expected() {
+fn a_killed_durable_keeper_fails_the_check_whatever_else_runs() {
     const KEEP: &str = "map keep MAP --data-dir data";
     let shell = Shell(Place::new());
     let assert_missed = || assert_strict(&shell, "", 1, "no other durable voter answers");
@@ -221,16 +222,119 @@ fn a_killed_durable_keeper_fails_the_check_whatever_else_runs_and_a_stopped_one_
     assert_missed();
     let _unrelated = keeper(&shell, "map keep -n other prices --data-dir other");
     assert_missed();
-    let in_memory = keeper(&shell, "map keep MAP");
+    let in_memory = shell.start("map keep MAP");
     let reader = shell.start("map watch MAP");
+    wait_for(&watch(&shell.0, &[]), |overview| {
+        ["mosaik map keep", "mosaik map watch"].iter().all(|name| {
+            let mut nodes = overview["nodes"].as_array().into_iter().flatten();
+            nodes.any(|node| {
+                node["network"] == "shop"
+                    && node["state"] == "up"
+                    && node["name"]
+                        .as_str()
+                        .is_some_and(|own| own.starts_with(name))
+            })
+        })
+    });
     assert_missed();
     drop((in_memory, reader));
-    stop(keeper(&shell, KEEP));
-    assert_strict(&shell, "--expect 1", 0, "ok");
-    assert_strict(&shell, "--expect 2", 1, "missing node");
-    drop(keeper(&shell, KEEP));
+    let restarted = keeper(&shell, KEEP);
+    assert_strict(&shell, "--expect 2", 0, "ok");
+    assert_strict(&shell, "--expect 3", 1, "missing node");
+    drop(restarted);
     std::fs::rename(shell.0.file("data"), shell.0.file("retired")).expect("moved");
     assert_strict(&shell, "", 0, "ok");
+}
+
+/// Ends a server and a keeper of a map with `end`, beside a service that needs neither.
+fn assert_unserved_until_restarted_or_forgotten(end: fn(Process)) {
+    let shell = Shell(Place::new());
+    let _service = shell.start("serve -n shop echo -- cat");
+    let _other = shell.start("serve -n plain echo -- cat");
+    let start = || {
+        let keeper = keeper(&shell, "map keep -n plain prices --data-dir map");
+        let server = server(&shell, "a", 1);
+        says(&server, "the server is ready");
+        [server, keeper]
+    };
+    let nodes = start();
+    shell.output("map set MAP --role client tea 250");
+    shell.output("map set -n plain prices tea 250");
+    let watch = watch(&shell.0, &[]);
+    let unserved = |overview: &Value| {
+        let problems = overview["problems"].as_array().into_iter().flatten();
+        let errors = problems
+            .filter(|problem| problem["kind"] == "unserved data" && problem["severity"] == "error");
+        errors.count()
+    };
+    watch.wait_lines(1);
+    nodes.into_iter().for_each(end);
+    wait_for(&watch, |overview| unserved(overview) == 2);
+    for (network, directory) in [("shop", "a"), ("plain", "map")] {
+        let (code, output) = check(&shell.0, network);
+        assert_eq!(code, Some(1), "{output}");
+        for part in [&format!("/{directory} - "), "mosaik keeper forget"] {
+            assert!(output.contains(part), "{output}");
+        }
+        assert_eq!(
+            output.matches("error   unserved data").count(),
+            1,
+            "{output}"
+        );
+        shell.fails(
+            &format!("doctor -n {network}"),
+            1,
+            &format!("/{directory}: "),
+        );
+    }
+    let nodes = start();
+    wait_for(&watch, |overview| {
+        overview["problems"] == Value::Array(Vec::new())
+    });
+    shell.output("doctor -n shop");
+    nodes.into_iter().for_each(end);
+    wait_for(&watch, |overview| unserved(overview) == 2);
+    for remedy in shell.output("inspect problems") {
+        if let Some(command) = remedy
+            .split('`')
+            .find(|part| part.starts_with("mosaik keeper forget"))
+        {
+            shell.output(&command.replace("mosaik ", ""));
+        }
+    }
+    wait_for(&watch, |overview| unserved(overview) == 0);
+}
+
+#[test]
+fn data_of_killed_nodes_is_an_error() {
+    assert_unserved_until_restarted_or_forgotten(drop);
+}
+
+#[test]
+fn data_of_stopped_nodes_is_an_error() {
+    assert_unserved_until_restarted_or_forgotten(stop);
+}
+
+#[test]
+fn every_view_says_that_it_has_not_seen_the_servers() {
+    let [shell, container] = [(); 2].map(|()| Shell(Place::keyed()));
+    let server = server(&shell, "a", 1);
+    says(&server, "the server is ready");
+    let invitation = says(&server, "join with --peer");
+    let options = format!("-n shop --peer {}", invitation.rsplit(' ').next().unwrap());
+    let _client = container.start(&format!("gateway {options} --http 127.0.0.1:0"));
+    let watch = watch(&container.0, &[]);
+    let warns = |text| {
+        wait_for(&watch, |overview| {
+            let detail = &row(overview, "problems", "kind", "uninspected servers")["detail"];
+            detail.as_str().is_some_and(|detail| detail.contains(text))
+        })
+    };
+    warns("their state is unknown");
+    let diagnosis = container.output(&format!("doctor {options}")).concat();
+    assert!(diagnosis.contains("their state is unknown"), "{diagnosis}");
+    stop(server);
+    warns("no server has been seen");
 }
 
 #[test]

@@ -2,10 +2,15 @@
 
 use {
     super::{DoctorArgs, Facts},
+    crate::inspection::{
+        Watcher,
+        overview::{NodeState, Problem},
+    },
     core::time::Duration,
     mosaik::{
         Network, PeerId,
         discovery::{Attempt, Discovery, FoundBy, Obstacle, Seed},
+        inspect::problem_kind,
         network::PeerPath,
     },
     std::collections::{BTreeMap, BTreeSet},
@@ -121,6 +126,7 @@ pub(super) async fn examine(network: &Network, args: &DoctorArgs, seeds: &[Seed]
             connected_relay: home.map(|relay| relay.url.to_string()),
             failed_relays: failed.collect(),
             here,
+            unseen: Vec::new(),
         }
     };
     let started = Instant::now();
@@ -148,5 +154,31 @@ pub(super) async fn examine(network: &Network, args: &DoctorArgs, seeds: &[Seed]
         peers.remove(&network.local().id());
         !peers.is_empty()
     });
-    collect(&dials, here)
+    let facts = collect(&dials, here);
+    Facts {
+        unseen: unseen(&args.network.network).await,
+        ..facts
+    }
+}
+
+/// Inspects the network's nodes on this machine, including the command's own, which knows the servers.
+async fn unseen(network: &str) -> Vec<Problem> {
+    let mut watcher = Watcher::local(Some(network));
+    let mut overview = watcher.next().await;
+    // A node that has not answered by the next overview counts as silent.
+    if overview
+        .nodes
+        .iter()
+        .any(|node| node.is_local && node.state == NodeState::Uninspected)
+    {
+        overview = watcher.next().await;
+    }
+    let kinds = [
+        problem_kind::UNSERVED_DATA,
+        problem_kind::UNINSPECTED_SERVERS,
+    ];
+    overview
+        .problems
+        .retain(|problem| kinds.contains(&&*problem.kind));
+    overview.problems
 }

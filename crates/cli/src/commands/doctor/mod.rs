@@ -8,7 +8,8 @@ use {
     crate::{
         args::{NetworkArgs, parse_wait},
         failure::Failure,
-        io::output,
+        inspection::overview::{Problem, Severity},
+        io::{output, shown::escape_controls},
         names,
         session::{self, interrupted},
     },
@@ -18,6 +19,7 @@ use {
     mosaik::{
         NetworkId, PeerId,
         discovery::{Attempt, DhtStatus, FoundBy, Obstacle, SeedStatus},
+        inspect::problem_kind,
         iroh::EndpointAddr,
         network::{Audience, Preset, keys::HOW_TO_SHARE},
     },
@@ -32,7 +34,8 @@ pub(crate) const HELP: &str = "\
 Joins the network as a separate node. Run it on both machines while your programs are running.
 Give it your programs' key or credentials. Unlike most commands, it then defaults to their preset.
 
-Exits with 0 if at least one peer was reached, including every peer given with --peer.";
+Exits with 0 if at least one peer was reached, including every peer given with --peer, and no data
+directory of the network on this machine is unserved.";
 
 /// Advice for a peer whose address is unknown.
 const LOCATE: &str = "If the peer is running, give its address: --peer ID@HOST:PORT";
@@ -103,6 +106,8 @@ struct Facts {
     failed_relays: Vec<String>,
     /// The user's other nodes on this machine, grouped by network.
     here: BTreeMap<NetworkId, BTreeSet<PeerId>>,
+    /// What `mosaik inspect` says of data that nobody serves, and of servers that it has not seen.
+    unseen: Vec<Problem>,
 }
 
 impl Facts {
@@ -222,17 +227,43 @@ fn diagnose(facts: &Facts) -> Diagnosis {
     ];
     steps.extend(facts.seeds.iter().map(look_at_seed));
     steps.extend(look_at_peers(facts));
+    steps.extend(facts.unseen.iter().map(look_at_unseen));
+    let unserved = facts
+        .unseen
+        .iter()
+        .find(|problem| problem.severity == Severity::Error);
+    let conclusion = match unserved {
+        Some(problem) if facts.is_healthy() => look_at_unseen(problem).text,
+        _ => conclude(facts),
+    };
     Diagnosis {
-        is_healthy: facts.is_healthy(),
+        is_healthy: facts.is_healthy() && unserved.is_none(),
         reached: facts.reached.iter().map(ToString::to_string).collect(),
         steps,
-        conclusion: conclude(facts),
+        conclusion,
     }
 }
 
 fn step(name: &'static str, state: State, text: impl Into<String>) -> Step {
     let text = text.into();
     Step { name, state, text }
+}
+
+fn look_at_unseen(problem: &Problem) -> Step {
+    let name = if problem.kind == problem_kind::UNSERVED_DATA {
+        "data"
+    } else {
+        "servers"
+    };
+    let state = match problem.severity {
+        Severity::Error => State::Fails,
+        Severity::Warning => State::Nothing,
+    };
+    let text = format!(
+        "{}: {}. {}",
+        problem.subject, problem.detail, problem.remedy
+    );
+    step(name, state, text)
 }
 
 fn look_at_name(facts: &Facts) -> Step {
@@ -595,13 +626,12 @@ impl Diagnosis {
             };
             json!({"step": step.name, "state": state, "text": step.text})
         });
-        json!({
+        escape_controls(&json!({
             "ok": self.is_healthy,
             "conclusion": self.conclusion,
             "reached": self.reached,
             "steps": steps.collect::<Vec<_>>(),
-        })
-        .to_string()
+        }))
     }
 }
 
@@ -636,6 +666,7 @@ mod tests {
             connected_relay: Some("https://relay.example.org/".to_owned()),
             failed_relays: Vec::new(),
             here: BTreeMap::new(),
+            unseen: Vec::new(),
         }
     }
 

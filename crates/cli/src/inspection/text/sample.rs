@@ -80,7 +80,6 @@ pub(crate) fn overview(count: usize) -> Overview {
     };
     Overview {
         time_ms: 45_296_000,
-        unseen: Vec::new(),
         plans: Vec::new(),
         networks: vec!["plant".into()],
         problems: errors.into_iter().chain(warnings).collect(),

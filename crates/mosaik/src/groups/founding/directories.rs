@@ -38,7 +38,7 @@ const MAX_DIRECTORIES: usize = 256;
 /// The note on one data directory. Each runtime directory has a copy.
 #[derive(Clone, Debug)]
 pub(crate) struct Note {
-    pub(super) network: NetworkId,
+    pub(crate) network: NetworkId,
     pub(super) folder: PathBuf,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn folder_name(network: &NetworkId, hash: &str) -> String {
     format!("{network}.{hash}")
 }
 
-pub(super) fn all() -> impl Iterator<Item = Note> {
+pub(crate) fn all() -> impl Iterator<Item = Note> {
     roots(FOLDER).flat_map(children).filter_map(|folder| {
         let network = NetworkId::from_hex(folder.file_stem()?.to_str()?)?;
         Some(Note { network, folder })
@@ -85,6 +85,11 @@ impl Note {
 
     pub(crate) fn is_servers(&self) -> bool {
         self.folder.join(CLUSTER).exists()
+    }
+
+    pub(crate) fn all_groups(&self) -> impl Iterator<Item = GroupId> {
+        let files = children(&self.folder).flat_map(children);
+        files.filter_map(|file| GroupId::from_hex(file.file_name()?.to_str()?))
     }
 
     /// Returns the directory's groups with this kind and name.

@@ -6,6 +6,7 @@ use {
         discovery::Discovery,
         functions::Functions,
         groups::{Groups, naming},
+        keepers::Role,
         network::NetworkStatus,
         streams::Streams,
         tickets::{Expiration, Jwt, Unproven},
@@ -80,6 +81,7 @@ impl Inspector {
                 .take(MAX_SERVERS)
                 .map(|peer| node(peer.id()))
                 .collect(),
+            is_client: Role::advertised_by(&me) == Some(Role::Client),
             tickets: self.tickets(),
             ..Report::default()
         };

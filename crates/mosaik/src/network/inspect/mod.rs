@@ -23,6 +23,7 @@ mod inspector;
 mod local;
 mod problems;
 pub(super) mod remote;
+mod stopped;
 mod topics;
 
 pub(super) use local::other_release_of;
@@ -38,6 +39,7 @@ pub use {
     },
     local::{LocalNode, local_nodes},
     remote::Remote,
+    stopped::{StoppedDirectory, stopped_directories},
 };
 
 /// Why a node gave no report.

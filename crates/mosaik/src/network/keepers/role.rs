@@ -88,7 +88,7 @@ impl Role {
         Ticket::new(advert_class(), self.to_string().into())
     }
 
-    pub(super) fn advertised_by(peer: &PeerEntry) -> Option<Self> {
+    pub(in crate::network) fn advertised_by(peer: &PeerEntry) -> Option<Self> {
         let advert = peer.tickets_of(advert_class()).next()?;
         str::from_utf8(advert.data()).ok()?.parse().ok()
     }

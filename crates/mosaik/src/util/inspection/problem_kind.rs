@@ -254,10 +254,15 @@ kinds! {
                 down cleanly](production.md#shutting-down). If it is gone for good, move its \
                 data directory away.",
         }
+        UNSERVED_DATA = "unserved data" {
+            severity: "error or warning",
+            meaning: "The node of a data directory on this machine has stopped or died, and no server or durable voter answers for its data. Warning: the network has servers that were not inspected, which may have them.",
+            remedy: "Start a node with that directory. If the data is gone for good, run `mosaik keeper forget`.",
+        }
         UNINSPECTED_SERVERS = "uninspected servers" {
             severity: "warning",
-            meaning: "The network has servers, but none of them has answered `--check`.",
-            remedy: "Run the check on a server's machine, or with `--remote` and the right to inspect them.",
+            meaning: "The network has servers or clients, but no server has answered the tool.",
+            remedy: "Start the servers. If they run, inspect on a server's machine, or with `--remote` and the right to inspect them.",
         }
         MISSING_NODE = "missing node" {
             severity: "error",

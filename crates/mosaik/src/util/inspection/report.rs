@@ -68,6 +68,8 @@ reports! {
         pub location: String,
         /// Up to 64 servers that the node has discovered.
         pub servers: Vec<Digest>,
+        /// Whether the node has the role `client`, and so depends on servers.
+        pub is_client: bool,
         /// What the servers are doing to repair their cluster, if this node has the role `server:N`.
         pub plan: Option<Plan>,
     }

@@ -2,6 +2,7 @@
 
 use {
     super::runtime_directories,
+    crate::util::variables,
     mosaik_primitives::{Digest, ShortFmtExt},
     std::{
         env, fs, io,
@@ -26,7 +27,7 @@ pub(crate) struct StateDirectory {
 impl StateDirectory {
     /// Returns `None` if the user has no state directory. Creates nothing there.
     pub(crate) fn find() -> Option<Self> {
-        let stated = env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+        let stated = variables::path("XDG_STATE_HOME");
         // The specification of the base directories says to ignore a relative path.
         let home = stated.filter(|path| path.is_absolute()).or_else(|| {
             Some(
@@ -40,7 +41,7 @@ impl StateDirectory {
         if nearest.uid() != rustix::process::geteuid().as_raw() {
             return None;
         }
-        let runtime = match env::var_os("MOSAIK_RUNTIME_DIR").filter(|value| !value.is_empty()) {
+        let runtime = match variables::path(variables::RUNTIME_DIR) {
             Some(_) => Some(runtime_directories("user").pop()?.ok()?),
             None => None,
         };
