@@ -182,12 +182,13 @@ pub(crate) fn parse_claim(text: &str) -> Result<(String, Value), String> {
             "`{number}` would not stay as it is written if it became a number; for text, put it in double quotes"
         )
     };
-    let parsed = match serde_json::from_str(value) {
+    let parsed: Value = match serde_json::from_str(value) {
         Ok(parsed) => numbers::check_64(value).map(|()| parsed)?,
         Err(_) if is_like_number(value) => return Err(would_change(value)),
         Err(_) => return Ok((name.into(), value.into())),
     };
-    if let Some(number) = Printer::SerdeJson.respelled(value) {
+    let padded = Some(value).filter(|value| parsed.is_number() && value.trim() != *value);
+    if let Some(number) = Printer::SerdeJson.respelled(value).or(padded) {
         return Err(would_change(number));
     }
     Ok((name.into(), parsed))

@@ -21,7 +21,7 @@ pub(super) fn is_server(report: &Report) -> bool {
 /// Returns the short ids of the servers that `report` lists, and that may be running without having answered.
 pub(super) fn elsewhere(report: &Report, seen: &[Seen<'_>]) -> impl Iterator<Item = String> {
     // Discovery lists a server for a while after it has died.
-    report.servers.iter().map(short).filter(|id| {
+    report.servers.iter().map(short).filter(move |id| {
         let mut sightings = seen.iter().filter(|node| node.short_id == *id);
         !sightings.any(|node| node.local.is_some() || node.state == NodeState::Up)
     })

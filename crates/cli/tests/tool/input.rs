@@ -88,6 +88,7 @@ fn values_come_back_as_they_were_typed_or_are_refused() {
     let _server = server(&shell, "a", 1);
     let set = |value: &str| format!("map set MAP --role client k | {value}");
     let publish = |item: &str| format!("topic pub -n shop t | {item}");
+    shell.output("map set MAP --role client 0 first");
     let numbers = ["1.10", "01234", "+49", "1e3", "12 "];
     for number in numbers {
         shell.fails(&set(number), 2, "--text");
