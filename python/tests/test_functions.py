@@ -221,3 +221,23 @@ async def test_tickets_admit_peers_by_the_tools_rules(world: World) -> None:
     ):
         with pytest.raises(mosaik.InvalidValueError):
             unsafe()
+
+
+async def test_a_repeat_with_a_key_runs_on_no_other_handler(world: World) -> None:
+    runs: list[int] = []
+
+    def charge(order: int) -> int:
+        runs.append(order)
+        return len(runs)
+
+    net = world.node()
+    first = world.node().serve("charge", charge)
+    for order in range(8):
+        await net.caller("charge", int, int).call(order, key=str(order), timeout=TIMEOUT)
+    net.serve("charge", charge)
+    caller = net.caller("charge", int, int)
+    await first.close()
+    for order in range(8):
+        with pytest.raises(mosaik.UnknownOutcomeError):
+            await caller.call(order, key=str(order), timeout=1)
+    assert await caller.call(8, key="8") == 9

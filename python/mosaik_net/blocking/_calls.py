@@ -25,7 +25,8 @@ class Caller(Generic[T, R]):
     ) -> R:
         """Returns the response, or raises the handler's `ApplicationError`.
 
-        The timeout includes finding a handler. A handler runs calls with the same `key` once.
+        The timeout includes finding a handler. Calls with the same `key` run once, if they come
+        within two minutes. A repeat whose handler has gone raises `UnknownOutcomeError`.
         """
         not_empty(key=key)
         data = self._signature.request.encode(request)

@@ -9,7 +9,7 @@ use {
         collections::{Error, Map},
         discovery::Discovery,
         functions::{
-            CallContext,
+            CallContext, KEY_RETENTION,
             handler::{
                 Builder, Outcome,
                 keys::{ClaimedCall, Claiming, Kept, SharedClaim, SharedKeys},
@@ -35,7 +35,7 @@ pub type ClaimedCalls = Map<UniqueId, ClaimedCall>;
 
 impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     /// Deduplicates requests by [idempotency key](crate::functions::caller::Call::key) across all
-    /// handlers that share `calls`. Keys are retained for `keep`.
+    /// handlers that share `calls`. Keys are retained for `keep`, and for at least two minutes.
     ///
     /// Each such call costs two writes to the map. If the executing handler dies, the call is not
     /// repeated and the caller gets [`CallError::Unknown`](crate::functions::CallError::Unknown).
@@ -43,7 +43,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     pub fn share_keys(mut self, calls: ClaimedCalls, keep: Duration) -> Self {
         self.keys = Some(Box::new(MapKeys {
             map: Arc::new(calls),
-            keep,
+            keep: keep.max(KEY_RETENTION),
         }));
         self
     }

@@ -85,10 +85,15 @@ impl CallContext {
     /// with a newer token.
     pub(crate) fn key_scope(&self, discovery: &Discovery) -> Digest {
         let caller = &self.0.caller;
-        if !caller.is_guest() {
-            return Digest::from_bytes(*caller.id().as_bytes());
+        if caller.is_guest() {
+            Self::key_scope_of_guest(discovery, caller)
+        } else {
+            Digest::from_bytes(*caller.id().as_bytes())
         }
-        let holder = discovery.access().and_then(|it| it.holder(caller));
+    }
+
+    pub(super) fn key_scope_of_guest(discovery: &Discovery, guest: &PeerInfo) -> Digest {
+        let holder = discovery.access().and_then(|access| access.holder(guest));
         let holder = holder.map(|(holder, _)| holder.to_string());
         Digest::hash(b"mosaik guests").derive(holder.unwrap_or_default())
     }

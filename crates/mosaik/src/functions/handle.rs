@@ -2,6 +2,7 @@
 
 use {
     super::{
+        caller::KeyRoutes,
         config::Config,
         handler::{
             BuilderError, CallQuota, Serving, Shutdown,
@@ -49,6 +50,7 @@ pub(super) struct Inner {
     pub(super) discovery: Discovery,
     pub(super) config: Config,
     pub(super) quota: CallQuota,
+    pub(super) key_routes: KeyRoutes,
     pub(super) meter: Meter,
     pub(super) shutdown: Shutdown,
     handlers: RwLock<HashMap<FunctionId, Arc<Serving>>>,
@@ -64,6 +66,7 @@ impl Functions {
                 discovery: discovery.clone(),
                 config,
                 quota: CallQuota::new(links.limits()),
+                key_routes: KeyRoutes::default(),
                 meter: Meter::new(&[label("network", links.network_id())]),
                 shutdown: Shutdown::default(),
                 handlers: RwLock::default(),

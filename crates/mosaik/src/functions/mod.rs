@@ -70,3 +70,5 @@ pub use {
     trace::{InvalidTrace, TraceContext},
     types::Shapes,
 };
+
+pub(crate) use wire::KEY_RETENTION;

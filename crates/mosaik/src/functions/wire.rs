@@ -16,6 +16,7 @@ use {
     super::trace::TraceContext,
     crate::transport::links::Reader,
     bytes::{Buf, BufMut, Bytes, BytesMut},
+    core::time::Duration,
     iroh::endpoint::ReadExactError,
     mosaik_primitives::{
         Digest, EncodeError,
@@ -41,6 +42,8 @@ pub(super) struct Ask {
     /// An encoded description of the caller's types. Sent only if the handler has asked for it.
     pub(super) described: Option<Bytes>,
     pub(super) key: Option<Digest>,
+    /// Set if an earlier request with this key may have been executed.
+    pub(super) repeat: Option<Repeat>,
     pub(super) trace: Option<TraceContext>,
     /// Whether the caller expects a stream of responses.
     pub(super) many: bool,
@@ -48,6 +51,19 @@ pub(super) struct Ask {
     pub(super) guest: Option<Bytes>,
     /// The W3C `tracestate`, which the handler has yet to fit to its limit.
     pub(super) trace_state: Option<String>,
+}
+
+/// How long callers and handlers remember an idempotency key at least.
+pub(crate) const KEY_RETENTION: Duration = Duration::from_mins(2);
+
+/// Where the caller sent the first request with an idempotency key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Repeat {
+    /// To the node that gets this request, this long ago.
+    SameNode {
+        ago_us: u64,
+    },
+    OtherNode,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -261,6 +277,7 @@ mod tests {
             types: 8,
             described: Some(Bytes::from_static(b"types")),
             key: Some(Digest::hash(b"key")),
+            repeat: Some(Repeat::SameNode { ago_us: 9 }),
             trace: Some(TraceContext::begin()),
             many: true,
             guest: None,

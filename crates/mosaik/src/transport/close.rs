@@ -158,12 +158,16 @@ pub(crate) mod functions {
         UnknownType = 11407;
         /// The idempotency key was used for another request.
         KeyReused = 11409;
+        /// The request repeats a keyed one that another handler may have executed.
+        KeyUnknown = 11410;
         /// The request exceeds the handler's frame size limit.
         RequestTooLarge = 11413;
         /// The handler panicked, or its answer cannot be encoded.
         HandlerFailure = 11500;
         /// No server has said whether the peer has a grant. Used like [`NotGranted`].
         Unconfirmed = 11503;
+        /// The memory for recent idempotency keys is full.
+        TooManyKeys = 11507;
         /// The handler's concurrency limit or the caller's quota has been reached.
         NoCapacity = 11509;
         /// The response exceeds the handler's frame size limit.

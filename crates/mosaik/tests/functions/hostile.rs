@@ -60,11 +60,11 @@ async fn malformed_calls_are_rejected_without_affecting_others() {
         assert_eq!(succeeds("an answer", caller.call(7)).await, 7);
     }
     // A call header that claims a 4 GiB request. The fields are: header length (filled in
-    // below), no deadline and the request size. Seven zero bytes follow, for the
-    // types, type shapes, idempotency key, trace context, kind of call (unary), guest and trace state.
+    // below), no deadline and the request size. Eight zero bytes follow, for the
+    // types, type shapes, idempotency key, repeat, trace context, kind of call (unary), guest and trace state.
     let mut huge = vec![0u8, 0, 0];
     huge.extend_from_slice(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
-    huge.extend_from_slice(&[0; 7]);
+    huge.extend_from_slice(&[0; 8]);
     let len = (huge.len() - 2) as u16;
     huge[..2].copy_from_slice(&len.to_le_bytes());
     assert_eq!(

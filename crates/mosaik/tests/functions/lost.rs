@@ -154,13 +154,14 @@ async fn a_keyed_request_runs_once_across_handlers_that_share_keys() {
     for (_, calls) in &handlers {
         within("the map is there", calls.when().online()).await;
     }
-    let caller = nodes[0]
-        .functions()
-        .caller_of(WORK)
-        .prefer(Preference::RoundRobin);
+    let caller = nodes[0].functions().caller_of(WORK);
     let caller = caller.idempotent(true).build();
     within("all handlers", caller.when().available().minimum_of(3)).await;
-    let calls = (0..9).map(|_| caller.request(5).key("order").send());
+    let calls = nodes[1..].iter().cycle().take(9).map(|node| {
+        let id = node.local().id();
+        let there = Preference::ranked_by(move |handler| u64::from(*handler.entry().id() != id));
+        caller.request(5).key("order").prefer(there).send()
+    });
     for answer in within("all are answered", join_all(calls)).await {
         assert_eq!(answer.unwrap(), 6);
     }

@@ -6,6 +6,7 @@ mod choosing;
 mod errors;
 mod failing;
 mod hostile;
+mod keys;
 mod lapsing;
 mod listing;
 mod local;

@@ -22,10 +22,12 @@ use {
     std::{sync::Arc, time::Instant},
 };
 
-/// The close codes `NotAllowed`, `KeyReused`, `RequestTooLarge` and `NoCapacity`, which are part of the wire protocol.
+/// The close codes `NotAllowed`, `KeyReused`, `RequestTooLarge`, `TooManyKeys` and `NoCapacity`, which are part of
+/// the wire protocol.
 const NOT_ALLOWED: u64 = 11_403;
 const KEY_REUSED: u64 = 11_409;
 const TOO_LARGE: u64 = 11_413;
+const TOO_MANY_KEYS: u64 = 11_507;
 const NO_CAPACITY: u64 = 11_509;
 
 /// A response, or with `false` the function's own error.
@@ -61,7 +63,7 @@ impl<D: Payload> Function<D> {
             CallError::Rejected(close) => match close.error_code.into_inner() {
                 NOT_ALLOWED => Kind::NotAllowed,
                 KEY_REUSED | TOO_LARGE => Kind::InvalidValue,
-                NO_CAPACITY => Kind::Full,
+                TOO_MANY_KEYS | NO_CAPACITY => Kind::Full,
                 _ => Kind::Unavailable,
             },
             CallError::Timeout => Kind::Timeout,

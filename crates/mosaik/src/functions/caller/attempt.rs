@@ -12,14 +12,15 @@ use {
             handler::server,
             status::CandidateInfo,
             types::{Readings, Types, nest},
-            wire::{self, Ask, Frame, FrameError, Frames, Reply},
+            wire::{self, Ask, Frame, FrameError, Frames, Repeat, Reply},
         },
         peer::PeerInfo,
         transport::{
             close::{
                 self, Reason,
                 functions::{
-                    AnswerTooLarge, FunctionNotFound, HandlerFailure, NoCapacity, UnknownType,
+                    AnswerTooLarge, FunctionNotFound, HandlerFailure, KeyReused, NoCapacity,
+                    UnknownType,
                 },
             },
             links::{Answering, LinkError, Protocol, Request, RequestStream, Unanswered},
@@ -61,6 +62,7 @@ impl Pool {
         to: &CandidateInfo,
         slot: &Slot,
         encoded_call: &EncodedCall,
+        repeat: Option<Repeat>,
         is_sent: &AtomicBool,
     ) -> Ended {
         if encoded_call.asks_shapes {
@@ -69,7 +71,7 @@ impl Pool {
         }
         let pending = Pending::new(slot, encoded_call.deadline);
         let mut ended = loop {
-            let asked = self.ask(to, slot, encoded_call, is_sent);
+            let asked = self.ask(to, slot, encoded_call, repeat, is_sent);
             // A handler that loses its grant already has the request, so only a ticket rule is worth a watch for each call.
             let has_rule = !self.settings.config.handler_auth.is_empty();
             let ended = match has_rule.then(|| self.distrusted(to)).flatten() {
@@ -106,6 +108,10 @@ impl Pool {
                     slot.record.full();
                 }
                 pending.refused();
+                // The next handler would not know the key, and execute the request.
+                if *reason == KeyReused::REASON {
+                    return Ended::Settled(Err(Failure::Rejected(*reason)));
+                }
             }
             Ended::Settled(Err(_))
             | Ended::NotRun(NotRunCause::Unreachable(_))
@@ -138,6 +144,7 @@ impl Pool {
         to: &CandidateInfo,
         slot: &Slot,
         encoded_call: &EncodedCall,
+        repeat: Option<Repeat>,
         is_sent: &AtomicBool,
     ) -> Ended {
         let settings = &self.settings;
@@ -166,6 +173,7 @@ impl Pool {
             types: types.fingerprint(),
             described: describes_types.then(|| types.to_wire()),
             key: encoded_call.key,
+            repeat,
             trace: encoded_call.trace,
             trace_state: encoded_call.trace_state.as_deref().map(str::to_owned),
             many: encoded_call.many,

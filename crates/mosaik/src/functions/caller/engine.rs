@@ -1,7 +1,8 @@
 //! Retries, failover and hedging.
 //!
 //! A request known not to have run goes to the next handler immediately. Otherwise it is resent
-//! only if the function is idempotent, in which case attempts may overlap.
+//! only if the function is idempotent, in which case attempts may overlap. A request that repeats
+//! a keyed one says so, and only a handler that would know the key accepts it.
 
 use {
     super::{
@@ -17,8 +18,8 @@ use {
             close::{
                 ProtocolViolation, Reason,
                 functions::{
-                    DifferentType, FunctionNotFound, HandlerFailure, KeyReused, NoCapacity,
-                    NotAllowed, NotGranted, RequestTooLarge,
+                    DifferentType, FunctionNotFound, HandlerFailure, KeyUnknown, NoCapacity,
+                    NotAllowed, NotGranted, RequestTooLarge, TooManyKeys,
                 },
             },
             links::{LinkError, LinkUse},
@@ -107,6 +108,17 @@ impl Failure {
             _ => false,
         }
     }
+
+    /// Returns whether no handler was reached that could have told the outcome of a keyed request.
+    fn leaves_key_unchecked(&self) -> bool {
+        match self {
+            Self::Unavailable | Self::DifferentTickets(_) | Self::Transport(_) => true,
+            Self::Rejected(reason) => {
+                [KeyUnknown::REASON, NoCapacity::REASON, TooManyKeys::REASON].contains(reason)
+            }
+            _ => false,
+        }
+    }
 }
 
 struct Progress {
@@ -191,7 +203,16 @@ impl Pool {
         if result.as_ref().is_err_and(Failure::is_unserved) {
             self.unserved.fetch_add(1, Ordering::Relaxed);
         }
-        result
+        result.map_err(|failure| match self.handler_of_key(encoded_call) {
+            Some(handler) if failure.leaves_key_unchecked() => {
+                let handler = handler.fmt_short();
+                let why = format!(
+                    "{handler} got an earlier request with this key, and cannot tell its outcome"
+                );
+                Failure::Unknown(LinkError::Lost(why.into()))
+            }
+            _ => failure,
+        })
     }
 
     /// Says why no handler was found.
@@ -222,19 +243,31 @@ impl Pool {
                 .settle_idempotent(encoded_call, progress, is_sent)
                 .await;
         }
+        let routes = &self.settings.functions.0.key_routes;
+        let key = self.route_key(encoded_call);
         loop {
             let (candidate, slot) = self.next(encoded_call, progress).await?;
+            let peer = *candidate.entry().id();
+            let keyed = key.map(|key| {
+                let keyed = routes.begin(key, peer, is_sent);
+                keyed.ok_or(Failure::Rejected(TooManyKeys::REASON))
+            });
+            let keyed = keyed.transpose()?;
+            let repeat = keyed.as_ref().and_then(|keyed| keyed.repeat);
             let started = Instant::now();
             progress.running = 1;
-            let ended = self.attempt(&candidate, &slot, encoded_call, is_sent).await;
+            let ended = self
+                .attempt(&candidate, &slot, encoded_call, repeat, is_sent)
+                .await;
             progress.running = 0;
-            is_sent.store(false, Ordering::Relaxed);
+            is_sent.store(!matches!(ended, Ended::NotRun(_)), Ordering::Relaxed);
+            drop(keyed);
             match ended {
                 Ended::Settled(settled) => return settled,
                 Ended::Unknown(error) => return Err(Failure::Unknown(error)),
                 Ended::NotRun(refusal) => {
                     let retry_at = self.retry_at(&refusal);
-                    progress.refused(*candidate.entry().id(), retry_at, refusal, started);
+                    progress.refused(peer, retry_at, refusal, started);
                 }
             }
         }
@@ -273,7 +306,9 @@ impl Pool {
                 progress.running += 1;
                 let started = Instant::now();
                 attempts.push(async move {
-                    let ended = self.attempt(&candidate, &slot, encoded_call, is_sent).await;
+                    let ended = self
+                        .attempt(&candidate, &slot, encoded_call, None, is_sent)
+                        .await;
                     (peer, started, ended)
                 });
             }
@@ -324,7 +359,7 @@ impl Pool {
     ) -> Result<Answered, Failure> {
         let slot = candidate.record.take(Instant::now(), 0, &self.slot_freed);
         let is_sent = AtomicBool::new(false);
-        let attempt = self.attempt(candidate, &slot, encoded_call, &is_sent);
+        let attempt = self.attempt(candidate, &slot, encoded_call, None, &is_sent);
         match tokio::time::timeout_at(encoded_call.deadline, attempt).await {
             Ok(Ended::Settled(settled)) => settled,
             Ok(Ended::NotRun(NotRunCause::Rejected(reason))) => {
@@ -402,7 +437,7 @@ impl Pool {
         };
         let permanent = [
             DifferentType::REASON,
-            KeyReused::REASON,
+            KeyUnknown::REASON,
             ProtocolViolation::REASON,
             RequestTooLarge::REASON,
         ];

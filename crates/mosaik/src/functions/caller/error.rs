@@ -44,6 +44,7 @@ pub enum CallError<E> {
     #[error("response decoding failed: {0}")]
     Decode(#[source] Box<dyn Error + Send + Sync + 'static>),
     /// Contact with the handler was lost after sending the request, which may have been executed.
+    /// Also returned for a repeat of a [keyed](super::Call::key) request whose handler is gone.
     ///
     /// [Idempotent](crate::functions::Function::IDEMPOTENT) calls fail over to another handler
     /// first.

@@ -203,11 +203,19 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         self
     }
 
-    /// Sets an idempotency key. If this node sends several requests with the same key, a
-    /// handler executes only the first, and answers the others with the stored response.
+    /// Sets an idempotency key. If this node sends several requests with the same key, only the
+    /// first is executed, and the others get its response. A different request with that key is
+    /// rejected with `KeyReused`.
     ///
-    /// Each handler remembers its own latest 4,096 requests and 8 MiB of responses. Use
-    /// [`Preference::Sticky`] so that retries reach the same handler.
+    /// The key's hash picks the handler, and this node remembers that handler for two minutes after
+    /// each call. If it has gone or restarted, a repeat fails with [`CallError::Unknown`]. Another
+    /// handler takes the repeat only if the function is idempotent, or the handlers
+    /// [share their keys](crate::functions::handler::Builder::share_keys).
+    ///
+    /// A handler remembers a key for two minutes, and after that while it is among the latest 4,096
+    /// requests and 8 MiB of responses. New keys are rejected with `TooManyKeys` while a handler's
+    /// keys and responses take 256 MiB, or this node remembers 900,000 keys. A handler that answers
+    /// with a stream stores no responses, and leaves the key to its function.
     pub fn key(mut self, key: impl Into<UniqueId>) -> Self {
         self.key = Some(key.into());
         self

@@ -14,9 +14,9 @@ mod mismatch;
 mod pool;
 mod prefer;
 mod record;
+mod routes;
 mod stream;
 
-pub(super) use record::Record;
 pub use {
     builder::{Builder, Config},
     error::{AnswerTooLarge, CallError},
@@ -24,3 +24,4 @@ pub use {
     prefer::Preference,
     stream::Answers,
 };
+pub(super) use {record::Record, routes::KeyRoutes};

@@ -13,7 +13,7 @@ use {
         credentials::Gate,
         discovery::waiting::Need,
         functions::{
-            Functions,
+            CallContext, Functions,
             requirements::Requirements,
             status::{CandidateInfo, CandidatesMap, HandlerConditions},
             types::Types,
@@ -28,6 +28,7 @@ use {
         },
     },
     core::sync::atomic::{AtomicU64, Ordering},
+    mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::sync::Arc,
     tokio::{
@@ -153,12 +154,30 @@ impl Pool {
             .send_if_modified(|online| std::mem::replace(online, met) != met);
     }
 
+    /// Returns the key under which this node remembers a call's handler, unless the call may run twice.
+    pub(super) fn route_key(&self, call: &EncodedCall) -> Option<Digest> {
+        let key = call.key.filter(|_| !self.settings.config.idempotent)?;
+        let key = key.derive(self.settings.id.as_bytes());
+        let functions = &self.settings.functions;
+        Some(functions.guest().map_or(key, |guest| {
+            let scope = CallContext::key_scope_of_guest(&functions.0.discovery, &guest.entry);
+            key.derive(scope.as_bytes())
+        }))
+    }
+
+    /// Returns the handler that may have executed a request with this call's key.
+    pub(super) fn handler_of_key(&self, call: &EncodedCall) -> Option<PeerId> {
+        let key = self.route_key(call)?;
+        self.settings.functions.0.key_routes.handler(&key)
+    }
+
     /// Chooses a handler for a call, and reserves capacity for the call on that handler.
     pub(super) fn choose(&self, call: &EncodedCall, tried: &Tried) -> Choice {
         let preference = &call.preference;
-        // Only the handler that got a keyed request knows the key. If a retry after a timeout went
-        // to another handler, the request would run twice.
+        // Another gateway may have sent this request to the sticky handler already.
         let is_pinned = call.key.is_some() && matches!(preference, Preference::Sticky(_));
+        // The other handlers refuse a repeat, unless they share their keys.
+        let handler_of_key = self.handler_of_key(call);
         let candidates = Arc::clone(&self.candidates.borrow());
         let now = Instant::now();
         let mut best: Option<(_, &CandidateInfo)> = None;
@@ -182,10 +201,13 @@ impl Pool {
             };
             let rank = if candidates.len() == 1 {
                 Default::default()
+            } else if let Some(key) = &call.key {
+                preference.rank_keyed(candidate, key)
             } else {
                 preference.rank(candidate)
             };
-            let rank = (is_broken && !is_pinned, rank, turn);
+            let lacks_key = handler_of_key != Some(*peer);
+            let rank = (is_broken && !is_pinned, lacks_key, rank, turn);
             if best.as_ref().is_none_or(|(best, _)| rank < *best) {
                 best = Some((rank, candidate));
             }

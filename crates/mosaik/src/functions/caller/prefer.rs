@@ -16,6 +16,9 @@ type Ranking = Arc<dyn Fn(&CandidateInfo) -> u64 + Send + Sync>;
 ///
 /// Every strategy skips full handlers. A handler whose last five calls failed or timed out is
 /// ranked last until it answers again, and gets one call every 1 to 30 s to find out.
+///
+/// For a call with an [idempotency key](super::Call::key), the key's hash takes the place of
+/// round-trip times, loads and turns, and a repeat goes to the handler of the first call.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub enum Preference {
@@ -30,8 +33,8 @@ pub enum Preference {
     /// Calls with the same key go to the same handler. When a handler joins or leaves, only the
     /// keys that it gains or loses are reassigned.
     ///
-    /// A call with an [idempotency key](super::Call::key) stays with its handler even if that one
-    /// keeps timing out, because another handler would execute the request again.
+    /// A call with an [idempotency key](super::Call::key) goes to that handler even if it keeps
+    /// timing out, because another node may have sent the same request there.
     Sticky(UniqueId),
     /// The handler with the lowest rank. See [`Preference::ranked_by`].
     #[doc(hidden)]
@@ -60,6 +63,16 @@ impl Preference {
         F: Fn(&CandidateInfo) -> u64 + Send + Sync + 'static,
     {
         Self::Ranked(Ranked(Arc::new(rank)))
+    }
+
+    /// Returns a candidate's rank for a call with an idempotency key.
+    pub(super) fn rank_keyed(&self, candidate: &CandidateInfo, key: &UniqueId) -> (u64, Duration) {
+        let stated = match self {
+            Self::LowestRtt | Self::LeastLoaded | Self::RoundRobin => 0,
+            Self::Nearest => u64::from(candidate.distance),
+            Self::Sticky(_) | Self::Ranked(_) => self.rank(candidate).0,
+        };
+        (stated, Duration::from_nanos(weight(key, candidate)))
     }
 
     /// Returns a candidate's rank. Lower is better.

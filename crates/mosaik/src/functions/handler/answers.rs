@@ -2,48 +2,66 @@
 
 use {
     super::run::Outcome,
+    crate::functions::wire::{KEY_RETENTION, Repeat},
+    core::time::Duration,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::{
         collections::{HashMap, VecDeque},
         sync::Arc,
     },
-    tokio::sync::watch,
+    tokio::{sync::watch, time::Instant},
 };
 
-const MAX_REQUESTS: usize = 4_096;
-/// Maximum total size of cached responses. The newest is kept even if it is larger.
-const MAX_BYTES: usize = 8 << 20;
+/// How many requests are kept for longer than [`KEY_RETENTION`].
+const KEPT_REQUESTS: usize = 4_096;
+/// The total size of the responses that are kept for longer than [`KEY_RETENTION`]. The newest is
+/// kept even if it is larger.
+const KEPT_BYTES: usize = 8 << 20;
+/// The size of the cache at which it refuses new keys.
+const MAX_BYTES: usize = 256 << 20;
+/// The approximate memory of a request, without its response.
+const REQUEST_BYTES: usize = 320;
 
-/// A caller and its idempotency key, so that the keys of different callers cannot collide.
-type Key = (Digest, Digest);
+/// The hash of a caller and its idempotency key, so that the keys of different callers cannot collide.
+type Key = Digest;
 
 /// One handler's cached outcomes. The oldest is evicted first.
-#[derive(Default)]
-pub(super) struct OutcomeCache(Mutex<Entries>);
+pub(super) struct OutcomeCache {
+    entries: Mutex<Entries>,
+    created: Instant,
+}
 
 #[derive(Default)]
 struct Entries {
     requests: HashMap<Key, Request>,
-    /// Completed requests, oldest first.
-    answered: VecDeque<Key>,
+    /// Completed requests and when they ended, oldest first.
+    answered: VecDeque<(Key, Instant)>,
+    /// The total size of the responses.
     bytes: usize,
 }
 
 struct Request {
     /// Hash of the request.
     digest: Digest,
-    outcome: watch::Receiver<Option<Outcome>>,
+    state: State,
+}
+
+enum State {
+    Running(watch::Receiver<Option<Outcome>>),
+    Answered(Outcome),
 }
 
 pub(super) enum Known {
     /// The request is new and should be executed.
     New(Claim),
     /// The request is a duplicate. The receiver yields the original's outcome, if it produces one.
-    Repeated(watch::Receiver<Option<Outcome>>),
+    Running(watch::Receiver<Option<Outcome>>),
+    /// The request is a duplicate of one with this outcome.
+    Answered(Outcome),
     /// The idempotency key was already used for a different request.
     Reused,
-    /// Too many keyed requests are in flight.
+    /// The cache has no room for a new key.
     Full,
 }
 
@@ -54,63 +72,90 @@ pub(super) struct Claim {
     outcome: watch::Sender<Option<Outcome>>,
 }
 
+impl Default for OutcomeCache {
+    fn default() -> Self {
+        Self {
+            entries: Mutex::default(),
+            created: Instant::now(),
+        }
+    }
+}
+
 impl OutcomeCache {
     /// Looks up a request by its key, and claims the key if it is new.
     pub(super) fn claim(self: &Arc<Self>, peer: Digest, key: Digest, request: &[u8]) -> Known {
+        let key = key.derive(peer.as_bytes());
         let digest = Digest::hash(request);
-        let mut entries = self.0.lock();
-        if let Some(known) = entries.requests.get(&(peer, key)) {
-            if known.digest != digest {
-                return Known::Reused;
-            }
-            return Known::Repeated(known.outcome.clone());
+        let mut entries = self.entries.lock();
+        if let Some(known) = entries.requests.get(&key) {
+            return match &known.state {
+                _ if known.digest != digest => Known::Reused,
+                State::Running(outcome) => Known::Running(outcome.clone()),
+                State::Answered(outcome) => Known::Answered(outcome.clone()),
+            };
         }
-        while entries.requests.len() >= MAX_REQUESTS {
-            if !entries.evict_oldest() {
-                return Known::Full;
-            }
+        entries.evict();
+        if entries.bytes + entries.requests.len() * REQUEST_BYTES >= MAX_BYTES {
+            return Known::Full;
         }
-        let (sender, outcome) = watch::channel(None);
-        let request = Request { digest, outcome };
-        entries.requests.insert((peer, key), request);
+        let (outcome, receiver) = watch::channel(None);
+        let state = State::Running(receiver);
+        entries.requests.insert(key, Request { digest, state });
         drop(entries);
         Known::New(Claim {
             answers: Arc::clone(self),
-            key: (peer, key),
-            outcome: sender,
+            key,
+            outcome,
         })
+    }
+
+    /// Returns whether the cache would have the first request of `repeat`, had that been executed.
+    pub(super) fn covers(&self, repeat: Repeat) -> bool {
+        let Repeat::SameNode { ago_us } = repeat else {
+            return false;
+        };
+        Duration::from_micros(ago_us) < self.created.elapsed().min(KEY_RETENTION)
     }
 }
 
 impl Entries {
-    fn evict_oldest(&mut self) -> bool {
-        let Some(key) = self.answered.pop_front() else {
-            return false;
-        };
-        if let Some(request) = self.requests.remove(&key) {
-            let outcome = request.outcome.borrow();
-            self.bytes -= outcome.as_ref().map_or(0, Outcome::len);
+    fn evict(&mut self) {
+        let now = Instant::now();
+        while (self.requests.len() >= KEPT_REQUESTS
+            || self.bytes > KEPT_BYTES && self.answered.len() > 1)
+            && let Some((key, _)) = self
+                .answered
+                .pop_front_if(|(_, ended)| now >= *ended + KEY_RETENTION)
+        {
+            let request = self.requests.remove(&key);
+            if let Some(State::Answered(outcome)) = request.map(|request| request.state) {
+                self.bytes -= outcome.len();
+            }
         }
-        true
+        let needed = self.requests.len().max(KEPT_REQUESTS);
+        if self.requests.capacity() > 8 * needed {
+            self.requests.shrink_to(needed);
+            self.answered.shrink_to(needed);
+        }
     }
 }
 
 impl Claim {
     pub(super) fn settle(self, outcome: Outcome) {
-        let mut entries = self.answers.0.lock();
-        entries.answered.push_back(self.key);
+        let mut entries = self.answers.entries.lock();
+        entries.answered.push_back((self.key, Instant::now()));
         entries.bytes += outcome.len();
+        let request = entries.requests.get_mut(&self.key);
+        request.expect("a claimed key is never evicted").state = State::Answered(outcome.clone());
+        drop(entries);
         self.outcome.send_replace(Some(outcome));
-        while entries.bytes > MAX_BYTES && entries.answered.len() > 1 {
-            entries.evict_oldest();
-        }
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
         if self.outcome.borrow().is_none() {
-            self.answers.0.lock().requests.remove(&self.key);
+            self.answers.entries.lock().requests.remove(&self.key);
         }
     }
 }
@@ -135,7 +180,7 @@ mod tests {
         let answers = Arc::default();
         let key = Digest::from_u64(1);
         let first = claim(&answers, 1);
-        let Known::Repeated(outcome) = answers.claim(peer(1), key, b"request") else {
+        let Known::Running(outcome) = answers.claim(peer(1), key, b"request") else {
             panic!("the request is in flight");
         };
         assert!(outcome.borrow().is_none());
@@ -150,25 +195,36 @@ mod tests {
         drop(claim(&answers, 3));
     }
 
-    #[test]
-    fn cache_is_bounded_and_never_evicts_running_requests() {
-        let answers = Arc::default();
-        let running = claim(&answers, 0);
-        for key in 1..10 {
-            claim(&answers, key).settle(Outcome::Answer(Bytes::from(vec![0; MAX_BYTES / 4])));
+    #[tokio::test(start_paused = true)]
+    async fn a_full_cache_refuses_new_keys_until_old_ones_expire() {
+        let answers: Arc<OutcomeCache> = Arc::default();
+        let known = |key| answers.claim(peer(1), Digest::from_u64(key), b"request");
+        let _running = claim(&answers, 0);
+        let answer = Bytes::from(vec![0; KEPT_BYTES / 4]);
+        let last = (MAX_BYTES / answer.len()) as u64;
+        for key in 1..=last {
+            claim(&answers, key).settle(Outcome::Answer(answer.clone()));
         }
-        let entries = answers.0.lock();
-        assert_eq!((entries.answered.len(), entries.bytes), (4, MAX_BYTES));
-        assert_eq!(entries.requests.len(), 5);
-        drop(entries);
-        drop(running);
-        let all: Vec<_> = (100..)
-            .map(|key| claim(&answers, key))
-            .take(MAX_REQUESTS)
-            .collect();
-        let more = answers.claim(peer(1), Digest::from_u64(7), b"");
-        assert!(matches!(more, Known::Full));
-        drop(all);
-        assert!(answers.0.lock().requests.is_empty());
+        tokio::time::advance(KEY_RETENTION / 2).await;
+        assert!(matches!(known(last + 1), Known::Full));
+        assert!(matches!(known(1), Known::Answered(_)));
+        tokio::time::advance(KEY_RETENTION / 2).await;
+        assert!(matches!(known(last + 1), Known::New(_)));
+        assert!(matches!(known(last - 4), Known::New(_)));
+        assert!(matches!(known(last - 3), Known::Answered(_)));
+        assert!(matches!(known(0), Known::Running(_)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_key_is_new_only_if_it_cannot_have_been_forgotten() {
+        let answers = OutcomeCache::default();
+        let covers = |seconds: u64| {
+            let ago_us = seconds * 1_000_000;
+            answers.covers(Repeat::SameNode { ago_us })
+        };
+        tokio::time::advance(Duration::from_secs(10)).await;
+        assert!(covers(9) && !covers(11) && !answers.covers(Repeat::OtherNode));
+        tokio::time::advance(2 * KEY_RETENTION).await;
+        assert!(covers(119) && !covers(121));
     }
 }

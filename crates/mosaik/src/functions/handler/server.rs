@@ -26,7 +26,8 @@ use {
             close::{
                 Cancelled, HandshakeTimeout, ProtocolViolation, Reason, UnknownPeer,
                 functions::{
-                    DifferentType, FunctionNotFound, KeyReused, NoCapacity, NotAllowed, UnknownType,
+                    DifferentType, FunctionNotFound, KeyReused, KeyUnknown, NoCapacity, NotAllowed,
+                    TooManyKeys, UnknownType,
                 },
             },
             links::{Begun, Incoming},
@@ -274,11 +275,17 @@ async fn begin(
     let caller = context.key_scope(&functions.0.discovery);
     let key = ask.key.as_ref().filter(|_| !serving.many);
     if let Some(key) = key {
+        let may_have_run = serving.keys.is_none()
+            && ask
+                .repeat
+                .is_some_and(|repeat| !serving.answers.covers(repeat));
         match serving.answers.claim(caller, *key, request) {
+            Known::New(_) | Known::Full if may_have_run => return refuse(KeyUnknown::REASON),
             Known::New(claim) => claims.own = Some(claim),
-            Known::Repeated(outcome) => return Err(Skip::Repeat(outcome)),
+            Known::Running(outcome) => return Err(Skip::Repeat(outcome)),
+            Known::Answered(outcome) => return Err(Skip::Answer(outcome)),
             Known::Reused => return refuse(KeyReused::REASON),
-            Known::Full => return refuse(NoCapacity::REASON),
+            Known::Full => return refuse(TooManyKeys::REASON),
         }
     }
     // Do not start a call that the caller no longer waits for.

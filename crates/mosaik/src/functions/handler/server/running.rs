@@ -91,7 +91,8 @@ impl<'f> RunningCall<'f> {
         if let Some(shared) = claims.shared {
             shared.settle(&outcome).await;
         }
-        if let Some(claim) = claims.own.filter(|_| !was_cancelled) {
+        // A cancelled request has run in part, so it keeps its key too.
+        if let Some(claim) = claims.own {
             claim.settle(outcome.clone());
         }
         // Release the concurrency permit before responding. The caller may send its next call as
