@@ -8,7 +8,7 @@ use {
     crate::declaration::{Declaration, Grammar, Rule, Side},
     proc_macro2::{Span, TokenStream},
     quote::{format_ident, quote},
-    syn::{Ident, Type, parse::Parser},
+    syn::{Ident, Type, ext::IdentExt, parse::Parser},
 };
 
 pub(crate) const PRODUCER: Side = 0;
@@ -100,7 +100,8 @@ fn opening(stream: &Declaration<Type>, side: Side) -> TokenStream {
         let id = id.tokens(facade, &stream.name);
         quote!(#facade::streams::StreamDef::<#datum>::with_stream_id(#id))
     } else {
-        quote!(#facade::streams::StreamDef::<#datum>::new())
+        let name = stream.name.unraw().to_string();
+        quote!(#facade::streams::StreamDef::<#datum>::declared_as::<Self>(#name))
     };
     let open = format_ident!("{}_of", GRAMMAR.sides[side]);
     let calls = stream.calls(side);

@@ -31,14 +31,14 @@ macro_rules! id {
 ///     /// Temperatures, degrees Celsius.
 ///     pub Readings = f64, "weather.readings",
 ///     producer require: |peer| peer.tags().contains(&mosaik::Tag::from("station")),
-///     disconnect_lagging: false,
+///     disconnect_lagging: true,
 ///     online_when: |c| c.minimum_of(2),
 /// }
 /// ```
 ///
 /// Grammar: `[#[attr]]* vis [producer|consumer] Name[<generics>] = Datum [, "id" | id_expr]
 /// [, [producer|consumer] key: expr]*`. Without an id, the stream is named by the type of its
-/// datum. `producer` or `consumer` in front of the name declares that side only; keys of the
+/// datum and by `Name`, as in `f64 as Readings`. `producer` or `consumer` in front of the name declares that side only; keys of the
 /// other side then have no effect.
 ///
 /// | key | value | set on |

@@ -64,7 +64,8 @@ pub mod streams {
     }
 
     impl<D> StreamDef<D> {
-        pub const fn new() -> Self {
+        pub fn declared_as<Declared>(name: &str) -> Self {
+            assert!(core::any::type_name::<Declared>().ends_with(name));
             Self {
                 id: None,
                 datum: PhantomData,

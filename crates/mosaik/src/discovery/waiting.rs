@@ -35,6 +35,8 @@ const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 const MAX_LISTED: usize = 8;
 /// Maximum number of waits in a report. Describing one takes a pass over the catalog.
 const MAX_REPORTED: usize = 64;
+/// Stands between the item type and the declared name of a stream that has no stated id.
+pub(crate) const DECLARED_AS: &str = " as ";
 
 /// A program that lacks its network key would otherwise wait for other machines in silence.
 static ALONE: Unlogged = Unlogged::new();
@@ -126,12 +128,71 @@ impl Waiting {
     }
 }
 
-/// If `stream` is the default id derived from the type `D`, publishes the type's name as
-/// the stream's name.
-pub(crate) fn name_by_type<D: Datum>(discovery: &Discovery, stream: &StreamId) {
+/// Publishes the name of a stream whose id is derived from the type `D`. Returns whether it is.
+pub(crate) fn name_by_type<D: Datum>(discovery: &Discovery, stream: &StreamId) -> bool {
+    let of_type = core::any::type_name::<D>();
     if *stream == D::derived_stream_id() {
-        discovery.name_stream(core::any::type_name::<D>());
+        discovery.name_stream(of_type);
+        return true;
     }
+    let declared = stream.name().filter(|name| item_type(name) == of_type);
+    declared
+        .inspect(|name| discovery.name_stream(name))
+        .is_some()
+}
+
+/// Returns the item type in the name of a stream that has no stated id.
+fn item_type(name: &str) -> &str {
+    name.rsplit_once(DECLARED_AS).map_or(name, |(item, _)| item)
+}
+
+/// Warns if a new consumer finds only producers of its type that are declared under other names.
+pub(crate) fn among_streams_of_its_type(discovery: &Discovery, stream: StreamId) {
+    if tokio::runtime::Handle::try_current().is_err() {
+        return;
+    }
+    let catalog = discovery.catalog_watch();
+    discovery.tasks().spawn(async move {
+        tokio::time::sleep(EXPLAIN_AFTER).await;
+        let catalog = catalog.borrow().clone();
+        let need = Need::Producers(stream);
+        let is_waiting = catalog.local().consumers_of(&stream) != Some(0)
+            && !catalog.peers().any(|peer| peer.streams().contains(&stream));
+        if is_waiting && !of_the_same_type(&catalog, need).is_empty() {
+            tracing::warn!("{}", explanation(&catalog, need));
+        }
+    });
+}
+
+/// Names the streams that have the type of the needed one, but another id.
+fn of_the_same_type(catalog: &Catalog, need: Need) -> String {
+    let (Need::Consumers(stream) | Need::Producers(stream)) = need else {
+        return String::new();
+    };
+    let Some(own) = stream.name() else {
+        return String::new();
+    };
+    let mut names = BTreeSet::new();
+    for peer in catalog.peers() {
+        let has_other_end = |name: &&str| {
+            let other = StreamId::hash(name.as_bytes());
+            match need {
+                Need::Consumers(_) => peer.consumers_of(&other) != Some(0),
+                _ => peer.streams().contains(&other),
+            }
+        };
+        let is_similar = |name: &&str| **name != *own && item_type(name) == item_type(&own);
+        names.extend(peer.stream_names().filter(is_similar).filter(has_other_end));
+    }
+    if names.is_empty() {
+        return String::new();
+    }
+    let names: Vec<_> = names.into_iter().take(MAX_LISTED).collect();
+    format!(
+        "; streams of the same type with other ids: `{}` (ends meet only if they state the same \
+         id, or are declared under the same name)",
+        names.join("`, `")
+    )
 }
 
 /// Warns if a new consumer does not come online in time.
@@ -284,7 +345,7 @@ fn findings(catalog: &Catalog, need: Need) -> String {
         Need::Members(group) => members(&mut text, catalog, &group),
     };
     written.expect("writing to a string cannot fail");
-    text
+    text + &of_the_same_type(catalog, need)
 }
 
 /// Describes the failed connections and, for a node that has no peer or admits only its user, how far the node looks.

@@ -2,8 +2,9 @@
 
 use {
     super::{consumer, handle::Streams, producer},
-    crate::{primitives::Datum, util::StreamId},
+    crate::{discovery::waiting::DECLARED_AS, primitives::Datum, util::StreamId},
     core::{
+        any::type_name,
         fmt,
         hash::{Hash, Hasher},
         marker::PhantomData,
@@ -63,6 +64,23 @@ impl<T: Datum> StreamDef<T> {
             stream_id: Some(stream_id),
             datum: PhantomData,
         }
+    }
+
+    /// The stream that `stream!` declares without an id, as the type `Declared` with this `name`.
+    /// Its id is the hash of a text such as `f64 as Celsius`.
+    #[doc(hidden)]
+    pub fn declared_as<Declared>(name: &str) -> Self {
+        let arguments = type_name::<Declared>().split_once(&format!("::{name}<"));
+        let arguments = arguments.map_or_default(|(_, rest)| format!("<{rest}"));
+        let of_type = T::derived_stream_id();
+        // A type that chooses its own id does not depend on its path.
+        let item = if of_type == StreamId::hash(type_name::<T>().as_bytes()) {
+            type_name::<T>().to_owned()
+        } else {
+            of_type.to_string()
+        };
+        let text = format!("{item}{DECLARED_AS}{name}{arguments}");
+        Self::with_stream_id(StreamId::hash(text.as_bytes()).named(&text))
     }
 }
 

@@ -122,7 +122,7 @@ async fn declarations_open_the_declared_streams() {
     later(&Whole::online_consumer(&network));
 
     let plain = Plain::consumer(&network);
-    assert_eq!(*plain.stream_id(), u64::derived_stream_id());
+    assert_eq!(*plain.stream_id(), mosaik::id!("u64 as Plain"));
     let named = [Named::consumer(&network), ByConst::consumer(&network)];
     assert!(named.iter().all(|consumer| *consumer.stream_id() == ORDERS));
     let first = Produced::producer(&network);

@@ -50,7 +50,7 @@ async fn a_declaration_opens_streams_by_its_id() {
     let window = ByConst::producer(&network).config().resume_window;
     assert_eq!(window, std::time::Duration::MAX);
     let derived = network.streams().consume::<(u8, String)>();
-    assert_eq!(Derived::consumer(&network).stream_id(), derived.stream_id());
+    assert_ne!(Derived::consumer(&network).stream_id(), derived.stream_id());
     let generic = Generic::<u8>::producer(&network);
     assert_eq!(*generic.stream_id(), UniqueId::from("declared.generic"));
     network.close().await;
@@ -103,4 +103,42 @@ async fn the_producer_enforces_consumer_requirements() {
     assert_eq!(within("the item", consumer.recv()).await, Some(7));
     b.close().await;
     a.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_without_ids_differ_by_name_and_a_waiting_end_names_the_others() {
+    mod elsewhere {
+        mosaik::stream!(pub Celsius = f64);
+    }
+    stream!(Celsius = f64);
+    stream!(Pascals = f64);
+    stream!(Sensor<const N: usize> = f64);
+    stream!(ByType = f64, <f64 as mosaik::Datum>::derived_stream_id());
+
+    let (here, there) = crate::support::two_nodes().await;
+    for (consumer, text) in [
+        (Celsius::consumer(&here), "f64 as Celsius"),
+        (elsewhere::Celsius::consumer(&here), "f64 as Celsius"),
+        (Sensor::<1>::consumer(&here), "f64 as Sensor<1>"),
+        (ByType::consumer(&here), "f64"),
+        (here.streams().consume::<f64>(), "f64"),
+    ] {
+        assert_eq!(
+            *consumer.stream_id(),
+            UniqueId::hash(text.as_bytes()),
+            "{text}"
+        );
+    }
+    let (_consumer, producer) = (Celsius::consumer(&here), Pascals::producer(&there));
+    for (node, other) in [(&here, "`f64 as Pascals`"), (&there, "`f64 as Celsius`")] {
+        let hint = format!("streams of the same type with other ids: {other}");
+        let is_named = || {
+            node.inspect()
+                .waits
+                .iter()
+                .any(|wait| wait.detail.contains(&hint))
+        };
+        crate::support::until(&hint, is_named).await;
+    }
+    assert!(!producer.is_online());
 }
