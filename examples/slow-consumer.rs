@@ -1,6 +1,6 @@
-//! A slow consumer does not hold up the others: it is disconnected, reconnects, and learns exactly
-//! how many items it missed. With `disconnect_lagging(false)`, it would slow down the producer
-//! instead, and no items would be lost.
+//! With `disconnect_lagging(true)`, a slow consumer does not hold up the others: it is disconnected,
+//! reconnects, and learns exactly how many items it missed. By default, it would slow down the
+//! producer instead, and no items would be lost.
 
 use {
     mosaik::{

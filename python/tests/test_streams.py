@@ -64,7 +64,7 @@ async def test_a_slow_consumer_learns_how_many_items_it_has_missed(
     world: World, caplog: pytest.LogCaptureFixture
 ) -> None:
     strict, lenient = (world.node().consumer("s", bytes, allow_gaps=it) for it in (False, True))
-    out = world.node().producer("s", bytes, min_consumers=0)
+    out = world.node().producer("s", bytes, lossless=False, min_consumers=0)
     eventually(lambda: out.consumers == 2)
     for _ in range(60):
         await out.send(bytes(1 << 20))
@@ -81,6 +81,26 @@ async def test_a_slow_consumer_learns_how_many_items_it_has_missed(
     while "has missed" not in caplog.text:
         with contextlib.suppress(TimeoutError):
             await lenient.recv(0.1)
+
+
+async def test_a_producer_waits_by_default_and_a_gap_is_raised_in_its_place(world: World) -> None:
+    items, net = world.node().consumer("s", bytes), world.node()
+    out, sent = net.producer("s", bytes), 0
+    await out.send(bytes([sent]), timeout=TIMEOUT)
+    # A lossy producer would disconnect the consumer within this timeout.
+    with contextlib.suppress(TimeoutError):
+        for sent in range(1, 100):
+            await out.send(bytes([sent]) * (1 << 20), timeout=7)
+    assert sent < 99
+    assert out.consumers == 1
+    with contextlib.suppress(mosaik.UndeliveredError):
+        await net.close()
+    received: list[int] = []
+    with contextlib.suppress(mosaik.GapError):
+        while True:
+            received.append((await items.recv(TIMEOUT))[0])
+    assert 0 < len(received) < sent
+    assert received == list(range(len(received)))
 
 
 @pytest.mark.parametrize("block", ["if out", "with out", "with net"])

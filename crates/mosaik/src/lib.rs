@@ -36,6 +36,9 @@
 //! while let Some(reading) = readings.next().await {
 //!     println!("{}: {} °C", reading.station, reading.celsius);
 //! }
+//! if let Some(gap) = readings.take_gap() {
+//!     return Err(gap.into());
+//! }
 //! # Ok(())
 //! # }
 //! ```

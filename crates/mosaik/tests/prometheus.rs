@@ -244,6 +244,8 @@ async fn eventful(id: Digest, a: &Network, b: Network) -> Kept {
     b.discovery().add_tags("reader");
     within("admitted again", producer.when().subscribed()).await;
     producer.send(5).await.unwrap();
+    assert_eq!(within("the gap", consumer.recv()).await, None);
+    assert_eq!(consumer.take_gap().unwrap().missed, Some(3));
     assert_eq!(within("recv", consumer.recv()).await, Some(5));
 
     let c = node_knowing(id, a).await;

@@ -110,7 +110,7 @@ class Network:
         name: str,
         item: TypeForm[T] = ANY,
         *,
-        lossless: bool = False,
+        lossless: bool = True,
         min_consumers: int = 1,
         history: int = 0,
         buffer: int | None = None,
@@ -119,8 +119,8 @@ class Network:
     ) -> Producer[T]:
         """Opens this node's producer of a stream, which buffers 1,024 items by default.
 
-        A slow consumer is disconnected, unless `lossless` lets it set the pace. The last `history`
-        items are kept for later consumers.
+        The slowest consumer sets the pace, or is disconnected if `lossless` is false. The last
+        `history` items are kept for later consumers.
         """
         at_least(0, min_consumers=min_consumers, history=history)
         at_least(1, buffer=buffer)

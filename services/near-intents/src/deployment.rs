@@ -169,6 +169,8 @@ impl Bound {
         if let Some(validator) = validator {
             builder = builder.require_ticket(validator.clone());
         }
+        // A solver that stops reading must not hold up the others.
+        let builder = builder.disconnect_lagging(true);
         let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) = builder.build();
         producer
     }

@@ -231,7 +231,6 @@ async fn publish<I: Datum>(
         .fold(builder, Builder::require_ticket);
     let mut producer = builder
         .with_stream_id(args.stream.as_str())
-        .disconnect_lagging(false)
         .with_resume_window(args.resume_window)
         .with_buffer_size(BUFFER)
         .with_history(args.history)

@@ -81,7 +81,7 @@ pub(super) fn parse_criteria(text: &str) -> Result<Criteria, String> {
     text.parse().map_err(|error| format!("{error:#}"))
 }
 
-/// Prints items until `--count` or `--until-end` is met, a signal arrives or the output is closed.
+/// Prints items until `--count` or `--until-end` is met, a gap or a signal arrives, or the output is closed.
 pub(crate) async fn run(args: SubArgs) -> Result<(), Failure> {
     args.tickets.services.check(&args.network)?;
     session::warn_odd_names([args.stream.as_str()]);
@@ -184,12 +184,14 @@ async fn copy(
             }
         };
         let standstill = || "no item was received".to_owned();
-        let first = match args.timeout.bound(next, || 0, standstill).await? {
-            Some(first) => first.written(args.json),
-            None if args.until_end => return Ok(()),
-            None => return Err(Failure::new("the subscription ended")),
+        let Some(first) = args.timeout.bound(next, || 0, standstill).await? else {
+            return match consumer.take_gap() {
+                Some(gap) => Err(Failure::lost(gap.to_string())),
+                None if args.until_end => Ok(()),
+                None => Err(Failure::new("the subscription ended")),
+            };
         };
-        let batch = gather(consumer, first, left, args.json);
+        let batch = gather(consumer, first.written(args.json), left, args.json);
         left -= batch.len() as u64;
         if !output.put(batch).await {
             return Ok(());

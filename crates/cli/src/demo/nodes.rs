@@ -405,7 +405,13 @@ async fn consume(mut consumer: Consumer<Reading>, tally: Arc<Tally>) -> Audit {
             reading = consumer.recv() => reading,
             () = tally.stop.cancelled() => None,
         };
-        let Some(reading) = reading else { return audit };
+        let Some(reading) = reading else {
+            // The audit counts the missing readings.
+            if consumer.take_gap().is_some() {
+                continue;
+            }
+            return audit;
+        };
         audit.observe(&reading);
         while let Ok(reading) = consumer.try_recv() {
             audit.observe(&reading);

@@ -28,9 +28,14 @@ struct Suspended {
 impl Suspended {
     /// Suspends a subscriber after the first of `lines` numbered lines.
     fn start(subscribers: usize, lines: usize, options: &[&str]) -> Self {
+        Self::start_with("--until-end", subscribers, lines, options)
+    }
+
+    /// Like `start`, with the option that tells the subscribers when to exit.
+    fn start_with(end: &str, subscribers: usize, lines: usize, options: &[&str]) -> Self {
         let place = Place::new();
         let wait = subscribers.to_string();
-        let subscribe = |_| place.run(&["sub", "-n", "away", "lines", "--until-end"]);
+        let subscribe = |_| place.run(&["sub", "-n", "away", "lines", end]);
         let subscribers: Vec<_> = (0..subscribers).map(subscribe).collect();
         let mut command = place.command(&["pub", "-n", "away", "lines", "--wait", &wait]);
         let mut publisher = Process::start(command.args(options).stdin(Stdio::piped()));
@@ -104,4 +109,21 @@ fn after_the_resume_window_the_other_subscriber_goes_on_and_both_sides_fail() {
             assert_eq!(pipe.subscribers[0].wait(seconds(60)).code(), Some(3));
         }
     }
+}
+
+// Guarantees: S1
+#[test]
+fn a_subscriber_that_waits_for_more_items_fails_at_the_gap() {
+    let options = ["--resume-window", "6s"];
+    let mut pipe = Suspended::start_with(&format!("--count={MANY}"), 2, MANY, &options);
+    let warning = "a consumer has held up this producer";
+    let is_warning = |line: &str| line.contains(warning).then_some(());
+    pipe.publisher.wait_said(warning, is_warning);
+    pipe.assert_complete(1);
+    let subscriber = &mut pipe.subscribers[0];
+    subscriber.signal("CONT");
+    assert_eq!(subscriber.wait(seconds(60)).code(), Some(3));
+    let lines = subscriber.lines();
+    let numbers = (0..lines.len()).map(|number| number.to_string());
+    assert!(numbers.eq(lines), "lines after the gap were printed");
 }

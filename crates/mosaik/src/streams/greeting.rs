@@ -23,6 +23,8 @@ pub(super) struct Reply {
     /// The producer's age (not a timestamp, as clocks may differ). Set only if the producer has
     /// already accepted items, in which case the consumer must reply with a [`Since`].
     pub(super) age: Option<Duration>,
+    /// Whether the producer waits for slow consumers, so that a gap is an error.
+    pub(super) is_lossless: bool,
     /// Describes the structure of the producer's item type, to detect mismatches. May be empty.
     pub(super) shape: Bytes,
 }

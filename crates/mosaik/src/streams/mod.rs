@@ -1,11 +1,10 @@
 //! Typed data from producers to consumers, in order, with backpressure.
 //!
-//! A producer has one bounded queue, in which each subscribed consumer has its own position. What
-//! happens if a consumer does not keep up is the producer's choice
-//! ([`producer::Builder::disconnect_lagging`]): either the slowest consumer sets the pace and
-//! nothing is lost, or the consumer is disconnected, reconnects, and is told how many items it
-//! missed. A lossless producer also waits for a consumer that is away
-//! ([`producer::Builder::with_resume_window`]).
+//! A producer has one bounded queue, in which each subscribed consumer has its own position. The
+//! slowest consumer sets the pace, and the producer also waits for one that is away
+//! ([`producer::Builder::with_resume_window`]). A consumer that loses items nevertheless stops at
+//! the gap ([`Consumer::take_gap`]). A producer can choose to drop slow consumers instead
+//! ([`producer::Builder::disconnect_lagging`]), which then reconnect and learn what they missed.
 //!
 //! Producers and consumers can be created in any order, before or after their nodes know each
 //! other. A consumer subscribes to every producer of its stream on other nodes, but not to

@@ -130,6 +130,9 @@ impl Corridor {
     }
 
     /// Receives the stream from the previous zone, or from any sender in the first zone.
+    ///
+    /// In the first zone, a [gap](Consumer::take_gap) is only logged and reported as an event.
+    /// Otherwise any sender could end the consumer.
     pub fn consumer<D: Datum>(&self, member: &Member) -> Result<Consumer<D>, CorridorError> {
         let (chain, hop) = self.place_of(member)?;
         let consumer = member
@@ -138,7 +141,10 @@ impl Corridor {
             .consumer()
             .with_stream_id(chain.hop_id(hop));
         // Senders come and go, so having none is no reason for a warning.
-        let consumer = consumer.online_when(move |producers| producers.minimum_of(hop.min(1)));
+        let mut consumer = consumer.online_when(move |producers| producers.minimum_of(hop.min(1)));
+        if hop == 0 {
+            consumer = consumer.stop_at_no_gaps();
+        }
         let senders = chain.sender_of(hop).into_iter();
         Ok(senders
             .fold(consumer, crate::streams::consumer::Builder::require_ticket)

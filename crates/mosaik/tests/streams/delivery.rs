@@ -136,7 +136,7 @@ async fn a_slow_consumer_that_keeps_taking_is_served_to_the_end() {
     limits.consumer_items = 40;
     let b = start_node(knowing(id, a.local().addr()).with_limits(limits)).await;
     let producer = a.streams().producer::<Vec<u8>>().with_buffer_size(4);
-    let mut producer = producer.build().unwrap();
+    let mut producer = producer.disconnect_lagging(true).build().unwrap();
     let mut consumer = b.streams().consume::<Vec<u8>>();
     let mut events = consumer.events();
     let sending = tokio::spawn(async move {
@@ -312,7 +312,8 @@ async fn undelivered_items_are_counted() {
     let id = network_id();
     let a = node(id).await;
     let b = crate::support::reading_little(id, &a).await;
-    let mut producer: Producer<Vec<u8>> = a.streams().produce();
+    let producer = a.streams().producer().disconnect_lagging(true);
+    let mut producer: Producer<Vec<u8>> = producer.build().unwrap();
     let mut unread = b.streams().consume::<Vec<u8>>();
     let mut events = unread.events();
     for _ in 0..64 {

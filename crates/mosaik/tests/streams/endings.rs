@@ -269,6 +269,8 @@ async fn items_missed_while_a_producer_is_filtered_out_are_counted() {
     ));
     within("subscribed again", producer.when().subscribed()).await;
     producer.try_send(5).unwrap();
+    assert_eq!(within("the gap", consumer.recv()).await, None);
+    assert_eq!(consumer.take_gap().unwrap().missed, Some(3));
     assert_eq!(within("item", consumer.recv()).await, Some(5));
     assert_eq!(consumer.stats().missed(), 3);
 }

@@ -150,7 +150,9 @@ async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lagging_consumer_is_disconnected_and_learns_how_much_it_missed() {
     let (a, b) = two_nodes().await;
-    let mut producer = producer_with::<Vec<u8>>(&a, |builder| builder.with_buffer_size(8));
+    let mut producer = producer_with::<Vec<u8>>(&a, |builder| {
+        builder.disconnect_lagging(true).with_buffer_size(8)
+    });
     let mut consumer = b.streams().consume::<Vec<u8>>();
     let mut events = consumer.events();
     within("online", producer.when().online()).await;
@@ -212,8 +214,9 @@ async fn a_lagging_consumer_is_disconnected_and_learns_how_much_it_missed() {
 async fn a_stalled_consumer_delays_the_others_only_briefly() {
     const AHEAD: usize = 4;
     let nodes = nodes(network_id(), 3).await;
-    let mut producer =
-        producer_with::<Vec<u8>>(&nodes[0], |builder| builder.with_buffer_size(4 * AHEAD));
+    let mut producer = producer_with::<Vec<u8>>(&nodes[0], |builder| {
+        builder.disconnect_lagging(true).with_buffer_size(4 * AHEAD)
+    });
     let unread = nodes[1].streams().consume::<Vec<u8>>();
     let mut read = nodes[2].streams().consume::<Vec<u8>>();
     within("both", producer.when().subscribed().minimum_of(2)).await;

@@ -84,10 +84,10 @@ impl Bare {
     }
 }
 
-/// Creates a producer with a one-item buffer, and its only consumer.
+/// Creates a lossy producer with a one-item buffer, and its only consumer.
 async fn pair(network: &Network) -> (Producer<Vec<u8>>, Bare) {
     let builder = network.streams().producer().with_buffer_size(1);
-    let producer = builder.build().unwrap();
+    let producer = builder.disconnect_lagging(true).build().unwrap();
     let consumer = Bare::subscribe(network, *producer.stream_id()).await;
     within("online", producer.when().online()).await;
     (producer, consumer)

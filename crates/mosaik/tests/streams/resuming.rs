@@ -1,8 +1,9 @@
-//! Tests how long a lossless producer keeps the place of a consumer that is away.
+//! Tests how long a lossless producer waits for a consumer that is away, and the gap after that.
 
 use {
     crate::support::{
-        knowing, network_id, node, node_knowing, producer_with, start_node, succeeds, within,
+        knowing, network_id, node, node_knowing, producer_with, reading_little, start_node,
+        succeeds, until, within,
     },
     futures::{FutureExt, SinkExt},
     mosaik::{
@@ -10,7 +11,10 @@ use {
         streams::{Consumer, Producer, producer::Error},
     },
     std::{sync::mpsc, time::Duration},
-    tokio::runtime::{Builder, Runtime},
+    tokio::{
+        runtime::{Builder, Runtime},
+        sync::mpsc::error::TryRecvError,
+    },
 };
 
 const BUFFER: usize = 8;
@@ -130,12 +134,21 @@ async fn after_the_window_the_others_go_on_and_the_loss_is_announced() {
     within("both again", again).await;
     succeeds("send", producer.send(ITEMS)).await;
     let mut received = 0;
-    while within("item", sleeper.consumer.recv()).await != Some(ITEMS) {
+    let consumer = &mut sleeper.consumer;
+    while let Some(item) = within("item", consumer.recv()).await {
+        assert_eq!(item, received);
         received += 1;
     }
-    let missed = sleeper.consumer.stats().missed();
-    assert!(missed > 0);
-    assert_eq!(received + missed, ITEMS as usize);
+    // Every way of receiving ends at the gap, however often it is tried.
+    assert_eq!(consumer.recv().now_or_never(), Some(None));
+    assert_eq!(consumer.recv_until_end().now_or_never(), Some(None));
+    assert_eq!(consumer.try_recv(), Err(TryRecvError::Disconnected));
+    let gap = consumer.take_gap().unwrap();
+    assert_eq!(gap.producer, a.local().id());
+    assert_eq!(gap.missed, Some((ITEMS - received).into()));
+    assert_eq!(consumer.stats().missed(), (ITEMS - received) as usize);
+    assert_eq!(consumer.take_gap(), None);
+    assert_eq!(within("item", consumer.recv()).await, Some(ITEMS));
     let closed = within("closed", producer.close()).await;
     assert_eq!(closed, Err(Error::Closed(None)));
     sleeper.close().await;
@@ -199,4 +212,99 @@ async fn a_stream_that_ends_while_its_consumer_is_away_is_confirmed_on_its_retur
     let delivered = succeeds("finished", finishing).await;
     assert_eq!(delivered.map(|delivered| delivered.consumers), Ok(1));
     sleeper.close().await;
+}
+
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_consumer_that_sleeps_through_the_end_of_its_producer_stops_at_a_gap() {
+    let case = async |fate: &str| {
+        let a = node(network_id()).await;
+        let mut producer = lossless(&a, Duration::ZERO);
+        let mut sleeper = Sleeper::start(&a, Criteria::default()).await;
+        succeeds("send", producer.send(1)).await;
+        assert_eq!(within("item", sleeper.consumer.recv()).await, Some(1));
+        let suspended = sleeper.suspend().await;
+        // The consumer recognises its absence by its length.
+        let absence = tokio::time::sleep(Duration::from_secs(3));
+        until("no item is accepted", || producer.try_send(1).is_err()).await;
+        within("offline", producer.when().offline()).await;
+        assert!(within("given up", producer.finish()).await.is_err());
+        let successor = (fate == "replaced").then(|| lossless(&a, Duration::ZERO));
+        if fate == "closed" {
+            within("closed", a.close()).await;
+        }
+        absence.await;
+        drop(suspended);
+        while within(fate, sleeper.consumer.recv()).await.is_some() {}
+        assert_eq!(sleeper.consumer.take_gap().expect(fate).missed, None);
+        if let Some(mut successor) = successor {
+            succeeds("send", successor.send(2)).await;
+            assert_eq!(within("item", sleeper.consumer.recv()).await, Some(2));
+        }
+        sleeper.close().await;
+    };
+    tokio::join!(case("finished"), case("replaced"), case("closed"));
+}
+
+// Guarantees: S1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_consumer_is_named_and_gets_every_item_or_stops_at_the_gap() {
+    const ITEMS: u8 = 64;
+    let case = async |way: &str| {
+        let a = node(network_id()).await;
+        let b = reading_little(*a.network_id(), &a).await;
+        let buffer = if way == "send" { BUFFER } else { 1_024 };
+        let mut producer = producer_with(&a, |builder| builder.with_buffer_size(buffer));
+        let mut consumer = b.streams().consume::<mosaik::Bytes>();
+        let sending = tokio::spawn(async move {
+            for number in 0..ITEMS {
+                producer
+                    .send(mosaik::Bytes::from(vec![number; 64 << 10]))
+                    .await
+                    .unwrap();
+            }
+            producer.finish().await
+        });
+        is_named(&a, &b).await;
+        if way == "network" {
+            within("closed", a.close()).await;
+        }
+        let mut received = 0;
+        while let Some(item) = within(way, consumer.recv_until_end()).await {
+            assert_eq!(item[0], received);
+            received += 1;
+        }
+        let is_whole = succeeds("the producer's end", sending).await.is_ok();
+        assert_eq!(is_whole, way != "network");
+        assert_eq!(
+            (received == ITEMS, consumer.take_gap().is_none()),
+            (is_whole, is_whole)
+        );
+    };
+    tokio::join!(case("send"), case("finish"), case("network"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_suspended_consumer_is_named_although_it_is_disconnected() {
+    let a = node(network_id()).await;
+    let producer = a.streams().produce::<u32>();
+    let sleeper = Sleeper::start(&a, Criteria::default()).await;
+    within("online", producer.when().online()).await;
+    let suspended = sleeper.suspend().await;
+    until("no item is accepted", || producer.try_send(1).is_err()).await;
+    within("offline", producer.when().offline()).await;
+    is_named(&a, &sleeper.node).await;
+    drop(suspended);
+    until("the problem has ended", || producer.try_send(1).is_ok()).await;
+    sleeper.close().await;
+}
+
+/// Waits until the producer's node reports the other node as a slow consumer.
+async fn is_named(producing: &Network, consuming: &Network) {
+    let consumer = mosaik::Digest::from_bytes(*consuming.local().id().as_bytes());
+    until("the consumer is named", || {
+        let mut problems = producing.inspect().problems.into_iter();
+        problems.any(|problem| problem.kind == "slow consumer" && problem.peers == [consumer])
+    })
+    .await;
 }

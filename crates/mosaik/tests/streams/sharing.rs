@@ -101,10 +101,12 @@ async fn untaken_items_go_to_another_worker_or_wait_for_a_successor() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_goes_out_once_and_stalled_workers_do_not_stop_a_lossy_producer() {
-    mosaik::stream!(Jobs = u32, share: "a", criteria: Criteria::default().last(2));
+    mosaik::stream!(Jobs = u32, <u32 as mosaik::Datum>::derived_stream_id(), share: "a", criteria: Criteria::default().last(2));
     let (here, there) = two_nodes().await;
     let mut producer = producer_with(&here, |it| {
-        it.with_history(9).online_when(|when| when.minimum_of(0))
+        it.disconnect_lagging(true)
+            .with_history(9)
+            .online_when(|when| when.minimum_of(0))
     });
     let mut plain = there.streams().consume();
     within("a consumer", producer.when().subscribed()).await;

@@ -70,13 +70,13 @@ impl Settings {
         let consumer = require(builder, &self.require_ticket, Builder::require_ticket)
             .with_stream_id(&*self.name)
             .with_criteria(criteria)
+            .stop_at_all_gaps()
             .build();
         let receiver = Receiver {
             events: consumer.events(),
             consumer,
             until_end: self.until_end,
             has_ended: false,
-            reported: 0,
             cut_off: Vec::new(),
         };
         Ok(Box::new(Exclusive::new(node, "consumer", receiver)?))
@@ -95,25 +95,11 @@ struct Receiver<D: Payload> {
     events: Events,
     until_end: bool,
     has_ended: bool,
-    /// The number of missed items that the program has been told of.
-    reported: usize,
     /// The producers that have not told the size of a gap yet, each with its deadline.
     cut_off: Vec<(PeerId, Instant)>,
 }
 
 impl<D: Payload> Receiver<D> {
-    fn check_gap(&mut self) -> Result<()> {
-        let total = self.consumer.stats().missed();
-        match total.saturating_sub(core::mem::replace(&mut self.reported, total)) {
-            0 => Ok(()),
-            missed => {
-                let why = "because it was too slow or disconnected";
-                let gap = format_args!("the consumer has missed {missed} items, {why}");
-                Err(Kind::Gap.of(gap).missing(missed as u64))
-            }
-        }
-    }
-
     fn check_event(&mut self, event: ConsumerEvent) -> Result<()> {
         // While another producer works, as during an upgrade, the library's warning is enough.
         let is_alone = || {
@@ -133,9 +119,6 @@ impl<D: Payload> Receiver<D> {
                 self.cut_off.retain(|it| it.0 != producer);
                 Ok(())
             }
-            ConsumerEvent::Missed { count: 0, .. } => {
-                Err(Kind::Gap.of("the consumer may have missed items while it was disconnected"))
-            }
             ConsumerEvent::Refused { reason, .. }
                 if code(&reason) == DIFFERENT_TYPE && is_alone() =>
             {
@@ -151,7 +134,6 @@ impl<D: Payload> Receiver<D> {
 
     async fn next(&mut self) -> Result<Option<Data>> {
         loop {
-            self.check_gap()?;
             let (consumer, until_end) = (&mut self.consumer, self.until_end);
             let item = async {
                 if until_end {
@@ -174,11 +156,15 @@ impl<D: Payload> Receiver<D> {
     }
 
     fn end(&mut self) -> Result<Option<Data>> {
+        if let Some(gap) = self.consumer.take_gap() {
+            return Err(gap
+                .missed
+                .into_iter()
+                .fold(Kind::Gap.of(gap), Failure::missing));
+        }
         if !self.until_end {
             return Err(Failure::closed("network"));
         }
-        // The last producer's count can arrive together with its end.
-        self.check_gap()?;
         let is_torn = self
             .consumer
             .sources()
@@ -195,10 +181,7 @@ impl<D: Payload> Receiver<D> {
 
 impl<D: Payload> Receiving for Exclusive<Receiver<D>> {
     fn try_recv<'py>(&self, py: Python<'py>, codec: &Codec) -> Option<PyResult<Bound<'py, PyAny>>> {
-        let item = self.try_turn(|it| {
-            let has_gap = it.consumer.stats().missed() != it.reported;
-            (!has_gap).then(|| it.consumer.try_recv().ok())?
-        });
+        let item = self.try_turn(|receiver| receiver.consumer.try_recv().ok());
         Some(item?.into_object(py, codec))
     }
 

@@ -165,7 +165,23 @@ async fn subscribe(
         }
         sleep(SHARDS_POLL_INTERVAL).await;
     }
-    Ok(stream::select(opened.map(Announcement::Open), asked.map(Announcement::Ask)).boxed())
+    let opened = across_gaps(opened).map(Announcement::Open);
+    let asked = across_gaps(asked).map(Announcement::Ask);
+    Ok(stream::select(opened, asked).boxed())
+}
+
+/// Continues after gaps, which the library logs. A missed request is only a missed trade, and no
+/// producer may end the subscription by announcing a gap.
+fn across_gaps<D: Datum>(consumer: Consumer<D>) -> BoxStream<'static, D> {
+    let items = stream::unfold(consumer, |mut consumer| async move {
+        loop {
+            if let Some(item) = consumer.recv().await {
+                return Some((item, consumer));
+            }
+            consumer.take_gap()?;
+        }
+    });
+    items.boxed()
 }
 
 /// Announces what the program's own replica applies.

@@ -2,8 +2,8 @@
 
 use {
     super::{
-        ConsumerEvent, coordinator, handle::Consumer, intake::AnyQueue, offsets::ResumeOffsets,
-        preferred::Preferred, queue::Queue, sources::Sources,
+        ConsumerEvent, coordinator, gap::StopAt, handle::Consumer, intake::AnyQueue,
+        offsets::ResumeOffsets, preferred::Preferred, queue::Queue, sources::Sources,
     },
     crate::{
         credentials::{Gate, Side, Terms},
@@ -53,6 +53,7 @@ pub struct ConsumerConfig {
     pub online_when: OnlineWhen,
     /// Validators of the producers' tickets. Each must accept at least one ticket of a producer.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
+    pub(super) stop_at: StopAt,
 }
 
 impl_debug! {
@@ -87,6 +88,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             backoff: Arc::clone(&streams.0.config.backoff),
             online_when: Box::new(|conditions| conditions.minimum_of(0)),
             ticket_validators: Vec::new(),
+            stop_at: StopAt::default(),
         };
         Self {
             streams,
@@ -117,7 +119,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// does not learn that it was taken. [Topics](crate::topics) have acknowledgements.
     ///
     /// For [`disconnect_lagging`](crate::streams::producer::Builder::disconnect_lagging), the name counts
-    /// as one consumer. Turn that off if jobs can be slow.
+    /// as one consumer.
     pub fn share(mut self, name: impl Into<UniqueId>) -> Self {
         self.share = Some(name.into());
         self
@@ -136,6 +138,19 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// Without this or a ticket rule, producers of other services need the right `write`.
     pub fn require_service(mut self, name: impl AsRef<str>) -> Self {
         self.terms.require_service(name.as_ref());
+        self
+    }
+
+    /// Makes the consumer stop at the gaps of lossy producers too.
+    #[doc(hidden)]
+    pub const fn stop_at_all_gaps(mut self) -> Self {
+        self.config.stop_at = StopAt::Any;
+        self
+    }
+
+    /// Makes the consumer only report gaps, so that no producer can end it.
+    pub(crate) const fn stop_at_no_gaps(mut self) -> Self {
+        self.config.stop_at = StopAt::Nothing;
         self
     }
 
@@ -171,7 +186,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// The next best producer substitutes for one that ends, is unreachable or refuses this
     /// consumer. Ranks are recomputed when a discovery entry or round-trip time changes, and ties
     /// favour connected producers. Round RTTs to coarse steps, or jitter will cause frequent
-    /// switching.
+    /// switching. The items that a producer sends while it is not chosen are no [gap](Consumer::take_gap).
     ///
     /// ```no_run
     /// # async fn example(network: &mosaik::Network) {
@@ -253,7 +268,10 @@ impl<'s, D: Datum> Builder<'s, D> {
             self.wanted,
             Arc::clone(&queue) as _,
         );
-        waiting::name_by_type::<D>(&self.streams.0.discovery, &shared.config.stream_id);
+        let (discovery, stream) = (&self.streams.0.discovery, shared.config.stream_id);
+        if waiting::name_by_type::<D>(discovery, &stream) {
+            waiting::among_streams_of_its_type(discovery, stream);
+        }
         Consumer::new(shared, queue, when, coordinator)
     }
 }

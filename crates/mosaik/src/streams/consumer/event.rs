@@ -49,12 +49,13 @@ pub enum ConsumerEvent {
         reason: ApplicationClose,
     },
     /// Items were lost, because the consumer was disconnected or a closing producer dropped it.
+    /// If the producer is lossless, the consumer also [stops](super::Consumer::take_gap) there.
     Missed {
         /// The producer.
         producer: PeerId,
-        /// The number of lost items, or 0 if it is unknown. It can be unknown only for a filtered
-        /// subscription, because the producer stops counting the items that match the filter at
-        /// most two minutes after the subscription ends.
+        /// The number of lost items, or 0 if it is unknown. It is unknown if the producer has
+        /// gone without telling it, and for a filtered subscription that ended more than two
+        /// minutes ago.
         count: u64,
     },
     /// Events were lost because the program did not take them in time.

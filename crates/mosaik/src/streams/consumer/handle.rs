@@ -4,6 +4,7 @@ use {
     super::{
         builder::{ConsumerConfig, Shared},
         event::Events,
+        gap::Gap,
         queue::Queue,
         sources::Source,
     },
@@ -28,6 +29,9 @@ use {
 /// Items of one producer arrive in order; the items of several producers are interleaved fairly.
 /// Items that the program has not taken yet are buffered, up to a limit in number and bytes. Beyond
 /// that, each producer either waits or disconnects this consumer, depending on how it was built.
+///
+/// If items of a lossless producer are lost, the consumer logs an error and ends at that place.
+/// Check [`Consumer::take_gap`] whenever it ends.
 ///
 /// Dropping the consumer ends its subscriptions.
 ///
@@ -95,7 +99,8 @@ impl<D: Datum> Consumer<D> {
         channels.values().cloned().collect::<Vec<_>>().into_iter()
     }
 
-    /// Receives the next item, or `None` once the network is closed and the buffer is empty.
+    /// Receives the next item, or `None` at a [gap](Consumer::take_gap), and once the network is
+    /// closed and the buffer is empty.
     ///
     /// Dropping the future loses no item.
     pub async fn recv(&mut self) -> Option<D> {
@@ -137,13 +142,40 @@ impl<D: Datum> Consumer<D> {
         }
     }
 
+    /// Returns the gap at which the consumer has ended, and lets it continue with the items after
+    /// the gap. Returns `None` if there is no gap, or items before it are still unread.
+    ///
+    /// A lossless producer leaves a gap if the consumer was away for longer than the
+    /// [resume window](crate::streams::producer::Builder::with_resume_window), subscribed too late
+    /// for the first items, or had stalled when the producer's network closed. The losses of a
+    /// producer that disconnects lagging consumers are only [events](Consumer::events), and
+    /// [`Consumer::sources`] tells of a producer that has crashed.
+    ///
+    /// ```no_run
+    /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut consumer = network.streams().consume::<u32>();
+    /// while let Some(number) = consumer.recv().await {
+    ///     println!("{number}");
+    /// }
+    /// if let Some(gap) = consumer.take_gap() {
+    ///     return Err(gap.into());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn take_gap(&mut self) -> Option<Gap> {
+        if !self.taken.get_mut().is_empty() {
+            return None;
+        }
+        self.queue.take_gap()
+    }
+
     /// The producers that this consumer has dealt with, and how much each has delivered. If there
     /// are very many, only the latest 4,096 are kept.
     pub fn sources(&self) -> Vec<Source> {
         self.shared.sources.all()
     }
 
-    /// The next item, if one is available now.
+    /// The next item, if one is available now. Fails with `Disconnected` where `recv` returns `None`.
     pub fn try_recv(&mut self) -> Result<D, TryRecvError> {
         let taken = self.taken.get_mut();
         if taken.is_empty() {

@@ -3,6 +3,7 @@
 
 use {
     super::{
+        gap::Gap,
         queue::{Batch, LaneGuard, Queue},
         reader::{Read, Reader, ReaderError},
     },
@@ -19,6 +20,8 @@ pub(super) trait AnyQueue: Send + Sync {
     fn intake(self: Arc<Self>, producer: PeerId) -> Box<dyn Intake>;
 
     fn report(&self, taken: u64) -> ConsumerReport;
+
+    fn push_gap(&self, gap: Gap);
 
     fn close(&self);
 }
@@ -54,6 +57,10 @@ impl<D: Datum> AnyQueue for Queue<D> {
 
     fn report(&self, taken: u64) -> ConsumerReport {
         Self::report(self, taken)
+    }
+
+    fn push_gap(&self, gap: Gap) {
+        Self::push_gap(self, gap);
     }
 
     fn close(&self) {

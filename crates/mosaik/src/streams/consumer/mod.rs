@@ -4,10 +4,12 @@ mod builder;
 mod coordinator;
 mod dynamic;
 mod event;
+mod gap;
 mod handle;
 mod inspection;
 mod intake;
 mod offsets;
+mod pauses;
 mod preferred;
 mod queue;
 mod reader;
@@ -22,6 +24,7 @@ pub(super) use reader::parse_all;
 pub use {
     builder::{Builder, ConsumerConfig},
     event::{ConsumerEvent, Events},
+    gap::Gap,
     handle::Consumer,
     sources::{Source, SourceState},
 };

@@ -5,8 +5,11 @@
 //! consumer's limits by at most one oversized item. A producer that reconnects reuses its non-empty
 //! lane, which keeps its items in order and within the quota. A worker decodes only as many items
 //! as its lane has room for (at least one), so a blocked worker holds little memory.
+//!
+//! A gap comes after all queued items. No lane accepts more until the application has taken it.
 
 use {
+    super::gap::Gap,
     crate::util::{
         PeerId,
         inspection::{millis, report::ConsumerReport},
@@ -30,6 +33,7 @@ struct State<D> {
     next_id: LaneId,
     receiver: Option<Waker>,
     closed: bool,
+    gap: Option<Gap>,
     /// The count and total size of the queued items. An oversized item (see `has_oversized`) is
     /// included in the count, but not in the size.
     held: Amount,
@@ -164,6 +168,7 @@ impl<D> Queue<D> {
             next_id: 0,
             receiver: None,
             closed: false,
+            gap: None,
             held: Amount::default(),
             has_oversized: false,
             backlog: Backlog::default(),
@@ -192,7 +197,8 @@ impl<D> Queue<D> {
         }
     }
 
-    /// Drains all lanes round-robin into `taken`. Yields `None` if the queue is closed and empty.
+    /// Drains all lanes round-robin into `taken`. Yields `None` if the queue is empty, and closed or
+    /// at a gap.
     pub(super) fn poll_take(
         &self,
         taken: &mut VecDeque<D>,
@@ -208,7 +214,7 @@ impl<D> Queue<D> {
             backlog.behind_since = backlog.behind_since.or(backlog.moved_at);
             if taken.is_empty() {
                 backlog.behind_since = None;
-                if state.closed {
+                if state.closed || state.gap.is_some() {
                     return Poll::Ready(None);
                 }
                 if let Some(cx) = cx {
@@ -240,6 +246,36 @@ impl<D> Queue<D> {
             is_full: state.lanes.iter().any(|lane| !lane.waiting.is_empty()),
             ..ConsumerReport::default()
         }
+    }
+
+    /// Adds a gap after the queued items.
+    pub(super) fn push_gap(&self, gap: Gap) {
+        let receiver = {
+            let mut state = self.0.lock();
+            state.gap = Some(state.gap.map_or(gap, |first| first.and(gap)));
+            state.receiver.take()
+        };
+        if let Some(receiver) = receiver {
+            receiver.wake();
+        }
+    }
+
+    /// Removes the gap, unless items are queued before it.
+    pub(super) fn take_gap(&self) -> Option<Gap> {
+        let mut workers = Vec::new();
+        let gap = {
+            let mut state = self.0.lock();
+            if state.held.items > 0 {
+                return None;
+            }
+            let gap = state.gap.take()?;
+            for lane in &mut state.lanes {
+                workers.append(&mut lane.waiting);
+            }
+            gap
+        };
+        workers.into_iter().for_each(Waker::wake);
+        Some(gap)
     }
 
     /// Closes the queue. Queued items can still be taken.
@@ -375,7 +411,7 @@ impl<D> LaneGuard<D> {
             let Some(at) = state.position(self.id) else {
                 return Poll::Ready(());
             };
-            let moved = state.fill(at, batch);
+            let moved = state.gap.is_none() && state.fill(at, batch);
             if moved {
                 state.backlog.queued_at.get_or_insert_with(Instant::now);
             }

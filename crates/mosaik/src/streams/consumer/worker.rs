@@ -4,8 +4,10 @@ use {
     super::{
         builder::Shared,
         event::ConsumerEvent,
+        gap::{Gap, StopAt},
         intake::Intake,
         offsets::{OffsetGuard, Received},
+        pauses::Pauses,
         reader::{Read, Reader, ReaderError},
         sources::{SourceState, Sources},
         waits::RetryDelays,
@@ -111,6 +113,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
     // Whether a type mismatch has already been reported.
     let mut differs = false;
     let mut has_everything = false;
+    let mut was_away = false;
     let mut grants = shared
         .streams
         .owner()
@@ -134,12 +137,17 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
         let mut attempt = Attempt::new(&shared, target, targets.clone());
         attempt.differs = differs;
         attempt.has_everything = has_everything;
+        attempt.was_away = was_away;
         let ended = attempt.subscribe(reconnecting_since).await;
         differs = ended == Ended::Refused(Some(DifferentType::REASON));
         if matches!(ended, Ended::Connected(_)) && since.elapsed() >= STABLE_AFTER {
             waits.reset();
         }
         reconnecting_since = attempt.record(ended, reconnecting_since);
+        if reconnecting_since.is_none() {
+            attempt.cannot_resume();
+        }
+        was_away = attempt.was_away;
         has_everything = match ended {
             Ended::Unconfirmed => true,
             Ended::Connected(_) => false,
@@ -200,6 +208,12 @@ struct Attempt<'s> {
     differs: bool,
     /// Whether this attempt only follows up on [`Ended::Unconfirmed`].
     has_everything: bool,
+    /// Whether a lossless subscription broke while this process was suspended, and has not resumed.
+    was_away: bool,
+    /// Whether the producer is lossless.
+    is_lossless: bool,
+    /// Whether the consumer has just switched to this producer, whose earlier items it did not want.
+    has_switched: bool,
     started: Instant,
     /// The event to emit once this attempt is no longer listed in `Consumer::producers`.
     outcome: Option<ConsumerEvent>,
@@ -232,6 +246,9 @@ impl<'s> Attempt<'s> {
             connected: false,
             differs: false,
             has_everything: false,
+            was_away: false,
+            is_lossless: false,
+            has_switched: false,
             started: Instant::now(),
             outcome: None,
         }
@@ -272,6 +289,8 @@ impl<'s> Attempt<'s> {
                 return self.refused(&LinkError::Lost("the handshake was interrupted".into()));
             }
         }
+        self.is_lossless = reply.is_lossless;
+        self.has_switched = self.shared.preferred.is_some() && reconnecting_since.is_none();
         self.accepted(resume, &subscribed);
         let mut offset = OffsetGuard {
             offsets: &self.shared.offsets,
@@ -283,6 +302,8 @@ impl<'s> Attempt<'s> {
         let mut reporter = Reporter::new(opened.send);
         let mut intake = Arc::clone(&self.shared.queue).intake(self.producer);
         let mut admission = self.admission.clone();
+        let mut pauses = Pauses::new();
+        let is_connected = || opened.link.connection().close_reason().is_none();
         let (reason, event_reason) = tokio::select! {
             biased;
             () = opened.link.expelled() => (NotAllowed::REASON, NotAllowed.into()),
@@ -292,6 +313,7 @@ impl<'s> Attempt<'s> {
             () = expired(&mut admission, |target| target.expiration) => {
                 (NotAllowed::REASON, not_allowed(&Denial::EXPIRED))
             }
+            never = pauses.watch(is_connected) => match never {},
         };
         let mut ended = Ended::Connected(reason);
         if [Success::REASON, GracefulShutdown::REASON].contains(&reason) {
@@ -309,6 +331,8 @@ impl<'s> Attempt<'s> {
             }
         } else {
             reader.stop(VarInt::from_u32(reason.code));
+            // The items of a consumer that shares the stream go to the others meanwhile.
+            self.was_away = self.is_lossless && self.shared.share.is_none() && pauses.check();
         }
         drop(offset);
         tracing::debug!(producer = %self.producer.fmt_short(), ?reason, "subscription ended");
@@ -483,6 +507,10 @@ impl<'s> Attempt<'s> {
     fn accepted(&mut self, resume: Option<Resume>, subscribed: &Subscribed) {
         // A new session id means that the producer has restarted, so treat it as a new producer.
         let is_new = resume.is_none_or(|last| last.subscribed.session != subscribed.session);
+        if is_new {
+            self.cannot_resume();
+        }
+        self.was_away = false;
         self.shared
             .sources
             .connect(self.producer, &self.stats, is_new);
@@ -535,17 +563,23 @@ impl<'s> Attempt<'s> {
                 Ok(Read::More | Read::Parsed) => {}
                 Ok(Read::Control(Control::Missed(count))) => {
                     received.missed += u64::from(count);
-                    self.missed(u64::from(count));
+                    self.missed(u64::from(count), self.is_lossless && !self.has_switched);
                 }
                 Ok(Read::Control(Control::End(code))) => return close::known(u64::from(code)),
                 Err(ReaderError::Transport(ReadError::ConnectionLost(
                     ConnectionError::ApplicationClosed(close),
-                ))) => return close::known(close.error_code.into_inner()),
+                ))) => {
+                    // The producer's network has closed before this consumer read the stream's end.
+                    if self.is_lossless && GracefulShutdown == close {
+                        self.missed(0, true);
+                    }
+                    return close::known(close.error_code.into_inner());
+                }
                 Err(ReaderError::Transport(ReadError::Reset(code))) => {
                     let reset = Reset::from_code(code.into_inner());
                     if let Some(count @ 1..) = reset.missed(received.delivered) {
                         received.missed += count;
-                        self.missed(count);
+                        self.missed(count, self.is_lossless);
                     }
                     return close::known(u64::from(reset.code));
                 }
@@ -640,13 +674,36 @@ impl<'s> Attempt<'s> {
         }
     }
 
-    fn missed(&self, count: u64) {
+    /// Reports a gap if this process was away, because its producer can no longer do so.
+    fn cannot_resume(&mut self) {
+        if std::mem::take(&mut self.was_away) {
+            self.missed(0, true);
+        }
+    }
+
+    /// Reports `count` lost items, or an unknown number if it is 0. `were_promised` says whether
+    /// the program expects every one of them.
+    fn missed(&self, count: u64, were_promised: bool) {
         self.stats.add_missed(count as usize);
         self.shared.stats.add_missed(count as usize);
         self.shared.emit(ConsumerEvent::Missed {
             producer: self.producer,
             count,
         });
+        let gap = Gap {
+            producer: self.producer,
+            missed: (count > 0).then_some(count),
+        };
+        let stream = self.shared.subject.label();
+        match self.shared.config.stop_at {
+            StopAt::Lossless if were_promised => {
+                tracing::error!(%stream, "{gap}, and stops at the gap");
+                self.shared.queue.push_gap(gap);
+            }
+            StopAt::Any => self.shared.queue.push_gap(gap),
+            StopAt::Nothing if were_promised => tracing::warn!(%stream, "{gap}"),
+            StopAt::Lossless | StopAt::Nothing => {}
+        }
     }
 }
 

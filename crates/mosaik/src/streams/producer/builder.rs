@@ -90,7 +90,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         let config = ProducerConfig {
             stream_id: stream_id.unwrap_or_else(default_id::<D>),
             buffer_size: 1024,
-            disconnect_lagging: true,
+            disconnect_lagging: false,
             require: Box::new(|_| true),
             online_when: Box::new(|conditions| conditions.minimum_of(1)),
             network_id: *streams.0.links.network_id(),
@@ -152,17 +152,19 @@ impl<'s, D: Datum> Builder<'s, D> {
         self
     }
 
-    /// Whether to disconnect a consumer that does not keep up. Default: `true`.
+    /// Whether to disconnect a consumer that does not keep up. Default: `false`.
     ///
-    /// With `true`, a consumer is disconnected with `TooSlow` if its program takes nothing for 5
+    /// With `false`, the producer is *lossless*: the slowest consumer sets the pace and a connected
+    /// consumer loses nothing. If its connection breaks or its process stalls, it resumes where it
+    /// stopped, within the limits of [`with_resume_window`](Self::with_resume_window). A consumer
+    /// that holds up the producer for 5 seconds is named in the log and by `Network::inspect`.
+    ///
+    /// Choose `true` for live data, and for consumers that you do not trust to keep reading. A
+    /// consumer is then disconnected with `TooSlow` if its program takes nothing for 5
     /// seconds, or if it is a whole buffer behind for a quarter of a second while others keep up.
-    /// Only time in which senders find the buffer full counts. When the consumer comes back, it is
-    /// told how many items it missed. A consumer that keeps taking items, however slowly, is served
-    /// as long as it does not hold up others.
-    ///
-    /// With `false`, the slowest consumer sets the pace and a connected consumer loses nothing. If
-    /// its connection breaks or its process stalls, it resumes where it stopped, within the limits
-    /// of [`with_resume_window`](Self::with_resume_window).
+    /// Only time in which senders find the buffer full counts. When the consumer comes back, an
+    /// event tells how many items it missed. A consumer that keeps taking items, however slowly, is
+    /// served as long as it does not hold up others.
     ///
     /// When the last handle is dropped, consumers still get the items accepted before. With `true`,
     /// a consumer that takes none of them for 5 seconds is disconnected and loses the rest. With
@@ -174,11 +176,11 @@ impl<'s, D: Datum> Builder<'s, D> {
 
     /// How long a disconnected consumer may hold up a lossless producer. Default: 10 seconds.
     ///
-    /// With [`disconnect_lagging(false)`](Self::disconnect_lagging), the producer keeps the place
+    /// A [lossless](Self::disconnect_lagging) producer keeps the place
     /// of a consumer whose connection breaks or whose process stalls. That takes the items that the
     /// consumer has not confirmed: at most as many bytes as the buffer may hold, plus one item. If
     /// the buffer fills up meanwhile, `send` waits. After `window`, the producer goes on without
-    /// the consumer, which is told how many items it missed if it comes back.
+    /// the consumer, which [stops at the gap](crate::streams::Consumer::take_gap) if it comes back.
     ///
     /// Time in which the producer is [offline](Self::online_when) does not count. By default, the
     /// only consumer can therefore be away for any length of time and lose nothing.

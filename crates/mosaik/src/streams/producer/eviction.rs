@@ -13,6 +13,7 @@ use {
         fanout::{Progress, SubscriptionId},
         opening,
         shared::Shared,
+        stall,
     },
     crate::{
         discovery::Event,
@@ -47,7 +48,11 @@ pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
         };
         let disconnect_slow = async {
             if shared.config.disconnect_lagging {
-                disconnect_slow(&shared).await;
+                return disconnect_slow(&shared).await;
+            }
+            tokio::select! {
+                () = shared.drained() => {}
+                never = stall::log(&shared) => match never {},
             }
         };
         tokio::join!(open, disconnect_slow, revalidate(&streams, &shared));

@@ -50,8 +50,8 @@ use {
 ///
 /// As a [`Sink`]: `send` waits while the producer is offline or its buffer is full, and resolves
 /// when the buffer has accepted the item. `flush` does nothing more. `close` waits until the remaining
-/// consumers have confirmed everything that was accepted. With `disconnect_lagging(false)`, it fails with
-/// [`Error::Closed`] if a consumer is missing items. Otherwise loss is expected, and only
+/// consumers have confirmed everything that was accepted. It fails with [`Error::Closed`]
+/// if a consumer is missing items. With `disconnect_lagging(true)`, loss is expected, and only
 /// [`Producer::finish`] reports it.
 ///
 /// # Cancel safety
@@ -262,14 +262,13 @@ impl<D: Datum> Producer<D> {
             return Err(Error::Closed(Some(item)));
         }
         let admit = |state: &mut State| -> Option<fn(D) -> Error<D>> {
-            if !state.is_online() {
-                return Some(Error::Offline);
+            if self.core.shared.check_ready(state) {
+                None
+            } else if state.is_online() {
+                Some(Error::Full)
+            } else {
+                Some(Error::Offline)
             }
-            if !state.fanout.check_capacity() {
-                self.core.shared.refused.notify_one();
-                return Some(Error::Full);
-            }
-            None
         };
         self.core.push(item, admit).map(|_| ())
     }

@@ -6,8 +6,8 @@ use {
         discovery::{Discovery, waiting::Need},
         streams::inspection::{flow, item_type},
         util::inspection::{
-            millis,
-            report::{ProducerReport, Report},
+            millis, node,
+            report::{FlowReport, ProducerReport, Report},
         },
     },
 };
@@ -29,10 +29,20 @@ impl Registered {
         });
         producer.consumers = flows.collect();
         producer.items = state.fanout.head();
-        let blocked = state.blocked_since.filter(|_| !state.fanout.has_capacity());
-        producer.blocked_ms = blocked.map_or(0, |since| millis(since.elapsed()));
         let is_closed = state.fanout.is_closed();
         drop(state);
+        if let Some(stall) = shared.stall() {
+            producer.blocked_ms = millis(stall.duration);
+            let peer = node(&stall.consumer);
+            // A consumer that is away has no channel.
+            if !producer.consumers.iter().any(|flow| flow.peer == peer) {
+                producer.consumers.push(FlowReport {
+                    peer,
+                    lag: stall.unconfirmed,
+                    ..FlowReport::default()
+                });
+            }
+        }
         report.producers.push(producer);
         if let (Some(waited), false) = (shared.offline.millis(), is_closed) {
             Need::Consumers(shared.subject.id).report(discovery, &shared.subject, waited, report);

@@ -13,6 +13,7 @@ mod opening;
 mod place;
 pub(super) mod server;
 mod shared;
+mod stall;
 mod tally;
 mod writer;
 

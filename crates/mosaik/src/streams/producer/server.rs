@@ -189,6 +189,7 @@ async fn reject_mismatch(
             start: 0,
         },
         age: None,
+        is_lossless: !shared.config.disconnect_lagging,
         shape: admitted.offered.to_wire(),
     };
     let Ok(reply) = reply.to_versioned() else {
@@ -280,6 +281,7 @@ async fn run_subscription(
     let reply = Reply {
         subscribed,
         age: subscription.before.map(|_| shared.since.elapsed()),
+        is_lossless: !shared.config.disconnect_lagging,
         shape: nested
             .as_ref()
             .map_or_else(|| offered.to_wire(), |form| form.to_exact_wire()),

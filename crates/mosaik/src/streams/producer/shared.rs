@@ -13,6 +13,7 @@ use {
         fanout::{Capacity, Fanout, FrameSource, SubscriptionId},
         opening::Arrivals,
         place::MAX_LONG_PLACES,
+        stall::Stall,
         tally::{Loss, Tally},
     },
     crate::{
@@ -101,7 +102,7 @@ pub(in crate::streams) struct Shared {
     flushes: watch::Sender<()>,
     /// Notified when a consumer has confirmed all its items.
     confirmed: Notify,
-    /// Notified when a sender finds the queue full.
+    /// Notified when the program begins to wait for consumers, as when a sender finds the queue full.
     pub(super) refused: Notify,
     ended: Notify,
     closing: Notify,
@@ -114,7 +115,7 @@ pub(super) struct State {
     pub(super) fanout: Fanout,
     online: bool,
     senders: Vec<Waker>,
-    /// When a sender found the queue full, unless one has found room since.
+    /// When the program began to wait for consumers, unless a sender has found room since.
     pub(super) blocked_since: Option<Instant>,
     filtered: Vec<FilteredSubscription>,
     history: History,
@@ -250,16 +251,45 @@ impl Shared {
         if state.fanout.is_closed() {
             return Poll::Ready(Err(()));
         }
-        if state.online {
-            if state.fanout.check_capacity() {
-                state.blocked_since = None;
-                return Poll::Ready(Ok(()));
-            }
-            state.blocked_since.get_or_insert_with(Instant::now);
-            self.refused.notify_one();
+        if self.check_ready(&mut state) {
+            return Poll::Ready(Ok(()));
         }
         state.park(cx.waker());
         Poll::Pending
+    }
+
+    /// Returns whether the producer is online and has capacity, and records a sender's wait if not.
+    pub(super) fn check_ready(&self, state: &mut State) -> bool {
+        let is_ready = state.online && state.fanout.check_capacity();
+        if is_ready {
+            state.blocked_since = None;
+        } else {
+            self.begin_waiting(state);
+        }
+        is_ready
+    }
+
+    fn begin_waiting(&self, state: &mut State) {
+        state.blocked_since.get_or_insert_with(Instant::now);
+        self.refused.notify_one();
+    }
+
+    /// Describes the consumer for which the program waits, to send an item or to end the stream.
+    pub(super) fn stall(&self) -> Option<Stall> {
+        let state = self.state.lock();
+        let duration = state.blocked_since?.elapsed();
+        // A closed producer is offline.
+        if state.online && state.fanout.has_capacity() && self.flushes.receiver_count() == 0 {
+            return None;
+        }
+        let infos = state.infos.iter();
+        let lags = infos.map(|(id, info)| (state.fanout.outstanding(*id), info.peer));
+        let (unconfirmed, consumer) = lags.max_by_key(|(unconfirmed, _)| *unconfirmed)?;
+        (unconfirmed > 0).then_some(Stall {
+            consumer,
+            unconfirmed,
+            duration,
+        })
     }
 
     /// Resolves when all consumers, including those still expected to subscribe, have confirmed
@@ -268,6 +298,7 @@ impl Shared {
     /// Returns whether no consumer is missing an item.
     pub(super) async fn confirmed(&self) -> bool {
         let _flush = self.flushes.subscribe();
+        self.begin_waiting(&mut self.state.lock());
         let mut last = (0, Instant::now());
         loop {
             let changed = self.confirmed.notified();

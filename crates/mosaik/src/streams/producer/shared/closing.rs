@@ -13,6 +13,7 @@ impl Shared {
         {
             let mut state = self.state.lock();
             state.fanout.close(&mut wake);
+            self.begin_waiting(&mut state);
             if state.fanout.head() == 0 {
                 state.fanout.release_first();
             }
@@ -21,7 +22,6 @@ impl Shared {
         wake.into_iter().for_each(Waker::wake);
         self.update_online();
         self.closing.notify_waiters();
-        self.refused.notify_one();
     }
 
     /// Signals network shutdown, after which stalled consumers time out.
