@@ -41,6 +41,10 @@ class ConflictError(Error):
     """The offset that the topic's next item will get."""
 
 
+class DisplacedError(Error):
+    """A merge has discarded acknowledged writes. This call has not run, and can be repeated."""
+
+
 class UnreadableError(Error):
     """One received value cannot be converted to this program's type."""
 

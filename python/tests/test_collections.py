@@ -93,6 +93,12 @@ async def test_a_changed_type_is_converted_or_refused(world: World) -> None:
     assert await old.get("k") == [OSLO]
     with pytest.raises(mosaik.WrongTypeError, match="wind"):
         await old.update("k", lambda it: it)
+    with pytest.raises(mosaik.WrongTypeError, match=r"wind.*lossy"):
+        await old.insert("k", [OSLO])
+    with pytest.raises(mosaik.WrongTypeError, match="wind"):
+        await old.extend({"other": [], "k": [OSLO]})
+    with pytest.raises(mosaik.WrongTypeError, match="wind"):
+        await old.transaction().insert("k", [OSLO]).commit()
     with pytest.raises(mosaik.WrongTypeError, match="number"):
         await net.map("m", str, list[Card])
     await (await net.queue("q", Reading)).push(OSLO)
@@ -101,6 +107,8 @@ async def test_a_changed_type_is_converted_or_refused(world: World) -> None:
     with pytest.raises(mosaik.WrongTypeError, match="to i64"):
         await net.map("m", str, int)
     assert await new.get("k") == windy == [NewReading("oslo", 4.5, 1.5)]
+    await old.lossy().insert("k", [])
+    assert await new.get("k") == []
 
 
 async def test_a_kept_map_survives_a_crash_and_is_not_replaced_by_an_empty_one(

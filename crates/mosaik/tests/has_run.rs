@@ -85,6 +85,8 @@ fn every_error_tells_whether_its_operation_has_run() {
         Write::Overloaded(()),
         Write::NotAllowed(()),
         Write::Fenced(()),
+        Write::Displaced(()),
+        Write::UnreadableByMember((), why()),
         Write::Full(()),
         Write::Invalid((), why()),
         Write::NotKept((), why()),

@@ -14,6 +14,7 @@ pub(crate) type Result<T> = core::result::Result<T, Failure>;
 pub(crate) enum Kind {
     Closed,
     Conflict,
+    Displaced,
     Forked,
     Full,
     Gap,
@@ -165,7 +166,10 @@ impl<T> From<collections::Error<T>> for Failure {
             E::Unknown(_) => Kind::UnknownOutcome,
             E::Encoding(..) | E::TooLarge { .. } | E::Invalid(..) => Kind::InvalidValue,
             E::Overloaded(_) | E::Full(_) => Kind::Full,
-            E::OtherType(..) | E::UnknownFields { .. } => Kind::WrongType,
+            E::OtherType(..) | E::UnknownFields { .. } | E::UnreadableByMember(..) => {
+                Kind::WrongType
+            }
+            E::Displaced(_) => Kind::Displaced,
             E::NotAllowed(_) | E::Denied(..) => Kind::NotAllowed,
             E::Unreadable(..) => Kind::Unreadable,
             E::Fenced(_) => Kind::LeaseLost,

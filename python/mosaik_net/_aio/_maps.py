@@ -51,7 +51,7 @@ class Map(Generic[K, T]):
     async def insert(
         self, key: K, value: T, *, ttl: float | None = None, id: str | bytes | None = None
     ) -> None:
-        """Adds an entry, or replaces its whole value."""
+        """Adds an entry, or replaces its whole value unless that has fields that `T` lacks."""
         await self.extend([(key, value)], ttl=ttl, id=id)
 
     async def extend(
@@ -124,6 +124,10 @@ class Map(Generic[K, T]):
     def watch(self, prefix: str = "") -> "Watch[K, T]":
         """Follows the entries whose keys begin with `prefix`."""
         return Watch(self._handle.changes(prefix), self._keys, self._values)
+
+    def lossy(self) -> "Map[K, T]":
+        """Returns a handle whose writes ignore other versions of the program, and their fields."""
+        return Map(self._handle.lossy(), self._keys, self._values)
 
     def fenced(self, token: Token) -> "Map[K, T]":
         """Returns a handle whose writes raise `LeaseLostError` once a later holder has written."""

@@ -53,7 +53,7 @@ class Map(Generic[K, T]):
     def insert(
         self, key: K, value: T, *, ttl: float | None = None, id: str | bytes | None = None
     ) -> None:
-        """Adds an entry, or replaces its whole value."""
+        """Adds an entry, or replaces its whole value unless that has fields that `T` lacks."""
         self.extend([(key, value)], ttl=ttl, id=id)
 
     def extend(
@@ -126,6 +126,10 @@ class Map(Generic[K, T]):
     def watch(self, prefix: str = "") -> "Watch[K, T]":
         """Follows the entries whose keys begin with `prefix`."""
         return Watch(self._handle.changes(prefix), self._keys, self._values)
+
+    def lossy(self) -> "Map[K, T]":
+        """Returns a handle whose writes ignore other versions of the program, and their fields."""
+        return Map(self._handle.lossy(), self._keys, self._values)
 
     def fenced(self, token: Token) -> "Map[K, T]":
         """Returns a handle whose writes raise `LeaseLostError` once a later holder has written."""

@@ -54,6 +54,10 @@ class Queue(Generic[T, K]):
         jobs = [(self._keys.encode(self._new_key()), self._values.encode(it)) for it in values]
         run(self._handle.extend(priority, jobs))
 
+    def lossy(self) -> "Queue[T, K]":
+        """Returns a handle that pushes a job even if a connected writer cannot read it."""
+        return Queue(self._handle.lossy(), self._keys, self._values)
+
     def _new_key(self, id: str | bytes | None = None) -> str | int:
         # A repeat must be the same write, and so have the same key.
         bits = secrets.token_bytes(16) if id is None else hashlib.sha256(write_id(id)).digest()[:16]

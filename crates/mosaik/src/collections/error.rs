@@ -60,8 +60,7 @@ pub enum Error<T> {
     /// The collection has stopped on this node.
     #[error("The collection has stopped on this node: {1}")]
     Halted(T, #[source] Halted),
-    /// The operation depends on a stored value that this program cannot decode. That includes a
-    /// write that would overwrite such a value after this handle has reported it as absent.
+    /// The operation depends on a stored value that this program cannot decode, or would replace it.
     #[error("{1}")]
     Unreadable(T, Unreadable),
     /// The stored value has fields that this program does not know, and the write could not keep
@@ -73,10 +72,19 @@ pub enum Error<T> {
         /// Which value has the fields, and why they cannot be kept.
         reason: String,
     },
+    /// Another version of the program is connected as a writer, and could not decode the value.
+    /// The text names its node and type. [`Map::lossy`](super::Map::lossy) writes the value anyway.
+    #[error("{1}")]
+    UnreadableByMember(T, String),
+    /// This node was on the losing side of a [merge](super#merging), which has discarded writes that
+    /// it may have acknowledged. `displaced()` returns those that conflicted.
+    ///
+    /// Only the next write or strong read gets this error. It has not run, and can be repeated.
+    #[error(
+        "A merge has displaced acknowledged writes: check the content, and repeat this operation, which has not run"
+    )]
+    Displaced(T),
     /// The collection has seen a later [`Token`](super::Token) than this handle's.
-    /// A map's [`update`](super::Map::update), a queue's claims and every write of a
-    /// [`DynamicMapClient`](super::dynamic::DynamicMapClient) fail with this error. Other writes
-    /// report it through [`Version::applied`](super::Version::applied).
     #[error("A later holder of the lock has written to the collection")]
     Fenced(T),
     /// The operation needs a feature that this member's version of mosaik lacks.
@@ -127,6 +135,8 @@ impl<T> fmt::Debug for Error<T> {
             Self::Halted(..) => "Halted",
             Self::Unreadable(..) => "Unreadable",
             Self::UnknownFields { .. } => "UnknownFields",
+            Self::UnreadableByMember(..) => "UnreadableByMember",
+            Self::Displaced(_) => "Displaced",
             Self::Fenced(_) => "Fenced",
             Self::OutdatedMember(..) => "OutdatedMember",
             Self::Invalid(..) => "Invalid",
@@ -154,6 +164,8 @@ impl<T> Error<T> {
             | Self::NotAllowed(item)
             | Self::Unreadable(item, _)
             | Self::UnknownFields { item, .. }
+            | Self::UnreadableByMember(item, _)
+            | Self::Displaced(item)
             | Self::Fenced(item)
             | Self::OutdatedMember(item, _)
             | Self::Invalid(item, _)
@@ -188,6 +200,8 @@ impl<T> Error<T> {
                 item: of(item),
                 reason,
             },
+            Self::UnreadableByMember(item, why) => Error::UnreadableByMember(of(item), why),
+            Self::Displaced(item) => Error::Displaced(of(item)),
             Self::Fenced(item) => Error::Fenced(of(item)),
             Self::OutdatedMember(item, peer) => Error::OutdatedMember(of(item), peer),
             Self::NotKept(item, reason) => Error::NotKept(of(item), reason),
@@ -216,6 +230,8 @@ impl<T> Error<T> {
             | Self::Halted(..)
             | Self::Unreadable(..)
             | Self::UnknownFields { .. }
+            | Self::UnreadableByMember(..)
+            | Self::Displaced(..)
             | Self::Fenced(..)
             | Self::OutdatedMember(..)
             | Self::Invalid(..)
@@ -332,6 +348,7 @@ pub(super) enum WriteRejection {
     NotAllowed,
     Unreadable(Unreadable),
     UnknownFields(String),
+    UnreadableByMember(String),
 }
 
 impl From<WriteRejection> for Error<()> {
@@ -348,6 +365,7 @@ impl WriteRejection {
             Self::TooLarge { .. } => "it was too large",
             Self::OtherType(_) => "the collection has values of another type",
             Self::NotAllowed => "this node has no ticket to write",
+            Self::UnreadableByMember(_) => "another writer could not have read it",
             Self::Unreadable(_) | Self::UnknownFields(_) => {
                 "it would have erased what this program cannot read"
             }
@@ -362,6 +380,7 @@ impl WriteRejection {
             Self::NotAllowed => Error::NotAllowed(item),
             Self::Unreadable(why) => Error::Unreadable(item, why),
             Self::UnknownFields(reason) => Error::UnknownFields { item, reason },
+            Self::UnreadableByMember(why) => Error::UnreadableByMember(item, why),
         }
     }
 }

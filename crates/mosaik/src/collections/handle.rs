@@ -35,6 +35,22 @@ macro_rules! handle {
                 self.shared.mismatch()
             }
 
+            /// Returns a handle that ignores other versions of the program:
+            ///
+            /// - Reads that cannot fail, and `changes`, log an
+            ///   [`Unreadable`]($crate::collections::Unreadable) entry and leave it out.
+            /// - Writes replace such an entry, and discard the fields that this program does not know.
+            /// - Writes store a value even if a connected writer cannot read it.
+            ///
+            /// Use it to repair entries, or to get rid of a field that no version needs any more.
+            #[must_use = "other handles keep protecting what they cannot read"]
+            pub fn lossy(&self) -> Self {
+                Self {
+                    shared: self.shared.lossy(),
+                    types: PhantomData,
+                }
+            }
+
             /// Returns the writes that were discarded as conflicts when diverged copies of the
             /// collection merged, oldest first. Each replica keeps the latest 65,536, up to 24 MiB.
             pub fn displaced(&self) -> std::vec::Vec<$crate::collections::Displaced<$entry>> {
@@ -106,9 +122,9 @@ macro_rules! handle {
 
             $crate::collections::lifecycle::lifecycle!(writer);
 
-            /// Returns a handle whose writes carry a fencing token. They have no effect once the
-            /// collection has seen a later token of the same lock, see
-            /// [`Version::applied`]($crate::collections::Version::applied).
+            /// Returns a handle whose writes carry a fencing token. They fail with
+            /// [`Error::Fenced`]($crate::collections::Error::Fenced) once the collection has seen a
+            /// later token of the same lock.
             #[must_use = "writes of other handles do not carry the token"]
             pub fn fenced(&self, token: $crate::collections::Token) -> Self {
                 Self {
@@ -118,7 +134,7 @@ macro_rules! handle {
             }
 
             /// Returns whether this replica has seen a later token than that of this `fenced`
-            /// handle. After a write without effect, it tells whether trying again is futile.
+            /// handle.
             pub fn is_fenced_out(&self) -> bool {
                 self.shared.is_fenced_out()
             }
@@ -218,10 +234,12 @@ macro_rules! single {
                 $name::open(network, store_id.into(), config.into(), Role::Reader)
             }
 
-            /// Returns the value, if there is one. Also returns `None` if it is [`Unreadable`],
-            /// which `try_read` tells apart.
+            /// Returns the value, if there is one.
+            ///
+            /// # Panics
+            /// If the value is [`Unreadable`], for which `try_read` returns an error.
             pub fn read(&self) -> Option<T> {
-                self.shared.hide(self.try_read())?
+                self.shared.readable(self.try_read(), "try_read")?
             }
 
             /// Returns the value, or an error if this program cannot decode it.

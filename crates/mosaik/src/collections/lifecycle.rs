@@ -84,7 +84,7 @@ impl<S: Delete> Replicated<S> {
         let cleared = match S::deletion() {
             _ if is_sealed && self.len() > 0 => return Err(ManageError::InUse),
             _ if is_sealed => None,
-            Deletion::Clear(operation) => Some(self.submit((), Ok(operation))),
+            Deletion::Clear(operation) => Some(self.in_background().submit((), Ok(operation))),
             Deletion::IfAlone if self.status().members.len() == 1 && !self.group.is_keeper() => {
                 None
             }
@@ -149,7 +149,7 @@ impl<S: Delete> Replicated<S> {
 fn manage_error(error: &Error<()>) -> ManageError {
     match error {
         Error::Denied((), why) => ManageError::Denied(why.clone()),
-        Error::NotAllowed(()) => ManageError::NotAllowed,
+        Error::NotAllowed(()) | Error::Fenced(()) => ManageError::NotAllowed,
         Error::OtherType(..) => ManageError::OtherType,
         Error::NetworkDown | Error::Halted(..) => ManageError::Ended,
         Error::Unknown(()) => ManageError::Unknown,

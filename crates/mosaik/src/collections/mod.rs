@@ -53,8 +53,8 @@
 //! - A [`Lock`] has one holder at a time, and is released if the holder dies. [`Locks`] provides
 //!   one lock per name.
 //! - [`PriorityQueue::claim`] gives a job to one worker at a time.
-//! - `fenced(token)` attaches the [`Token`] of a lock or claim to writes, which then have no effect
-//!   once a later holder has written.
+//! - `fenced(token)` attaches the [`Token`] of a lock or claim to writes, which then fail with
+//!   [`Error::Fenced`] once a later holder has written.
 //!
 //! # When voters are missing
 //! A collection that has lost its majority *stalls*: local reads still work, and writes fail with
@@ -65,7 +65,9 @@
 //! # Merging
 //! Partitioned nodes can each start the same collection. When they connect, the losing side's
 //! writes are applied to the winning side, and the losing side's locks and claims end. A
-//! conflicting write is discarded and logged, and `displaced()` returns it, see [`Displaced`].
+//! conflicting write is discarded and logged, and `displaced()` returns it, see [`Displaced`]. On
+//! each node and client of the losing side, the next write or strong read then fails once with
+//! [`Error::Displaced`], without running.
 //!
 //! # Types
 //! Collections store any type that serde can serialise. A later version of a program can rename a
@@ -83,8 +85,12 @@
 //!
 //! # Two versions side by side
 //! An older program keeps the fields that a newer one has added when it changes a value with
-//! [`Map::update`], compare-exchange or a [`Transaction`]. A value that it cannot decode at all,
-//! such as one with a new enum variant, is [`Unreadable`], and never counts as absent in a write.
+//! [`Map::update`], compare-exchange or a [`Transaction`]. A write that would erase them fails with
+//! [`Error::UnknownFields`].
+//!
+//! While the older program is connected as a writer, a value that it cannot decode at all, such as one
+//! with a new enum variant, is refused with [`Error::UnreadableByMember`]. If such a value is stored
+//! anyway, it is [`Unreadable`], and never counts as absent.
 //!
 //! # Cancel safety
 //! Reads and [claims](PriorityQueue::claim) are cancel safe. Writes, including `pop_front` and

@@ -3,6 +3,7 @@
 //!
 //! All of this happens in the handle, so commands and their effects are the same for every version.
 //! Conditional writes carry the stored bytes, and so apply only to the value that was examined.
+//! Other writes are checked against the value that the handle can see before it submits them.
 
 use {
     super::{
@@ -16,9 +17,14 @@ use {
         Digest,
         shape::{Shape, Stored},
     },
-    core::fmt::Display,
+    bytes::Bytes,
+    core::{fmt::Display, sync::atomic::Ordering},
     std::sync::Arc,
 };
+
+/// Why a write that does not derive from the stored value cannot keep its unknown fields.
+const REPLACES_WHOLE: &str = "the write replaces the whole value. Use `update` or a compare-exchange \
+    to keep them, or `lossy()` to discard them";
 
 pub(super) fn encode<V: Value>(value: &V) -> Result<Vec<u8>, WriteRejection> {
     Ok(Encoded::default().value(value)?.nth(0).to_vec())
@@ -183,6 +189,22 @@ impl<S: State> ContentAccess<S> {
         let Some(original) = original else {
             return Ok(new);
         };
+        match self.with_unknown::<V>(original, &new)? {
+            None => Ok(new),
+            Some(merged) if merged.len() > MAX_VALUE_BYTES => Err(WriteRejection::TooLarge {
+                bytes: merged.len(),
+                max: MAX_VALUE_BYTES,
+            }),
+            Some(merged) => Ok(merged.into()),
+        }
+    }
+
+    /// Adds the unknown fields of `original` to the encoded `new`. Returns `None` if there are none.
+    fn with_unknown<V: Value>(
+        &self,
+        original: &Original,
+        new: &[u8],
+    ) -> Result<Option<Bytes>, WriteRejection> {
         let versions: Vec<_> = {
             let content = self.store.read();
             let shapes = content.schemas.iter().filter_map(|schema| schema.shape());
@@ -192,32 +214,78 @@ impl<S: State> ContentAccess<S> {
             bytes: original.stored(),
             writer: &original.writer,
         };
-        match stored.keep_unknown::<V>(&original.as_read, &new, &versions) {
-            Ok(None) => Ok(new),
-            Ok(Some(merged)) if merged.len() > MAX_VALUE_BYTES => Err(WriteRejection::TooLarge {
-                bytes: merged.len(),
-                max: MAX_VALUE_BYTES,
-            }),
-            Ok(Some(merged)) => Ok(merged.into()),
-            Err(why) => Err(original.refusal(why)),
+        let merged = stored.keep_unknown::<V>(&original.as_read, new, &versions);
+        merged.map_err(|why| original.refusal(why))
+    }
+
+    /// Returns whether a write must examine the values that it replaces, because they may have
+    /// something that `V` lacks. This is cheap while they cannot.
+    pub(super) fn may_erase<V: Value>(&self) -> bool {
+        if self.is_lossy {
+            return false;
+        }
+        let is_covered =
+            !self.reader.has_read_foreign.load(Ordering::Relaxed) && self.covers_all::<V>();
+        // A write of an incompatible type fails anyway, with a better error.
+        !is_covered && self.mismatch_of_values().is_none()
+    }
+
+    /// Returns whether `V` has every field and variant of all declared types.
+    fn covers_all<V: Value>(&self) -> bool {
+        let schemas = &self.store.read().schemas;
+        let stamp = schemas.stamp();
+        if self.reader.covered.load(Ordering::Relaxed) == stamp {
+            return true;
+        }
+        let others = schemas
+            .iter()
+            .filter(|schema| schema.fingerprint != self.schema());
+        let mut shapes = others.filter_map(|schema| schemas.exact(schema).shape());
+        let is_covered =
+            !shapes.any(|writer| Stored { bytes: &[], writer }.may_have_unknown::<V>());
+        if is_covered {
+            self.reader.covered.store(stamp, Ordering::Relaxed);
+        }
+        is_covered
+    }
+
+    /// Fails if replacing the value of `item` as a whole would erase what `V` cannot hold.
+    pub(super) fn check_replaceable<V: Value>(
+        &self,
+        place: Place,
+        item: &Item,
+    ) -> Result<(), WriteRejection> {
+        let read = self
+            .try_value::<V>(place, item)
+            .map_err(WriteRejection::Unreadable)?;
+        match self.original(place, item, &read)? {
+            Some(original)
+                if self
+                    .with_unknown::<V>(&original, &original.as_read)?
+                    .is_some() =>
+            {
+                Err(original.refusal(REPLACES_WHOLE))
+            }
+            _ => Ok(()),
         }
     }
 
-    /// Refuses an unconditional write to `key` if this handle has presented its value as absent,
-    /// and the value is still unreadable. `stored` looks it up.
+    /// Returns the item that a write to this replica replaces, if it must be examined.
+    pub(super) fn replaced_item<V: Value>(
+        &self,
+        stored: impl FnOnce(&S) -> Option<&Item>,
+    ) -> Option<Item> {
+        self.may_erase::<V>()
+            .then(|| stored(&self.store.read().state).cloned())?
+    }
+
+    /// Checks an unconditional write to this replica. `stored` looks up the item that it replaces.
     pub(super) fn check_overwrite<V: Value>(
         &self,
         place: Place,
-        key: &[u8],
         stored: impl FnOnce(&S) -> Option<&Item>,
     ) -> Result<(), WriteRejection> {
-        if self.is_lossy || !self.reader.hidden.contains(key) {
-            return Ok(());
-        }
-        let stored = stored(&self.store.read().state).cloned();
-        let read = stored.map(|item| self.try_value::<V>(place, &item));
-        read.transpose()
-            .map(drop)
-            .map_err(WriteRejection::Unreadable)
+        self.replaced_item::<V>(stored)
+            .map_or(Ok(()), |item| self.check_replaceable::<V>(place, &item))
     }
 }

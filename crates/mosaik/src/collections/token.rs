@@ -10,7 +10,7 @@ use {
 /// holders get greater tokens.
 ///
 /// A process paused for longer than its lease loses the lock without noticing. To reject its stale
-/// writes, use a collection's `fenced(token)` handle, whose writes have no effect once a later
+/// writes, use a collection's `fenced(token)` handle, whose writes fail once a later
 /// token has been seen. A collection tracks the 16,384 most recently seen locks and jobs. External
 /// storage should reject any [`Token::number`] lower than the highest it has seen.
 ///

@@ -44,12 +44,11 @@ use {
 /// # Ok(()) }
 /// ```
 ///
-/// On a `fenced` handle, such a loop must also end if `is_fenced_out()`.
-///
 /// A key that is both expected and inserted keeps its unknown fields, as in
 /// [`Map::update`](super::Map::update). So does a value that is expected and removed under one key,
 /// and inserted unchanged under a new one. Expecting anything of an
-/// [`Unreadable`](super::Unreadable) value fails the commit.
+/// [`Unreadable`](super::Unreadable) value fails the commit. Any other insert is checked as
+/// [`Map::insert`](super::Map::insert) is.
 #[must_use = "a transaction does nothing until it is committed"]
 pub struct Transaction<K: Key, V: Value> {
     map: Either<Replicated<Keyed<MapKind>>, Remote>,
@@ -119,6 +118,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
                 let encoded = self.encode(
                     &map,
                     self.expected.iter().map(|(key, _)| map.find::<K, K>(key)),
+                    |key| map.replaced_item::<V>(|map| map.table.get(key)),
                 );
                 Either::Left(map.submit(self, encoded.as_ref().map(operation)))
             }
@@ -136,7 +136,17 @@ impl<K: Key, V: Value> Transaction<K, V> {
             .try_fold(Encoded::default(), |all, (key, _)| all.key(key))?;
         let reads: Vec<_> = keys.iter().map(|key| remote.get(key)).collect();
         let stored = try_join_all(reads).await?;
-        let encoded = self.encode(remote, stored.into_iter())?;
+        let inserted = self
+            .changes
+            .iter()
+            .filter(|(_, value, _)| value.is_some())
+            .try_fold(Encoded::default(), |all, (key, ..)| all.key(key))?;
+        let inserted: Vec<_> = inserted.iter().collect();
+        let replaced = remote.replaced::<V>(&inserted).await?;
+        let replaced: BTreeMap<_, _> = replaced.iter().map(|item| (item.key(), item)).collect();
+        let encoded = self.encode(remote, stored.into_iter(), |key| {
+            replaced.get(key).copied().cloned()
+        })?;
         remote.write(operation(&encoded)).await
     }
 
@@ -147,10 +157,13 @@ impl<K: Key, V: Value> Transaction<K, V> {
         }
     }
 
+    /// `stored` has the item of each expected key. `replaced` returns that of an inserted key, if it
+    /// must be examined.
     fn encode(
         &self,
         map: &ContentAccess<Keyed<MapKind>>,
         stored: impl Iterator<Item = Option<Item>>,
+        replaced: impl Fn(&[u8]) -> Option<Item>,
     ) -> Result<Encodings, WriteRejection> {
         let place = Place::key::<K>();
         let mut keys = self.keys();
@@ -168,6 +181,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
         let moved = self.removed(&originals)?;
         let mut changes = Vec::with_capacity(self.changes.len());
         let mut removed = BTreeSet::new();
+        let conditional: BTreeSet<_> = expected.iter().map(|(key, _)| key.nth(0)).collect();
         for (key, value, ttl) in &self.changes {
             let encoded = keys.append(Encoded::default(), key)?;
             if value.is_none() {
@@ -184,7 +198,11 @@ impl<K: Key, V: Value> Transaction<K, V> {
                 // The old value is removed first, so nothing of it is to be kept.
                 Some(value) if removed.contains(key) => Some(encode(value)?),
                 Some(value) => {
-                    map.check_overwrite::<V>(place, key, |map| map.table.get(key))?;
+                    if !conditional.contains(key)
+                        && let Some(item) = replaced(key)
+                    {
+                        map.check_replaceable::<V>(place, &item)?;
+                    }
                     let original = match originals.get(key) {
                         None if !moved.is_empty() => source(&moved, &encode(value)?)?,
                         original => original,

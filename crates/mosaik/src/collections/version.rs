@@ -29,7 +29,7 @@ impl Version {
     ///
     /// `false` means that the write was committed but its condition failed: a compare-exchange did
     /// not match, a [`Once`](super::Once) already had a value, a key or index was missing, a queue
-    /// was full, a set already had the value, or a later [`Token`](super::Token) had been seen. All
+    /// was full, or a set already had the value. All
     /// nodes reach the same result from the content just before the write.
     ///
     /// Always `true` for the result of a collection's `version()`.

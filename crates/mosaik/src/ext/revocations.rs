@@ -148,7 +148,7 @@ pub fn revocations_from_set<const IS_WRITER: bool>(
     set: &Set<String, IS_WRITER>,
     unreadable: Unreadable,
 ) -> Revocations {
-    let (list, set) = (Revocations::new(), set.clone());
+    let (list, set) = (Revocations::new(), set.lossy());
     if unreadable == Unreadable::RefuseAll {
         list.refuse_all("the list of revocations is not known yet");
     }

@@ -42,7 +42,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     /// By default, each handler deduplicates only its own calls.
     pub fn share_keys(mut self, calls: ClaimedCalls, keep: Duration) -> Self {
         self.keys = Some(Box::new(MapKeys {
-            map: Arc::new(calls),
+            map: Arc::new(calls.into_background()),
             keep,
         }));
         self
@@ -124,10 +124,6 @@ impl MapKeys {
                     return Claiming::Unavailable;
                 }
                 Err(Error::NetworkDown) => return Claiming::Unavailable,
-                Ok(_) if self.map.is_fenced_out() => {
-                    tracing::warn!("the map of shared keys is fenced out; refusing the call");
-                    return Claiming::Unavailable;
-                }
                 // Another handler claimed the key first. Read it again.
                 Ok(_) => {}
                 // The outcome is unknown, and shows in the map if the claim succeeded.

@@ -19,7 +19,7 @@ use {
         collections::BTreeMap,
         sync::{
             Arc,
-            atomic::{AtomicBool, Ordering},
+            atomic::{AtomicBool, AtomicU32, Ordering},
         },
         time::Instant,
     },
@@ -58,6 +58,8 @@ pub(crate) struct BondState {
     closed: watch::Sender<Option<ApplicationClose>>,
     control: Box<dyn BondControl>,
     reads_only: AtomicBool,
+    /// The peer's [`Naming::value_type`](super::naming::Naming::value_type).
+    value_type: AtomicU32,
     /// The newest feature level that the peer supports.
     level: Level,
 }
@@ -75,6 +77,7 @@ impl BondState {
             closed: watch::Sender::new(None),
             control: Box::new(control),
             reads_only: AtomicBool::new(false),
+            value_type: AtomicU32::new(0),
             level,
         })
     }
@@ -90,6 +93,10 @@ impl BondState {
 
     pub(crate) fn set_may_write(&self, may_write: bool) {
         self.reads_only.store(!may_write, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_value_type(&self, fingerprint: u32) {
+        self.value_type.store(fingerprint, Ordering::Relaxed);
     }
 
     /// Marks the bond as closed. Only the first reason is kept.
@@ -247,6 +254,19 @@ impl BondsSender {
         }
         let ended = self.ended.lock().get(peer).copied();
         Some(ended.unwrap_or(self.since).elapsed())
+    }
+
+    /// Returns the value types, other than `ours`, with which connected peers may write, and one
+    /// peer for each.
+    pub(crate) fn other_value_types(&self, ours: u32) -> BTreeMap<u32, PeerId> {
+        let mut types = BTreeMap::new();
+        for (peer, bond) in self.bonds.borrow().iter() {
+            let theirs = bond.value_type.load(Ordering::Relaxed);
+            if theirs != 0 && theirs != ours && bond.may_write() {
+                types.insert(theirs, *peer);
+            }
+        }
+        types
     }
 
     pub(crate) fn end(&self, reason: &ApplicationClose) {

@@ -52,6 +52,9 @@ pub(crate) struct Naming {
     pub(crate) is_internal: bool,
     /// Whether the group stays out of the node's discovery entry, because its members are those of the keepers' registry.
     pub(crate) is_unlisted: bool,
+    /// The fingerprint of the value type with which this node's program writes the collection, or 0.
+    /// Members announce it to each other, so that none stores a value that another cannot read.
+    pub(crate) value_type: u32,
     /// The groups that the program is to migrate from.
     pub(crate) predecessors: Vec<GroupId>,
 }

@@ -70,7 +70,10 @@ impl Register {
         };
         let config = CollectionConfig::default().with_consensus(consensus);
         Self {
-            map: Map::writer_with_config(network, "mosaik.zone.register", config),
+            // No record that a peer has written may stop this node.
+            map: Map::writer_with_config(network, "mosaik.zone.register", config)
+                .lossy()
+                .into_background(),
             tasks: network.discovery().tasks().clone(),
         }
     }

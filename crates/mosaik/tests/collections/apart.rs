@@ -6,13 +6,14 @@ use {
         support::{
             data_dirs,
             groups::{event, together},
-            isolated, network_id, node, nodes, nodes_on_disk, succeeds, until, within,
+            isolated, network_id, node, node_knowing, nodes, nodes_on_disk, succeeds, until,
+            within,
         },
     },
     futures::{StreamExt, future::join_all},
     mosaik::{
         Network,
-        collections::{Cell, Change, Lock, Map, Once, PriorityQueue, Set, Update},
+        collections::{Cell, Change, Error, Lock, Map, Once, PriorityQueue, Set, Update},
         groups::{ConsensusConfig, Event, Role},
     },
     std::{
@@ -86,6 +87,11 @@ async fn ok<T, E: Debug>(write: impl Future<Output = Result<T, E>>) -> T {
     within("a write", write).await.expect("it is written")
 }
 
+async fn is_displaced<T, I>(operation: impl Future<Output = Result<T, Error<I>>>) {
+    let error = within("an answer", operation).await.err();
+    assert!(matches!(error, Some(Error::Displaced(_))), "{error:?}");
+}
+
 /// Opens a collection on two unconnected nodes, and waits until each has formed its own copy.
 macro_rules! twice {
     ($kind:ty, $nodes:expr) => {{
@@ -129,6 +135,48 @@ async fn transactions_and_additions_carry_over_and_conflicts_are_reported() {
         let merged = BTreeMap::from([('a', 7), ('b', 3), ('k', 1), ('n', 42)]);
         assert_eq!(map.iter().collect::<BTreeMap<_, _>>(), merged);
     }
+}
+
+// Guarantees: H1 to H4
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_writer_of_the_losing_side_is_told_once() {
+    let nodes = strangers().await;
+    let [winner, loser] = twice!(Map<u8, u8>, nodes);
+    let outsider = node_knowing(*nodes[1].network_id(), &nodes[1]).await;
+    let client = |node| Map::<u8, u8>::client_with_config(node, "twice", alone());
+    let (unaffected, writing, reading, listing) = (
+        client(&nodes[0]),
+        client(&outsider),
+        client(&outsider),
+        client(&nodes[1]),
+    );
+    for _ in 0..WINNING_COMMANDS {
+        ok(unaffected.insert(0, 0)).await;
+    }
+    ok(loser.insert(0, 1)).await;
+    for client in [&writing, &reading, &listing] {
+        ok(client.insert(0, 1)).await;
+    }
+    meet(&nodes).await;
+    until("the conflicts are reported", || {
+        loser.displaced_count() == 4
+    })
+    .await;
+
+    // Nobody would see this write's error, so it runs.
+    drop(loser.insert(2, 2));
+    until("it has run", || loser.contains_key(&2)).await;
+    // Serving clients does not use up the error of the node's own program.
+    is_displaced(writing.insert(1, 1)).await;
+    is_displaced(reading.get(&0)).await;
+    is_displaced(async { listing.entries().next().await.expect("an error") }).await;
+    is_displaced(loser.insert(1, 1)).await;
+    assert_eq!(ok(winner.get_strong(&1)).await, None);
+    for client in [&unaffected, &writing, &reading, &listing] {
+        ok(client.insert(3, 3)).await;
+        assert_eq!(ok(client.get(&0)).await, Some(0));
+    }
+    ok(loser.insert(1, 1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -231,6 +279,8 @@ async fn finished_jobs_stay_finished_and_claims_end() {
     let token = ended.token();
     assert!(!ok(ended.done()).await.applied());
     assert!(ok(kept.done()).await.applied());
+    // Ending a claim has left the error to the worker's next call.
+    is_displaced(loser.claim(LEASE)).await;
     let again = ok(winner.claim_next(LEASE)).await;
     assert_eq!((*again.key(), winner.len()), ('l', 1));
     assert!(again.token() > token);
@@ -261,6 +311,7 @@ async fn merged_set_and_vector_removals_keep_the_winners_values() {
         .await;
         until("the vector", || list.iter().eq(0..=WINNING_COMMANDS)).await;
         assert_eq!(set.displaced_count() + list.displaced_count(), 0);
+        ok(set.refreshed()).await;
     }
 }
 
@@ -282,6 +333,9 @@ async fn cells_keep_the_value_of_the_winner_and_report_the_other() {
         assert_eq!(cell.displaced()[0].written, [2]);
         assert_eq!(once.displaced()[0].written, [2]);
     }
+    is_displaced(cells[1].read_strong()).await;
+    is_displaced(onces[1].write(3)).await;
+    assert_eq!(ok(cells[1].read_strong()).await, Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -326,6 +326,7 @@ struct Things {
 fn outcome<T>(id: u64, written: Result<Version, Error<T>>) -> Option<Answer> {
     match written {
         Ok(version) => Some(Answer::Applied(version.applied())),
+        Err(Error::Fenced(_)) => Some(Answer::Applied(false)),
         Err(error) => {
             if error.is_surely_not_done() {
                 say(&Report::Refused(id));

@@ -113,23 +113,11 @@ async fn a_departed_holder_loses_the_lock_and_its_writes_are_fenced() {
             .applied()
     );
     // A delayed write from the previous holder is rejected, because its fencing token is outdated.
-    let written = maps[1].fenced(late).insert(1, 'c');
-    assert!(
-        !within("a write", written)
-            .await
-            .expect("it is committed")
-            .applied()
-    );
-    let several = maps[1].fenced(late).transaction().insert(1, 'c');
-    let written = within("a write", several.commit()).await;
-    assert!(!written.expect("it is committed").applied());
-    let written = maps[1].fenced(late).remove(&1);
-    assert!(
-        !within("a write", written)
-            .await
-            .expect("it is committed")
-            .applied()
-    );
+    let written = within("a write", maps[1].fenced(late).insert(1, 'c')).await;
+    assert!(matches!(
+        written,
+        Err(mosaik::collections::Error::Fenced((1, 'c')))
+    ));
     assert_eq!(maps[1].get(&1), Some('b'));
     // A delayed release from the previous holder has no effect either.
     drop(first);

@@ -7,6 +7,7 @@ mod dead_letters;
 mod durable;
 mod equality;
 mod expiry;
+mod fencing;
 #[cfg(target_os = "linux")]
 mod full_disk;
 mod handles;

@@ -192,9 +192,13 @@ async fn old_worker_skips<P: OrderedKey, K: Key, V: Value, Q: OrderedKey, L: Key
     within("online", old.when().online()).await;
     within("online", new.when().online()).await;
     succeeds("a write", old.extend([readable.clone()])).await;
-    succeeds("a write", new.extend([unreadable.clone()])).await;
+    succeeds("a write", new.lossy().extend([unreadable.clone()])).await;
     succeeds("a write", old.extend([readable.clone()])).await;
-    let keys = [old.get_min(), old.get_max(), old.iter().next()].map(|job| job.map(|job| job.1));
+    assert!(old.try_iter().filter(Result::is_err).count() == 1);
+    super::versions::panics("try_iter", || old.iter().count());
+    let lossy = old.lossy();
+    let keys =
+        [lossy.get_min(), lossy.get_max(), lossy.iter().next()].map(|job| job.map(|job| job.1));
     assert!(keys.iter().all(|key| key.as_ref() == Some(&readable.1)));
     let job = succeeds("an answer", old.claim(HOUR)).await.expect("a job");
     assert!(*job.key() == readable.1);

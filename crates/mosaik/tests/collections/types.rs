@@ -90,7 +90,7 @@ async fn a_type_mismatch_is_reported_with_both_types() {
     let mismatch = stations.mismatch().expect("they do not match");
     assert!(mismatch.ours().ends_with("Station") && mismatch.theirs().ends_with("Product"));
     assert!(mismatch.differences().contains("celsius"), "{mismatch}");
-    assert!(stations.get(0).is_none() && stations.iter().next().is_none());
+    assert!(stations.try_get(0).is_err() && stations.lossy().iter().next().is_none());
     let error = within("an answer", stations.push_back(Station { celsius: 21.5 })).await;
     assert!(matches!(error, Err(Error::OtherType(_, told)) if told == mismatch));
     assert!(prices.mismatch().is_none(), "who was first is in the right");

@@ -7,12 +7,16 @@ use {
             data_dirs, network_id, node, nodes, nodes_on_disk, on_disk, succeeds, until, within,
         },
     },
-    futures::StreamExt,
+    futures::{FutureExt, StreamExt},
     mosaik::{
         Network,
-        collections::{self, Cell, Change, Error, Lock, Map, Once, Set, Unreadable, Update},
+        collections::{
+            self, Cell, Change, Error, Lock, Map, Once, PriorityQueue, Set, Unreadable, Update,
+            Version,
+        },
     },
     serde::{Deserialize, Serialize},
+    std::panic::{AssertUnwindSafe, catch_unwind},
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -95,6 +99,16 @@ macro_rules! side_by_side {
     }};
 }
 
+/// Checks that `read` panics, and names `instead`.
+#[track_caller]
+pub(super) fn panics<T>(instead: &str, read: impl FnOnce() -> T) {
+    let panic = catch_unwind(AssertUnwindSafe(read))
+        .err()
+        .expect("the read panics");
+    let text = panic.downcast_ref::<String>().expect("a message");
+    assert!(text.contains(&format!("`{instead}`")), "{text}");
+}
+
 #[track_caller]
 fn unreadable<T, I>(result: Result<T, Error<I>>) -> Unreadable {
     match result {
@@ -142,8 +156,15 @@ async fn no_operation_on_a_map_takes_an_unreadable_value_for_absent() {
     unreadable(old.compare_exchange(key(), fresh(), None).await);
     unreadable(old.transaction().expect(key(), None).commit().await);
 
-    // From here on, the program may believe that the key is absent.
-    assert_eq!((old.get("team"), old.iter().count()), (None, 1));
+    panics("try_get", || old.get("team"));
+    panics("try_iter", || old.iter().count());
+    panics("try_iter", || old.values().count());
+    panics("try_range", || old.range(..).count());
+    panics("try_with_prefix", || old.with_prefix("t").count());
+    assert_eq!(
+        (old.lossy().get("team"), old.lossy().iter().count()),
+        (None, 1)
+    );
     let minute = core::time::Duration::from_mins(1);
     unreadable(old.insert(key(), Old::default()).await);
     unreadable(old.insert_with_ttl(key(), Old::default(), minute).await);
@@ -174,7 +195,13 @@ async fn watchers_can_see_entries_become_unreadable_and_readable() {
         panic!("the content comes first");
     };
     assert_eq!(entries.iter().filter(|entry| entry.is_err()).count(), 1);
-    within("content", plain.next()).await;
+    let key_of = |update| match update {
+        Some(Update::Unreadable { entry, .. }) => entry.key::<u8>(),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(key_of(within("an entry", plain.next()).await), Some(2));
+    let content = within("content", plain.next()).await;
+    assert!(matches!(content, Some(Update::Content { entries, .. }) if entries.len() == 1));
 
     succeeds("a write", new.insert(1, team())).await;
     succeeds("a write", new.insert(1, extended(3))).await;
@@ -200,6 +227,9 @@ async fn watchers_can_see_entries_become_unreadable_and_readable() {
             after: Ok(_)
         }
     ));
+    for _ in ["its new value", "its old value"] {
+        assert_eq!(key_of(within("an entry", plain.next()).await), Some(1));
+    }
     let change = only(within("a change", plain.next()).await);
     assert!(matches!(change, Change::Added((1, Old { balance: 3, .. }))));
     unreadable(old.insert(2, Old::default()).await);
@@ -213,13 +243,15 @@ async fn cells_and_vectors_do_not_take_an_unreadable_value_for_absent() {
     unreadable(within("a read", old.read_strong()).await);
     assert!(old.try_read().is_err() && old.is_some());
     unreadable(old.compare_exchange(None, Some(Old::default())).await);
-    assert_eq!(old.read(), None);
+    panics("try_read", || old.read());
+    assert_eq!(old.lossy().read(), None);
     unreadable(old.write(Old::default()).await);
     succeeds("on purpose", old.lossy().write(Old::default())).await;
 
     let (old, new) = side_by_side!(nodes, "once", Once<Old>, Once<New>);
     succeeds("a write", new.write(team())).await;
     assert!(within("the value", old.try_await_value()).await.is_err());
+    panics("try_await_value", || old.await_value().now_or_never());
     assert!(
         !succeeds("a write", old.write(Old::default()))
             .await
@@ -231,15 +263,11 @@ async fn cells_and_vectors_do_not_take_an_unreadable_value_for_absent() {
     succeeds("up to date", old.refreshed()).await;
     assert_eq!(old.try_get(1).expect_err("a new variant").index(), Some(1));
     assert_eq!(old.try_iter().filter(Result::is_err).count(), 1);
-    // The iterator skips a value, so this position is the index of another one.
-    assert_eq!(old.iter().position(|it| it.balance == 2), Some(1));
-    unreadable(old.remove(1).await);
-    unreadable(old.swap(0, 2).await);
-    unreadable(old.insert(2, Old::default()).await);
-    unreadable(old.truncate(1).await);
-    succeeds("before the gap", old.pop_front()).await;
-    unreadable(old.pop_front().await);
-    succeeds("on purpose", old.lossy().pop_front()).await;
+    panics("try_get", || old.get(1));
+    panics("try_iter", || old.iter().count());
+    assert_eq!(old.lossy().iter().count(), 2);
+    succeeds("a removal", old.pop_front()).await;
+    panics("try_front", || old.front());
     assert_eq!(
         old.try_back().map(|it| it.map(|it| it.balance)),
         Ok(Some(2))
@@ -270,12 +298,14 @@ async fn unreadable_keys_are_reported() {
         .find_map(Result::err)
         .expect("65 is too large");
     assert!(why.to_string().contains("key b\"A\""), "{why}");
-    assert_eq!((old.len(), old.iter().count()), (2, 1));
+    panics("try_iter", || old.iter().count());
+    assert_eq!((old.len(), old.lossy().iter().count()), (2, 1));
 
     let (old, new) = side_by_side!(nodes, "map", Map<Below<10>, u8>, Map<Below<100>, u8>);
     succeeds("a write", new.insert(Below(50), 1)).await;
     succeeds("up to date", old.refreshed()).await;
     assert!(old.try_iter().next().is_some_and(|entry| entry.is_err()));
+    panics("try_iter", || old.keys().count());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -372,6 +402,128 @@ async fn unknown_fields_survive_concurrent_updates_a_rollback_and_restarts() {
         ..extended(TURNS + 1)
     };
     assert_eq!(new.get(&1), Some(wanted));
+}
+
+#[track_caller]
+fn would_erase<I>(result: Result<Version, Error<I>>) {
+    let Err(error @ Error::UnknownFields { .. }) = result else {
+        panic!("{result:?}");
+    };
+    let text = error.to_string();
+    assert!(
+        text.contains("`update`") && text.contains("`lossy()`"),
+        "{text}"
+    );
+}
+
+/// Runs `$check` for each way to replace the value of key 1 through a map's replica or client.
+macro_rules! each_replacement {
+    ($map:expr, $value:expr, $check:expr) => {
+        $check($map.insert(1, $value).await);
+        $check(
+            $map.insert_with_ttl(1, $value, core::time::Duration::MAX)
+                .await,
+        );
+        $check($map.extend([(2, $value), (1, $value)]).await);
+        $check($map.transaction().insert(1, $value).commit().await);
+    };
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_replacing_write_erases_unknown_fields() {
+    let nodes = nodes(network_id(), 3).await;
+    let (old, new) = side_by_side!(nodes, "map", Map<u8, Old>, Map<u8, New>);
+    succeeds("a write", new.insert(1, extended(0))).await;
+    succeeds("up to date", old.refreshed()).await;
+    // This client has yet to learn the collection's types.
+    let client = Map::<u8, Old>::client_with_config(&nodes[2], "map", among(2));
+    each_replacement!(client, Old::default(), would_erase);
+    each_replacement!(old, Old::default(), would_erase);
+    assert_eq!((new.get(&1), new.len()), (Some(extended(0)), 1));
+    // The removal needs no check, and must not overtake the insert.
+    let (inserted, removed) =
+        futures::future::join(client.insert(2, Old::default()), client.remove(&2)).await;
+    assert!(inserted.is_ok() && removed.is_ok_and(|version| version.applied()));
+    succeeds("on purpose", client.lossy().insert(1, Old::default())).await;
+    succeeds("nothing is unknown", client.insert(1, Old::default())).await;
+    succeeds("up to date", new.refreshed()).await;
+    succeeds("the newer version", new.insert(1, extended(1))).await;
+
+    let (old, new) = side_by_side!(nodes, "cell", Cell<Old>, Cell<New>);
+    succeeds("a write", new.write(extended(0))).await;
+    succeeds("up to date", old.refreshed()).await;
+    let client = Cell::<Old>::client_with_config(&nodes[2], "cell", among(2));
+    would_erase(old.write(Old::default()).await);
+    would_erase(client.set(Old::default()).await);
+
+    let (old, new) =
+        side_by_side!(nodes, "queue", PriorityQueue<u8, u8, Old>, PriorityQueue<u8, u8, New>);
+    succeeds("a write", new.insert(0, 1, extended(0))).await;
+    succeeds("up to date", old.refreshed()).await;
+    let client = PriorityQueue::<u8, u8, Old>::client_with_config(&nodes[2], "queue", among(2));
+    would_erase(old.insert(0, 1, Old::default()).await);
+    would_erase(old.extend([(0, 1, Old::default())]).await);
+    would_erase(old.update_value(&1, Old::default()).await);
+    would_erase(
+        old.insert_evicting_min(0, 1, Old::default())
+            .await
+            .map(|admission| admission.version),
+    );
+    would_erase(client.insert(0, 1, Old::default()).await);
+}
+
+#[track_caller]
+fn is_held_back<I>(result: Result<Version, Error<I>>) {
+    let Err(Error::UnreadableByMember(_, why)) = result else {
+        panic!("{result:?}");
+    };
+    assert!(why.contains("Old") && why.contains("Team"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_that_a_connected_writer_cannot_read_is_refused() {
+    let nodes = nodes(network_id(), 2).await;
+    let (old, new) = side_by_side!(nodes, "map", Map<u8, Old>, Map<u8, New>);
+    succeeds("a write", old.insert(1, Old::default())).await;
+    succeeds("up to date", new.refreshed()).await;
+    // Each node serves its own client.
+    let served_by_old = Map::<u8, New>::client_with_config(&nodes[0], "map", among(2));
+    is_held_back(served_by_old.insert(1, team()).await);
+    drop(served_by_old);
+    let client = Map::<u8, New>::client_with_config(&nodes[1], "map", among(2));
+    each_replacement!(new, team(), is_held_back);
+    each_replacement!(client, team(), is_held_back);
+    succeeds("a readable value", new.insert(1, extended(0))).await;
+    is_held_back(
+        new.compare_exchange(1, Some(extended(0)), Some(team()))
+            .await,
+    );
+    succeeds("on purpose", client.lossy().insert(2, team())).await;
+    within("it has left", old.leave())
+        .await
+        .expect("another voter stays");
+    within("it is accepted", async {
+        while new.insert(3, team()).await.is_err() {
+            tokio::time::sleep(core::time::Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+
+    let (old, new) = side_by_side!(nodes, "cell", Cell<Old>, Cell<New>);
+    succeeds("a write", old.write(Old::default())).await;
+    succeeds("up to date", new.refreshed()).await;
+    is_held_back(new.write(team()).await);
+
+    let (old, new) = side_by_side!(nodes, "vec", collections::Vec<Old>, collections::Vec<New>);
+    succeeds("a write", old.push_back(Old::default())).await;
+    succeeds("up to date", new.refreshed()).await;
+    is_held_back(new.push_back(team()).await);
+
+    let (old, new) =
+        side_by_side!(nodes, "queue", PriorityQueue<u8, u8, Old>, PriorityQueue<u8, u8, New>);
+    succeeds("a write", old.insert(0, 1, Old::default())).await;
+    succeeds("up to date", new.refreshed()).await;
+    is_held_back(new.insert(0, 2, team()).await);
 }
 
 // Guarantees: G8

@@ -202,7 +202,10 @@ async fn clients_share_jobs_and_locks_with_a_writer_that_has_no_role() {
         .update_priority(&1, 2)
         .await
         .unwrap();
-    assert!(!jobs.fenced(stale).clear().await.unwrap().applied());
+    assert!(matches!(
+        jobs.fenced(stale).clear().await,
+        Err(Error::Fenced(()))
+    ));
     assert!(job.done().await.unwrap().applied());
     assert!(matches!(jobs.get(&0).await, Err(Error::Unreadable(..))) && queue.len() == 1);
 

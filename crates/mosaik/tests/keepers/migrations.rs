@@ -122,7 +122,10 @@ async fn every_kind_moves_with_its_order_expiry_attempts_and_tokens() {
         within("online", when.online()).await;
     }
     assert!(set.ttl(&1).unwrap() > HOUR / 2 && list.iter().eq([3, 1, 2]));
-    assert!(!cell.fenced(stale).set(2).await.unwrap().applied());
+    assert!(matches!(
+        cell.fenced(stale).set(2).await,
+        Err(Error::Fenced(()))
+    ));
     assert_eq!([cell.get().await.unwrap(), once.get()], [Some(1); 2]);
     assert_eq!(*jobs.claim_next(HOUR).await.unwrap().key(), 2);
     assert_eq!(

@@ -103,6 +103,11 @@ impl Map {
             .with(|_| Ok(Self::of(&self.node, self.client.fenced(token.0))))
     }
 
+    fn lossy(&self) -> Result<Self> {
+        self.node
+            .with(|_| Ok(Self::of(&self.node, self.client.lossy())))
+    }
+
     fn with_write_id(&self, id: &[u8]) -> Result<Self> {
         self.node
             .with(|_| Ok(Self::of(&self.node, self.client.with_write_id(id))))

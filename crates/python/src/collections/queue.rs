@@ -167,6 +167,17 @@ impl Queue {
         ))
     }
 
+    fn lossy(&self) -> Result<Self> {
+        self.node.with(|_| {
+            Ok(Self {
+                node: self.node.clone(),
+                client: Arc::new(Owned::new(self.client.lossy())),
+                key_outline: self.key_outline.clone(),
+                is_bounded: self.is_bounded,
+            })
+        })
+    }
+
     fn with_write_id(&self, id: &[u8]) -> Result<Self> {
         self.node.with(|_| {
             Ok(Self {

@@ -332,6 +332,24 @@ impl<K: Kind> State for Keyed<K> {
         self.table.touch(keys);
     }
 
+    fn values<'a>(operation: &Self::Operation<'a>) -> Vec<Raw<'a>> {
+        match operation {
+            KeyedOperation::Insert(entry) => vec![entry.value],
+            KeyedOperation::Extend(entries) => entries.iter().map(|entry| entry.value).collect(),
+            KeyedOperation::Exchange {
+                new: Some(value), ..
+            } => vec![*value],
+            KeyedOperation::Transact { changes, .. } => changes
+                .iter()
+                .filter_map(|edit| match edit {
+                    Edit::Insert(entry) => Some(entry.value),
+                    Edit::Remove(_) => None,
+                })
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
     fn grows(operation: &KeyedOperation<'_>) -> bool {
         match operation {
             KeyedOperation::Insert(_) | KeyedOperation::Extend(_) | KeyedOperation::Add { .. } => {

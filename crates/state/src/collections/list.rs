@@ -113,6 +113,16 @@ impl State for List {
         true
     }
 
+    fn values<'a>(operation: &Self::Operation<'a>) -> Vec<Raw<'a>> {
+        match operation {
+            ListOperation::PushBack(value)
+            | ListOperation::PushFront(value)
+            | ListOperation::Insert(_, value) => vec![*value],
+            ListOperation::Extend(values) => values.clone(),
+            _ => Vec::new(),
+        }
+    }
+
     fn grows(operation: &ListOperation<'_>) -> bool {
         matches!(
             operation,

@@ -116,6 +116,11 @@ pub trait State: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Returns the encoded values that the operation may store.
+    fn values<'a>(_operation: &Self::Operation<'a>) -> Vec<Raw<'a>> {
+        Vec::new()
+    }
+
     /// Returns what the operation's sender must have been granted.
     fn need(_operation: &Self::Operation<'_>) -> Need {
         Need::Write

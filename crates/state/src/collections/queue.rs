@@ -428,6 +428,21 @@ impl<P: Priority> State for Queue<P> {
         self.release_due(now);
     }
 
+    fn values<'a>(operation: &Self::Operation<'a>) -> Vec<Raw<'a>> {
+        match operation {
+            QueueOperation::Insert(job)
+            | QueueOperation::InsertIfAbsent(job)
+            | QueueOperation::InsertEvicting(job, _)
+            | QueueOperation::Schedule(job, _) => vec![job.value],
+            QueueOperation::Extend(jobs) => jobs.iter().map(|job| job.value).collect(),
+            QueueOperation::SetValue { value, .. }
+            | QueueOperation::Exchange {
+                new: Some(value), ..
+            } => vec![*value],
+            _ => Vec::new(),
+        }
+    }
+
     fn grows(operation: &QueueOperation<'_>) -> bool {
         matches!(
             operation,

@@ -9,7 +9,7 @@ use {
     core::any::type_name,
     mosaik_primitives::{
         Datum, Digest,
-        shape::{Reading, Shape},
+        shape::{Node, Reading, Shape},
     },
     serde::{Deserialize, Serialize},
     std::sync::Arc,
@@ -113,6 +113,13 @@ impl Schema {
         self.fingerprint == NO_VALUES
     }
 
+    /// Returns whether this is a program's type to which another version can add fields or variants.
+    pub fn can_evolve(&self) -> bool {
+        let is_open = |node: &Node| matches!(node, Node::Struct(_) | Node::Enum(_) | Node::Any);
+        let shape = self.shape.as_ref().filter(|_| !self.is_undeclared());
+        shape.is_some_and(|shape| shape.nodes().iter().any(is_open))
+    }
+
     fn new(shape: Option<Arc<Shape>>, name: &str) -> Self {
         let wire = shape
             .as_ref()
@@ -181,6 +188,13 @@ impl Schema {
     fn confirms(&self, other: &Self) -> bool {
         let shapes = self.shape.as_ref().zip(other.shape.as_ref());
         shapes.is_some_and(|(ours, theirs)| ours.confirms(theirs))
+    }
+
+    /// Returns the conversion with which a program of this type reads the values of `writer` as
+    /// dynamic values. It fails for the values that do not fit this type.
+    pub fn dynamic_reading(&self, writer: &Self) -> Option<Reading> {
+        let reading = self.shape.as_ref()?.lenient_reading(writer.shape.as_ref()?);
+        Some(reading.into_shape(self.shape.clone()))
     }
 
     /// Returns whether `other` reads all values of this type, and differs only by added variants.

@@ -105,6 +105,16 @@ impl<K: Kind> State for Single<K> {
         true
     }
 
+    fn values<'a>(operation: &Self::Operation<'a>) -> Vec<Raw<'a>> {
+        match operation {
+            SingleOperation::Write(value)
+            | SingleOperation::Exchange {
+                new: Some(value), ..
+            } => vec![*value],
+            _ => Vec::new(),
+        }
+    }
+
     fn grows(operation: &SingleOperation<'_>) -> bool {
         matches!(
             operation,

@@ -157,7 +157,17 @@ impl Handle {
         }
     }
 
+    /// Repeats a request after `Error::Displaced`. The cases read what a merge has lost from the log.
     async fn execute(&mut self, request: Request, network: &Network) -> Result<Value, Failure> {
+        match self.attempt(request.clone(), network).await {
+            Err(failure) if failure.text.starts_with("Displaced") => {
+                self.attempt(request, network).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn attempt(&mut self, request: Request, network: &Network) -> Result<Value, Failure> {
         Ok(match (request, self) {
             (Request::Online, any) => {
                 any.group().1.online().await;

@@ -72,7 +72,7 @@ impl<P: OrderedKey> Grant<P> {
         let (command, state) = (version.as_u64(), &shared.store.read().state);
         let item = state.claimed(command)?.clone();
         let grant = Self {
-            queue: Source::Replica(shared.clone()),
+            queue: Source::Replica(shared.in_background()),
             command,
             key: Bytes::copy_from_slice(item.key()),
             token: Token {

@@ -96,6 +96,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         lease: Duration,
         policy: RetryPolicy,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        // A search outlives a cancelled call, so it must not be the one to get the error.
+        if self.shared.take_notice() {
+            return Err(Error::Displaced(()));
+        }
         let token = self.shared.token;
         let terms = Terms {
             lease,
@@ -106,7 +110,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             (&self.shared.reader.cancelled, &self.shared.tasks),
             terms,
             |has_submitted| {
-                let queue = self.clone();
+                let queue = Self::of(self.shared.in_background());
                 Box::pin(async move { queue.search(lease, policy, &has_submitted).await })
             },
         )
@@ -185,7 +189,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                     Ok(entry) => return Ok(Some((Claim::new(grant, entry, asked), item))),
                     // This does not use up a try, as the job is no candidate from now on.
                     Err(why) => {
-                        self.pass_over(&item, why);
+                        self.pass_over(&item, &why);
                         grant.end_in_background(Ending::Released);
                     }
                 },

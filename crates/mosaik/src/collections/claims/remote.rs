@@ -27,6 +27,20 @@ impl Remote {
         &self,
         lease: Duration,
         policy: RetryPolicy,
+        idle: Idle,
+    ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
+        let claimed = self.search(lease, policy, idle).await;
+        // A search outlives a cancelled call, so only here is the error sure to reach the program.
+        if matches!(claimed, Err(Error::Displaced(()))) {
+            self.forget_writes();
+        }
+        claimed
+    }
+
+    async fn search<P: OrderedKey, K: Key, V: Value>(
+        &self,
+        lease: Duration,
+        policy: RetryPolicy,
         mut idle: Idle,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         let terms = Terms {
@@ -119,7 +133,7 @@ impl Remote {
                 return Err(Error::Unreadable((), why));
             }
             skipped.push(Digest::hash(item.bytes()));
-            self.hide::<()>(Err(why));
+            self.reader.hidden.log(&why);
         }
     }
 

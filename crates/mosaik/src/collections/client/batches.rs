@@ -28,6 +28,9 @@ pub(super) struct Batcher {
     pub(super) skipped: Mutex<Vec<Digest>>,
     reads: Mutex<Lane<Read>>,
     writes: Mutex<Lane<Write>>,
+    /// Queues the writes that wait for a check, and those that follow them, in the order of their
+    /// first poll. Each of them holds a clone.
+    pub(super) write_order: Arc<tokio::sync::Mutex<()>>,
     handshakes: Arc<AbortOnDropHandle<()>>,
     /// The timeout that the program has set.
     pub(super) timeout: Option<Duration>,
@@ -67,6 +70,11 @@ pub(super) trait Operation: Clone + Send + Sync + 'static {
     fn has_id(&self) -> bool {
         false
     }
+
+    /// Returns whether this renews or ends a claim, see [`Request::takes_notice`].
+    fn is_about_claim(&self) -> bool {
+        false
+    }
 }
 
 impl Operation for Read {
@@ -93,6 +101,10 @@ impl Operation for Write {
 
     fn has_id(&self) -> bool {
         self.id.is_some()
+    }
+
+    fn is_about_claim(&self) -> bool {
+        self.claim.is_some()
     }
 
     fn bytes(&self) -> usize {
@@ -132,6 +144,7 @@ impl Batcher {
             skipped: Mutex::default(),
             reads: Mutex::default(),
             writes: Mutex::default(),
+            write_order: Arc::default(),
             handshakes,
             timeout: None,
         }
@@ -208,6 +221,20 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T: Operation> Sender<T> {
+    /// Gives [`Fault::Displaced`] to one operation of a batch that has not run. If its caller has been
+    /// cancelled, the server refuses the next one too.
+    fn fail_first(&self, batch: &mut Vec<Waiting<T>>) {
+        let first = batch
+            .iter()
+            .position(|waiting| !waiting.operation.is_about_claim());
+        let waiting = batch.remove(first.unwrap_or(0));
+        // Hold the lock, so that the caller's next operation finds the witness gone.
+        let mut witness = self.batcher.connection.witness.lock();
+        if waiting.answer.send(Err(Fault::Displaced)).is_ok() {
+            *witness = None;
+        }
+    }
+
     async fn run(mut self) {
         let mut expected = 0;
         loop {
@@ -235,6 +262,10 @@ impl<T: Operation> Sender<T> {
                     .connection
                     .exchange(&request, last.deadline, self.batcher.timeout.is_some())
                     .await;
+                if matches!(answers, Err(Fault::Displaced)) {
+                    self.fail_first(&mut batch);
+                    continue;
+                }
                 let mut answers = answers.unwrap_or_else(|fault| vec![Err(fault); batch.len()]);
                 if request.is_write() || answers.len() > batch.len() {
                     answers.resize(batch.len(), Err(Fault::Unknown));

@@ -7,7 +7,7 @@ use {
         reading::unreadable::Place,
         replacing::encode,
         service::wire::Selection,
-        state::{Raw, SingleOperation},
+        state::{Item, Raw, SingleOperation},
     },
     core::marker::PhantomData,
 };
@@ -45,10 +45,12 @@ impl<T: Value> CellClient<T> {
         })
     }
 
-    /// Replaces the value as a whole.
+    /// Replaces the value as a whole, see [`Cell::write`].
     pub async fn set(&self, value: T) -> Result<Version, Error<()>> {
+        let value = encode(&value)?;
+        let check = |remote: &Remote, item: &Item| remote.check_replaceable::<T>(Place::Only, item);
         self.remote
-            .write(SingleOperation::Write(Raw(&encode(&value)?)))
+            .replace::<T>(&[&[]], check, SingleOperation::Write(Raw(&value)))
             .await
     }
 

@@ -4,6 +4,7 @@ use {
     super::Excerpt,
     crate::{
         collections::{
+            displaced::Witness,
             reading::ContentAccess,
             service::{
                 self, Pages,
@@ -28,7 +29,7 @@ use {
     futures::{StreamExt, TryStreamExt},
     mosaik_state::{
         cluster::{History, Stamp},
-        request::Session,
+        request::{Class, Session},
     },
     parking_lot::Mutex,
     std::sync::Arc,
@@ -100,6 +101,8 @@ pub(super) struct Connection {
     pub(super) has_new_meaning: AtomicBool,
     /// The collection's latest known version, if the chosen server takes writes in sessions.
     pub(super) session_version: Mutex<Option<u64>>,
+    /// Set from the first write until the program is told of displaced writes.
+    pub(super) witness: Mutex<Option<Witness>>,
     /// The sessions that no batch is using. Reusing them keeps the servers' table small.
     pub(super) idle_sessions: Mutex<Vec<Session>>,
 }
@@ -213,6 +216,7 @@ impl Connection {
             body,
             history,
             sequence: None,
+            witness: None,
         })
     }
 
@@ -227,6 +231,11 @@ impl Connection {
         let is_handshake = matches!(request, Request::Hello);
         let history = self.expectation(is_handshake)?;
         let stamp = (!is_handshake).then(|| self.access.store.read().schemas.stamp());
+        // Refusing a repeat would say that its first attempt has not run.
+        let takes_notice =
+            request.takes_notice() && !sequence.is_some_and(|sequence| sequence.is_repeat);
+        let witness = self.witness.lock().filter(|_| takes_notice);
+        let class = request.class();
         let mut reply = if server == self.local() {
             let service = self
                 .site
@@ -239,12 +248,17 @@ impl Connection {
                     &self.as_client(history),
                     stamp,
                     sequence,
+                    witness,
                     request,
                 )
                 .await?
         } else {
             let call = self.call(&server, stamp, history, request).await?;
-            let call = Call { sequence, ..call };
+            let call = Call {
+                sequence,
+                witness,
+                ..call
+            };
             let reply = Box::pin(positional::ask(&self.calls.requests, &server, call)).await?;
             if !wire::is_proof(
                 &reply.proof,
@@ -264,6 +278,9 @@ impl Connection {
         if !is_handshake {
             *self.session_version.lock() = reply.session_version;
         }
+        if matches!(class, Class::Read | Class::Write) {
+            self.note_position(&reply, class == Class::Write);
+        }
         if reply.answers.is_empty() {
             Err(Fault::Unknown.into())
         } else if wire::is_declined(&reply.answers) {
@@ -271,6 +288,20 @@ impl Connection {
         } else {
             Ok(reply)
         }
+    }
+
+    fn note_position(&self, reply: &Reply, is_write: bool) {
+        // A replica that has answered nothing may not be up to date.
+        let has_answered = reply.answers.iter().any(Result::is_ok);
+        let Some(mut position) = reply.position.filter(|_| has_answered) else {
+            return;
+        };
+        if reply.history.is_some() {
+            // A cluster's history gets shorter only if an operator drops or restores it.
+            position.version = 0;
+        }
+        let has_written = is_write && reply.answers.iter().flatten().any(|answer| answer.applied);
+        Witness::advance(&mut self.witness.lock(), position, has_written);
     }
 
     pub(super) async fn chosen(&self, deadline: Instant) -> Result<PeerId, Refusal> {

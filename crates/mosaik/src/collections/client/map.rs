@@ -4,6 +4,7 @@ use {
     super::{Listing, Remote, Watch, client, encode_key, unreadable},
     crate::collections::{
         Error, Integer, Key, Map, Transaction, Unreadable, Value, Version,
+        error::WriteRejection,
         reading::{try_key, unreadable::Place},
         replacing::Exchange,
         service::wire::Selection,
@@ -114,6 +115,10 @@ impl<K: Key, V: Value> MapClient<K, V> {
         ))
     }
 
+    fn check_replaced(remote: &Remote, item: &Item) -> Result<(), WriteRejection> {
+        remote.check_replaceable::<V>(Place::key::<K>(), item)
+    }
+
     /// Returns the value of `key`.
     pub async fn get<Q: ToOwned<Owned = K> + ?Sized>(
         &self,
@@ -145,15 +150,16 @@ impl<K: Key, V: Value> MapClient<K, V> {
 
     async fn put(&self, key: &K, value: &V, ttl: Option<u64>) -> Result<Version, Error<()>> {
         let encoded = Encoded::default().key(key)?.value(value)?;
+        let operation = KeyedOperation::Insert(Entry {
+            ttl,
+            ..entry(&encoded, 0)
+        });
         self.remote
-            .write(KeyedOperation::Insert(Entry {
-                ttl,
-                ..entry(&encoded, 0)
-            }))
+            .replace::<V>(&[encoded.nth(0)], Self::check_replaced, operation)
             .await
     }
 
-    /// Inserts an entry, replacing any previous value as a whole.
+    /// Inserts an entry, replacing any previous value as a whole. See [`Map::insert`].
     pub async fn insert(&self, key: K, value: V) -> Result<Version, Error<()>> {
         self.put(&key, &value, None).await
     }
@@ -181,7 +187,10 @@ impl<K: Key, V: Value> MapClient<K, V> {
         let entries = (0..encoded.iter().count() / 2)
             .map(|nth| entry(&encoded, nth))
             .collect();
-        self.remote.write(KeyedOperation::Extend(entries)).await
+        let keys: Vec<_> = encoded.iter().step_by(2).collect();
+        self.remote
+            .replace::<V>(&keys, Self::check_replaced, KeyedOperation::Extend(entries))
+            .await
     }
 
     keyed!();
@@ -216,19 +225,15 @@ impl<K: Key, V: Value> MapClient<K, V> {
             let (new, exchange): (_, Exchange) =
                 self.remote
                     .changed(Place::key::<K>(), stored.as_ref(), &mut change)?;
-            match self
+            if self
                 .remote
-                .send(
-                    postcard::to_stdvec(&exchange_at(key.last(), &exchange)),
-                    None,
-                    false,
-                )
+                .write(exchange_at(key.last(), &exchange))
                 .await?
+                .applied()
             {
-                answer if answer.applied => return Ok(new),
-                answer if answer.is_fenced_out => return Err(Error::Fenced(())),
-                _ => conflicts.pause().await,
+                return Ok(new);
             }
+            conflicts.pause().await;
         }
     }
 

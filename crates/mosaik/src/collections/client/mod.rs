@@ -34,6 +34,7 @@ pub(crate) mod pages;
 mod problems;
 mod queue;
 mod remote;
+mod replacing;
 mod route;
 mod set;
 mod streams;
@@ -128,7 +129,15 @@ macro_rules! client {
                 Self { remote: self.remote.with_write_id(id.as_ref()), ..self.clone() }
             }
 
-            /// Returns a handle whose writes carry a fencing [`Token`]($crate::collections::Token).
+            /// Returns a handle whose writes may erase what this program cannot read, or store what
+            /// another cannot. See [`Map::lossy`]($crate::collections::Map::lossy).
+            #[must_use = "other handles keep protecting what they cannot read"]
+            pub fn lossy(&self) -> Self {
+                Self { remote: self.remote.lossy(), ..self.clone() }
+            }
+
+            /// Returns a handle whose writes carry a fencing [`Token`]($crate::collections::Token). They
+            /// fail with [`Error::Fenced`] once the collection has seen a later one.
             #[must_use = "writes of other handles do not carry the token"]
             pub fn fenced(&self, token: $crate::collections::Token) -> Self {
                 Self { remote: self.remote.fenced(token), ..self.clone() }

@@ -7,7 +7,7 @@ use {
         claims::repairs::{Jobs, delays, repairs},
         reading::try_key,
         service::wire::Selection,
-        state::{QueueOperation, Raw, Repair},
+        state::{Item, QueueOperation, Raw, Repair},
         types::queue::pushed,
         value::Encoded,
     },
@@ -154,7 +154,11 @@ impl<P: OrderedKey, K: Key, V: Value> QueueClient<P, K, V> {
         let jobs = (0..encoded.iter().count() / 3)
             .map(|nth| pushed(&encoded, nth))
             .collect();
-        self.remote.write(QueueOperation::Extend(jobs)).await
+        let keys: Vec<_> = encoded.iter().skip(1).step_by(3).collect();
+        let check = |remote: &Remote, item: &Item| remote.check_replaceable_job::<P, K, V>(item);
+        self.remote
+            .replace::<V>(&keys, check, QueueOperation::Extend(jobs))
+            .await
     }
 
     /// Changes a job's priority. [`Version::applied`] tells whether the job existed.

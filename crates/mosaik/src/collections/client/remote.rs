@@ -115,6 +115,7 @@ impl Remote {
             is_without_keepers: opening.config.is_without_keepers,
             has_new_meaning: false.into(),
             session_version: Mutex::default(),
+            witness: Mutex::default(),
             idle_sessions: Mutex::default(),
         });
         // Leave a guest's problems out of this node's report.
@@ -157,6 +158,28 @@ impl Remote {
             token: Some(token),
             ..self.access.clone()
         })
+    }
+
+    pub(in crate::collections) fn lossy(&self) -> Self {
+        self.with(ContentAccess {
+            is_lossy: true,
+            ..self.access.clone()
+        })
+    }
+
+    /// Notes that the program has been told of displaced writes.
+    pub(in crate::collections) fn forget_writes(&self) {
+        *self.batcher.connection.witness.lock() = None;
+    }
+
+    /// Fails with [`Error::Displaced`] as a read does. A scan carries no witness, so it calls this first.
+    pub(super) async fn check_displaced(&self) -> Result<(), Error<()>> {
+        let has_written = self.batcher.connection.witness.lock().is_some();
+        // Servers do not fork, so their clients need no second round trip.
+        if has_written && self.history().is_none() {
+            self.read(Read::Len).await?;
+        }
+        Ok(())
     }
 
     pub(in crate::collections) fn with_write_id(&self, id: &[u8]) -> Self {
@@ -252,12 +275,13 @@ impl Remote {
         loop {
             match self.call(Request::Read(vec![Read::Len])).await {
                 Err(error) if error.is_transient() => tokio::time::sleep(RETRY_DELAY).await,
-                Err(error) => return Err(error),
-                Ok(_) => {
+                // The next operation gets this error again.
+                Ok(_) | Err(Error::Displaced(())) => {
                     return self
                         .lasting_mismatch()
                         .map_or(Ok(()), |mismatch| Err(Error::OtherType((), mismatch)));
                 }
+                Err(error) => return Err(error),
             }
         }
     }
@@ -294,6 +318,7 @@ impl Remote {
             schema: schema.fingerprint,
             declared: (!self.store.read().schemas.has(schema)).then(|| Type::of(schema)),
             token: self.token,
+            is_lossy: self.is_lossy,
         }
     }
 
@@ -326,16 +351,22 @@ impl Remote {
             })),
             Err(error) => Err(Error::Encoding((), error)),
         };
-        async move { sent?.await }
+        async move {
+            match sent?.await? {
+                answer if answer.is_fenced_out => Err(Error::Fenced(())),
+                answer => Ok(answer),
+            }
+        }
     }
 
     pub(in crate::collections) async fn write(
         &self,
         operation: impl Serialize,
     ) -> Result<Version, Error<()>> {
-        Ok(self
-            .send(postcard::to_stdvec(&operation), None, false)
-            .await?
-            .version())
+        let operation = postcard::to_stdvec(&operation);
+        if Arc::strong_count(&self.batcher.write_order) > 1 {
+            return Box::pin(self.write_after(async { Ok(()) }, operation)).await;
+        }
+        Ok(self.send(operation, None, false).await?.version())
     }
 }

@@ -221,6 +221,11 @@ impl Remote {
     ) -> Listing<T> {
         let pages = stream::unfold(Some(reading), |reading| async {
             let mut reading = reading?;
+            if !reading.has_begun
+                && let Err(error) = reading.remote.clone().check_displaced().await
+            {
+                return Some((vec![Err(error)], None));
+            }
             Some(match reading.page().await.map(|page| page.part) {
                 Ok(Part::Content { items, is_last }) => {
                     reading.has_begun = true;

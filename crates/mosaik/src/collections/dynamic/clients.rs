@@ -6,6 +6,7 @@ use {
         codec::{Codec, invalid},
         edits::{Edits, MapChange, Writer, entry},
         queue::{self, encode_priority, pushed},
+        replacing::replaced,
     },
     crate::{
         collections::{
@@ -144,8 +145,7 @@ dynamic_client!(DynamicMapClient, "map", |store, of, config| of.blueprint(
     Keyed::<MapKind>::new
 ));
 
-/// The writes are those of [`DynamicMap`](super::DynamicMap). On a `fenced` handle whose token is out of date,
-/// they fail with [`Error::Fenced`].
+/// The writes are those of [`DynamicMap`](super::DynamicMap).
 impl DynamicMapClient {
     keyed!(values);
 
@@ -305,9 +305,6 @@ impl DynamicMapClient {
             .with(writer)
             .send(postcard::to_stdvec(&operation), None, wants_item)
             .await?;
-        if answer.is_fenced_out && !answer.applied {
-            return Err(Error::Fenced(()));
-        }
         // The write has been committed, so a malformed answer must not invite a retry.
         let item = answer.item().map_err(|_| Error::Unknown(()))?;
         Ok((answer.version(), item))
@@ -333,6 +330,10 @@ impl Edits for DynamicMapClient {
 
     async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>> {
         self.remote.get(key).await
+    }
+
+    async fn replaced(&self, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>> {
+        replaced(&self.remote, keys).await
     }
 
     async fn commit(
@@ -415,6 +416,8 @@ impl DynamicCellClient {
     pub async fn set(&self, value: &Value) -> Result<Version, Error<()>> {
         self.remote.connected().await?;
         let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
+        let stored = replaced(&self.remote, &[&[]]).await?;
+        self.codec.check_replaceable(&self.remote, &stored)?;
         self.remote
             .with(writer)
             .write(SingleOperation::Write(Raw(&value[0])))
@@ -453,6 +456,10 @@ impl DynamicQueueClient {
         let priority = self.priority(priority)?;
         self.remote.connected().await?;
         let (writer, jobs) = self.codec.encode_entries(&self.remote, jobs)?;
+        let keys: Vec<_> = jobs.iter().map(|[key, _]| &key[..]).collect();
+        let stored = replaced(&self.remote, &keys).await?;
+        let stored: Vec<_> = stored.iter().filter_map(without_priority).collect();
+        self.codec.check_replaceable(&self.remote, &stored)?;
         let jobs = jobs
             .iter()
             .map(|[key, value]| pushed(&priority, key, value))

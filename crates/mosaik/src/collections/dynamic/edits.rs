@@ -3,7 +3,7 @@
 use {
     super::{
         CollectionType,
-        codec::{Codec, invalid, undeclared},
+        codec::{Codec, invalid},
     },
     crate::{
         collections::{
@@ -17,6 +17,7 @@ use {
         dynamic::Value,
     },
     core::time::Duration,
+    std::collections::BTreeSet,
 };
 
 pub(super) type Writer = ContentAccess<Keyed<MapKind>>;
@@ -56,7 +57,14 @@ pub(super) trait Edits {
 
     async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>>;
 
-    /// Fails with [`Error::Fenced`] if the handle's token is out of date, so that no retry is futile.
+    /// Returns the items with these keys, or none if a write can erase nothing.
+    async fn replaced(&self, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>>;
+
+    async fn check_replaced(&self, keys: &[&[u8]]) -> Result<(), Error<()>> {
+        let items = self.replaced(keys).await?;
+        self.codec().check_replaceable(self.access(), &items)
+    }
+
     async fn commit(
         &self,
         writer: Writer,
@@ -78,6 +86,7 @@ pub(super) trait Edits {
     ) -> Result<Version, Error<()>> {
         let key = self.codec().encode_key(self.access(), key)?;
         let (writer, value) = self.codec().encode_values(self.access(), &[value])?;
+        self.check_replaced(&[&key]).await?;
         let operation = KeyedOperation::Insert(entry(&key, &value[0], ttl));
         self.commit(writer, operation).await
     }
@@ -88,6 +97,8 @@ pub(super) trait Edits {
         ttl: Option<Duration>,
     ) -> Result<Version, Error<()>> {
         let (writer, entries) = self.codec().encode_entries(self.access(), entries)?;
+        let keys: Vec<_> = entries.iter().map(|[key, _]| &key[..]).collect();
+        self.check_replaced(&keys).await?;
         let entries = entries
             .iter()
             .map(|[key, value]| entry(key, value, ttl))
@@ -126,7 +137,7 @@ pub(super) trait Edits {
                 return Ok(Err(current));
             }
             if let (Some(item), Some(current), Some(_)) = (&stored, &current, new) {
-                self.check_known(item, current)?;
+                self.codec().check_known(self.access(), item, current)?;
             }
             let version = self
                 .replace(&key, stored.as_ref().map(Item::value), new, ttl)
@@ -176,10 +187,20 @@ pub(super) trait Edits {
             }
             // The new values may derive from this one, under its key or another.
             if let Some((item, current)) = current.filter(|_| has_values && keys.contains(&key)) {
-                self.check_known(item, current)?;
+                codec.check_known(access, item, current)?;
             }
             conditions.push((key, stored));
         }
+        let conditional: BTreeSet<_> = conditions.iter().map(|(key, _)| key).collect();
+        let unconditional: Vec<_> = changes
+            .iter()
+            .zip(&keys)
+            .filter(|(change, key)| {
+                matches!(change, MapChange::Insert(..)) && !conditional.contains(key)
+            })
+            .map(|(_, key)| &key[..])
+            .collect();
+        self.check_replaced(&unconditional).await?;
         let mut values = values.iter();
         let changes = changes
             .iter()
@@ -198,32 +219,6 @@ pub(super) trait Edits {
             changes: changes.collect(),
         };
         Ok(self.commit(writer, operation).await?.applied())
-    }
-
-    /// Fails if `current`, which this handle has read from `item`, lacks some of the stored fields.
-    fn check_known(&self, item: &Item, current: &Value) -> Result<(), Error<()>> {
-        if self.access().reader.schema.is_undeclared() {
-            return Ok(());
-        }
-        let untyped = self.access().writing_as(undeclared());
-        let whole = self.codec().decode_value(&untyped, Some(item))?;
-        // The stored value may nest unions that `current` has flat.
-        let nested = self
-            .access()
-            .value_type()
-            .shape()
-            .and_then(|it| it.fit(current).ok());
-        let current = nested.as_ref().unwrap_or(current);
-        match whole
-            .as_ref()
-            .and_then(|whole| dropped_field(whole, current))
-        {
-            Some(name) => Err(Error::UnknownFields {
-                item: (),
-                reason: format!("the stored value has the field {name:?}"),
-            }),
-            None => Ok(()),
-        }
     }
 
     /// Returns whether `expected` means `current`, which is the value of `item`.
@@ -331,40 +326,6 @@ pub(super) trait Edits {
             .ok()
             .flatten()
             .ok_or(Error::Unknown(()))
-    }
-}
-
-/// Returns a field of `whole` that was dropped in its conversion to `read`.
-fn dropped_field<'v>(whole: &'v Value, read: &Value) -> Option<&'v str> {
-    let look_up = |fields: &[(String, Value)], name: &'v str, whole| match fields
-        .iter()
-        .find(|field| field.0 == name)
-    {
-        Some((_, read)) => dropped_field(whole, read),
-        None => Some(name),
-    };
-    match (whole, read) {
-        (Value::Some(whole), _) => dropped_field(whole, read),
-        (_, Value::Some(read)) => dropped_field(whole, read),
-        (Value::Variant(_, Some(whole)), Value::Variant(_, Some(read))) => {
-            dropped_field(whole, read)
-        }
-        (Value::Seq(whole), Value::Seq(read)) => whole
-            .iter()
-            .zip(read)
-            .find_map(|(whole, read)| dropped_field(whole, read)),
-        (Value::Map(whole), Value::Map(read)) => whole
-            .iter()
-            .zip(read)
-            .find_map(|(whole, read)| dropped_field(&whole.1, &read.1)),
-        (Value::Struct(whole), Value::Struct(read)) => whole
-            .iter()
-            .find_map(|(name, whole)| look_up(read, name, whole)),
-        (Value::Map(whole), Value::Struct(read)) => whole.iter().find_map(|entry| match entry {
-            (Value::Text(name), whole) => look_up(read, name, whole),
-            _ => None,
-        }),
-        _ => None,
     }
 }
 

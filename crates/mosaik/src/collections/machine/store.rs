@@ -4,6 +4,7 @@ use {
     crate::{
         collections::{
             claims::PassedOver,
+            displaced::{Notice, ReportsMark},
             metrics::Metrics,
             replicated::ticking::Time,
             state::{
@@ -47,6 +48,7 @@ pub(crate) struct Store<S> {
     journal: Mutex<Journal>,
     /// How many writes discarded by merges have already been reported in log messages.
     reported: AtomicU64,
+    pub(crate) notice: Notice,
     /// Whether anyone has ever subscribed to changes. Set while `content` is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
@@ -78,6 +80,7 @@ impl<S: State> Store<S> {
         Self {
             journal: Mutex::new(Journal::after(content.version)),
             reported: AtomicU64::new(0),
+            notice: Notice::default(),
             content: RwLock::new(content),
             history: Mutex::default(),
             is_watched: AtomicBool::new(false),
@@ -114,6 +117,11 @@ impl<S: State> Store<S> {
     /// Changes a store that belongs to no group, in which a client keeps a collection's types.
     pub(crate) fn edit(&self, change: impl FnOnce(&mut Content<S>)) {
         change(&mut self.content.write());
+    }
+
+    /// Returns `true` once after this node has lost a merge that discarded writes.
+    pub(crate) fn take_notice(&self) -> bool {
+        self.notice.take(|| ReportsMark::of(&self.read().reports))
     }
 
     pub(crate) fn frozen(&self) -> S {
@@ -283,6 +291,16 @@ impl<S: State> Carrier for Store<S> {
              `displaced()` returns them with their values",
         );
         displaced
+    }
+
+    fn note_lost_merge(&self, has_dropped: bool) {
+        let content = self.read();
+        match content.version {
+            // This node has acknowledged nothing.
+            0 => {}
+            _ if has_dropped => self.notice.raise(),
+            _ => self.notice.watch(ReportsMark::of(&content.reports)),
+        }
     }
 
     fn forget(&self, upto: u64) {

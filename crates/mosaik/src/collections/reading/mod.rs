@@ -10,6 +10,7 @@ use {
         claims::Cancelled,
         machine::Store,
         recovery_notice::RecoveryNotice,
+        replicated::versions::OlderTypes,
         state::{Fingerprint, Item, Schema, Schemas, State, Tabled},
         types::queue::Skipped,
         value::Encoded,
@@ -18,7 +19,7 @@ use {
     core::{
         borrow::Borrow,
         hash::Hash,
-        sync::atomic::{AtomicU64, Ordering},
+        sync::atomic::{AtomicBool, AtomicU64, Ordering},
     },
     mosaik_primitives::datum::may_be_same,
     ordered::IndexCache,
@@ -53,6 +54,12 @@ pub(super) struct Reader {
     readings: Mutex<BTreeMap<Fingerprint, (u64, Conversion)>>,
     /// The stamp of the types that were last found compatible.
     checked: AtomicU64,
+    /// The stamp of the types that were last found to have nothing that this type lacks.
+    pub(super) covered: AtomicU64,
+    /// Whether the handle has read a value that it could not decode, or that has no declared type.
+    /// The declared types then do not show what a write may erase.
+    pub(super) has_read_foreign: AtomicBool,
+    pub(super) older_types: OlderTypes,
     pub(super) hidden: Hidden,
     pub(super) order: IndexCache,
     pub(super) skipped: Skipped,
@@ -68,6 +75,9 @@ impl Reader {
             schema,
             readings: Mutex::default(),
             checked: AtomicU64::new(0),
+            covered: AtomicU64::new(0),
+            has_read_foreign: AtomicBool::new(false),
+            older_types: OlderTypes::default(),
             hidden: Hidden::new(group),
             order: IndexCache::default(),
             skipped: Skipped::default(),
@@ -84,7 +94,7 @@ pub(crate) struct ContentAccess<S> {
     pub(super) reader: Arc<Reader>,
     /// The fencing token attached to this handle's writes.
     pub(super) token: Option<Token>,
-    /// Whether this handle's writes may erase what the program cannot read.
+    /// Whether this handle may leave out or erase what the program cannot read.
     pub(super) is_lossy: bool,
     /// The encoded remark that follows this handle's operations.
     pub(super) remark: Option<bytes::Bytes>,
@@ -147,6 +157,13 @@ impl<S: State> ContentAccess<S> {
         }
     }
 
+    /// Returns whether any program has written with another value type than this handle's.
+    pub(super) fn has_other_types(&self) -> bool {
+        let ours = self.value_type().fingerprint;
+        let schemas = &self.store.read().schemas;
+        schemas.iter().any(|schema| schema.fingerprint != ours)
+    }
+
     pub(super) fn schema(&self) -> Fingerprint {
         self.reader.schema.fingerprint
     }
@@ -159,6 +176,7 @@ impl<S: State> ContentAccess<S> {
 
     /// Describes an item that cannot be decoded.
     pub(super) fn unreadable(&self, place: Place, item: &Item, why: String) -> Unreadable {
+        self.reader.has_read_foreign.store(true, Ordering::Relaxed);
         Unreadable::new(place, item.key(), self.type_name(item.schema()), why)
     }
 
@@ -168,15 +186,28 @@ impl<S: State> ContentAccess<S> {
         content.schemas.get(written_as).map(|one| one.name.clone())
     }
 
-    /// Turns an error into `None`, for the methods that cannot report it. See [`Hidden`].
-    pub(super) fn hide<T>(&self, read: Result<T, Unreadable>) -> Option<T> {
-        self.reader.hidden.hide(read)
+    /// Unwraps a read for a method that cannot return an error, whose fallible form is `instead`.
+    /// A lossy handle logs the error and returns `None`.
+    ///
+    /// # Panics
+    /// If the entry is unreadable. Only programs may call such methods, because a peer decides that.
+    pub(super) fn readable<T>(&self, read: Result<T, Unreadable>, instead: &str) -> Option<T> {
+        match read {
+            Err(why) if !self.is_lossy => {
+                panic!(
+                    "{why}. Handle such entries with `{instead}`, or leave them out with `lossy()`"
+                )
+            }
+            read => self.reader.hidden.hide(read),
+        }
     }
 
     /// Decodes a value. Failures return `None` and are logged once.
     pub(super) fn value<V: Value>(&self, written_as: Fingerprint, bytes: &[u8]) -> Option<V> {
         let unreadable = |why| Unreadable::new(Place::Only, &[], self.type_name(written_as), why);
-        self.hide(self.decode(written_as, bytes).map_err(unreadable))
+        self.reader
+            .hidden
+            .hide(self.decode(written_as, bytes).map_err(unreadable))
     }
 
     pub(super) fn decode<V: Value>(
@@ -212,13 +243,16 @@ impl<S: State> ContentAccess<S> {
             None if self.store.read().has_forgotten(written_as) => {
                 Err("the collection has forgotten its type".to_owned())
             }
-            None => Ok(Reading::default()),
+            None => {
+                self.reader.has_read_foreign.store(true, Ordering::Relaxed);
+                Ok(Reading::default())
+            }
         }
     }
 
     /// Decodes a key. Failures return `None` and are logged.
     pub(super) fn key<K: Key>(&self, bytes: &[u8]) -> Option<K> {
-        self.hide(try_key(bytes))
+        self.reader.hidden.hide(try_key(bytes))
     }
 
     /// Returns a predicate that matches items holding `value`, or `None` if no item can.

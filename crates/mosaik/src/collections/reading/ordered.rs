@@ -153,8 +153,12 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Iterates over a snapshot of the entries whose keys are in a range, in key order.
     ///
     /// The first call on a handle builds a sorted index, which stays in memory. Later calls update
-    /// it with the writes made since the previous call. Leaves out [`Unreadable`] entries.
+    /// it with the writes made since the previous call.
     ///
+    /// # Panics
+    /// At an [`Unreadable`] value, for which [`Map::try_range`] yields an error.
+    ///
+    /// # Examples
     /// ```
     #[doc = crate::util::example!()]
     /// # let prices = mosaik::collections::Map::<String, u64>::writer(network, "prices");
@@ -168,7 +172,7 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// ```
     pub fn range(&self, keys: impl RangeBounds<K>) -> impl DoubleEndedIterator<Item = (K, V)> {
         self.try_range(keys)
-            .filter_map(|entry| self.shared.hide(entry))
+            .filter_map(|entry| self.shared.readable(entry, "try_range"))
     }
 
     /// Like [`Map::range`], but yields an error for each value that this program cannot decode.
@@ -187,7 +191,7 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         K: Borrow<str>,
     {
         self.try_with_prefix(prefix)
-            .filter_map(|entry| self.shared.hide(entry))
+            .filter_map(|entry| self.shared.readable(entry, "try_with_prefix"))
     }
 
     /// Like [`Map::with_prefix`], but yields errors as [`Map::try_range`] does.

@@ -2,10 +2,7 @@
 
 use {
     crate::{collections::Key, primitives::Digest},
-    core::{
-        fmt,
-        sync::atomic::{AtomicBool, Ordering},
-    },
+    core::fmt,
     parking_lot::Mutex,
     std::{collections::HashSet, sync::Arc},
 };
@@ -14,8 +11,6 @@ use {
 const SHOWN_KEY_CHARS: usize = 128;
 /// Maximum number of unreadable entries that a handle logs.
 const MAX_LOGGED: usize = 16;
-/// Maximum number of hidden keys that a handle remembers. Beyond that, every key counts as hidden.
-const MAX_HIDDEN: usize = 4_096;
 
 /// An entry that exists, but that this program cannot decode. Usually another version of the
 /// program wrote it, for example with an enum variant that this version lacks.
@@ -23,13 +18,13 @@ const MAX_HIDDEN: usize = 4_096;
 /// | method | for an unreadable entry |
 /// |---|---|
 /// | `try_get`, `try_read`, `try_iter` and the other `try_` methods, [`Changes::with_unreadable`](crate::collections::Changes::with_unreadable) | return this error |
-/// | `get_strong`, `read_strong`, `update`, `compare_exchange`, a transaction's `expect` | fail with [`Error::Unreadable`](crate::collections::Error::Unreadable) |
+/// | `get_strong`, `read_strong`, `update`, `compare_exchange`, a transaction's `expect`, and writes that would replace it | fail with [`Error::Unreadable`](crate::collections::Error::Unreadable) |
 /// | `len`, `contains_key`, `is_some`, `remove`, `clear` | treat it like any other entry |
-/// | `get`, `read`, `iter`, `range`, `changes` and others that cannot fail | leave it out, and log an error that names its key |
+/// | `changes` | yields [`Update::Unreadable`](crate::collections::Update::Unreadable) |
+/// | `get`, `read`, `iter`, `range` and others that cannot fail | panic, and name their `try_` form |
 ///
-/// Once a handle or one of its clones has left an entry out, the program may take it for absent. So
-/// that handle's `insert` or `write` fails rather than overwrite it. To overwrite it on purpose, use
-/// [`Map::lossy`](crate::collections::Map::lossy). A handle logs at most 16 entries, each once.
+/// A [`lossy`](crate::collections::Map::lossy) handle replaces such entries, and leaves them out
+/// instead of panicking. It logs at most 16 of them, each once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unreadable(Arc<Details>);
 
@@ -135,54 +130,38 @@ impl fmt::Display for Unreadable {
 
 impl core::error::Error for Unreadable {}
 
-/// The unreadable entries that a handle has presented to the program as absent.
+/// Logs the unreadable entries that a handle leaves out.
 pub(crate) struct Hidden {
     pub(super) group: String,
-    /// Whether `entries` has any, so that writes need not lock it.
-    has_any: AtomicBool,
-    /// The hashes of the entries' keys, with their indices.
-    entries: Mutex<HashSet<(Digest, Option<u64>)>>,
-    /// Whether an iterator over a vector has skipped a value, so that the program may have counted
-    /// positions wrongly.
-    pub(crate) has_shifted: AtomicBool,
+    /// The hashes of the logged entries' keys, with their indices.
+    logged: Mutex<HashSet<(Digest, Option<u64>)>>,
 }
 
 impl Hidden {
     pub(crate) fn new(group: String) -> Self {
         Self {
             group,
-            has_any: AtomicBool::new(false),
-            entries: Mutex::default(),
-            has_shifted: AtomicBool::new(false),
+            logged: Mutex::default(),
         }
     }
 
-    /// Turns an error into `None`, and records and logs it.
+    /// Turns an error into `None`, and logs it.
     pub(crate) fn hide<T>(&self, read: Result<T, Unreadable>) -> Option<T> {
-        read.inspect_err(|unreadable| self.record(unreadable)).ok()
+        read.inspect_err(|unreadable| self.log(unreadable)).ok()
     }
 
-    fn record(&self, unreadable: &Unreadable) {
+    pub(crate) fn log(&self, unreadable: &Unreadable) {
         let key = Digest::hash(unreadable.0.key.as_deref().unwrap_or_default());
-        let mut entries = self.entries.lock();
-        let is_new = entries.len() < MAX_HIDDEN && entries.insert((key, unreadable.index()));
-        let count = entries.len();
-        self.has_any.store(true, Ordering::Release);
-        drop(entries);
-        if is_new && count <= MAX_LOGGED {
+        let mut logged = self.logged.lock();
+        let is_new = logged.len() < MAX_LOGGED && logged.insert((key, unreadable.index()));
+        let count = logged.len();
+        drop(logged);
+        if is_new {
             let more = match count {
                 MAX_LOGGED => ", and further ones are not logged",
                 _ => "",
             };
             tracing::error!(collection = %self.group, "{unreadable}; it is left out{more}");
-        }
-    }
-
-    /// Returns whether the entry with this encoded key may have been hidden.
-    pub(crate) fn contains(&self, key: &[u8]) -> bool {
-        self.has_any.load(Ordering::Acquire) && {
-            let entries = self.entries.lock();
-            entries.len() == MAX_HIDDEN || entries.contains(&(Digest::hash(key), None))
         }
     }
 }
@@ -197,15 +176,12 @@ mod tests {
     }
 
     #[test]
-    fn hidden_keys_are_bounded_and_never_forgotten() {
+    fn logged_keys_are_bounded() {
         let hidden = Hidden::new(String::new());
-        let contains = |key: usize| hidden.contains(&key.encode().expect("the key encodes"));
-        for key in 0..MAX_HIDDEN * 2 {
-            assert_eq!(contains(key), key >= MAX_HIDDEN);
+        for key in 0..MAX_LOGGED * 2 {
             assert_eq!(hidden.hide::<()>(Err(unreadable(&key))), None);
-            assert!(contains(key));
         }
-        assert_eq!(hidden.entries.lock().len(), MAX_HIDDEN);
+        assert_eq!(hidden.logged.lock().len(), MAX_LOGGED);
     }
 
     #[test]

@@ -12,11 +12,12 @@ use {
         util::impl_debug,
     },
     core::{
+        cell::RefCell,
         pin::Pin,
         task::{Context, Poll, ready},
     },
     futures::{Stream, StreamExt, stream},
-    std::sync::Arc,
+    std::{collections::VecDeque, sync::Arc},
     tokio::sync::watch,
 };
 
@@ -60,6 +61,14 @@ pub enum Update<T> {
         /// The version of the previous update.
         version: Version,
     },
+    /// The content or a change has an entry whose old or new value this program cannot decode. The
+    /// rest of that update follows. A value that the watcher has for the key is out of date.
+    Unreadable {
+        /// The version of the previous update.
+        version: Version,
+        /// The entry.
+        entry: Unreadable,
+    },
 }
 
 impl<T> Update<T> {
@@ -70,6 +79,7 @@ impl<T> Update<T> {
             | Self::Changed { version, .. }
             | Self::Stalled { version, .. }
             | Self::Migrated { version }
+            | Self::Unreadable { version, .. }
             | Self::Resumed { version } => *version,
         }
     }
@@ -96,6 +106,7 @@ impl<T> Update<T> {
             }
             Self::Stalled { version, stall } => Update::Stalled { version, stall },
             Self::Migrated { version } => Update::Migrated { version },
+            Self::Unreadable { version, entry } => Update::Unreadable { version, entry },
             Self::Resumed { version } => Update::Resumed { version },
         }
     }
@@ -147,15 +158,19 @@ const MAX_SKIPPED: usize = 256;
 /// Slow watchers never block writers. A watcher that lags by more than 65,536 writes or 32 MiB
 /// receives the full content again. The stream ends when the network closes.
 ///
-/// [`Unreadable`] entries are logged and left out, unless you use [`Changes::with_unreadable`]. So
-/// nothing is yielded when an entry becomes unreadable, and [`Change::Added`] when it becomes
-/// readable.
+/// An entry that this program cannot decode is yielded as [`Update::Unreadable`], and as
+/// [`Change::Added`] when it becomes readable. [`Changes::with_unreadable`] yields it in place.
 ///
 /// # Cancel safety
 /// `next` is cancel safe: a cancelled call has taken nothing from the stream.
 pub struct Changes<T> {
     next: Next<Result<T, Unreadable>>,
     reader: Arc<Reader>,
+    /// Whether unreadable entries are only logged.
+    is_lossy: bool,
+    /// The unreadable entries of `postponed`, which are yielded first.
+    unreadable: VecDeque<Unreadable>,
+    postponed: Option<Box<Update<T>>>,
     when: groups::When,
     /// Yields an item when a stall begins, changes or ends. Set by `with_stalls`.
     stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
@@ -181,8 +196,8 @@ impl<T> Changes<T> {
         self
     }
 
-    /// Yields every entry as a `Result`, so that those that this program cannot decode are not left
-    /// out. Call it before you poll the stream.
+    /// Yields every entry as a `Result`, so that those that this program cannot decode keep their
+    /// place. Call it before you poll the stream.
     pub fn with_unreadable(self) -> Changes<Result<T, Unreadable>>
     where
         T: 'static,
@@ -192,6 +207,9 @@ impl<T> Changes<T> {
         Changes {
             next: Box::new(move |cx| next(cx).map(|update| update.map(keep_all))),
             reader: self.reader,
+            is_lossy: self.is_lossy,
+            unreadable: VecDeque::new(),
+            postponed: None,
             when: self.when,
             stalls: self.stalls,
             seals: self.seals,
@@ -233,6 +251,7 @@ impl<T> Changes<T> {
                 }
             },
         );
+        let is_lossy = shared.is_lossy;
         let mut watcher = Watcher::new(shared, since);
         let next = move |cx: &mut Context<'_>| {
             let raw = ready!(watcher.poll(cx));
@@ -242,6 +261,9 @@ impl<T> Changes<T> {
         Self {
             next: Box::new(next),
             reader,
+            is_lossy,
+            unreadable: VecDeque::new(),
+            postponed: None,
             when,
             stalls: None,
             seals: seals.boxed(),
@@ -252,13 +274,32 @@ impl<T> Changes<T> {
     /// Polls for the next update that has anything to report.
     fn poll_content(&mut self, cx: &mut Context<'_>) -> Poll<Option<Update<T>>> {
         for _ in 0..MAX_SKIPPED {
+            if let Some(entry) = self.unreadable.pop_front() {
+                let version = self.version;
+                return Poll::Ready(Some(Update::Unreadable { version, entry }));
+            }
+            if let Some(update) = self.postponed.take() {
+                return Poll::Ready(Some(*update));
+            }
             let Some(update) = ready!((self.next)(cx)) else {
                 return Poll::Ready(None);
             };
-            let update = update.filter_map(|entry| self.reader.hidden.hide(entry));
-            if !matches!(&update, Update::Changed { changes, .. } if changes.is_empty()) {
+            let unreadable = RefCell::new(&mut self.unreadable);
+            let update = update.filter_map(|entry| {
+                if let Err(why) = &entry
+                    && !self.is_lossy
+                {
+                    unreadable.borrow_mut().push_back(why.clone());
+                }
+                self.reader.hidden.hide(entry)
+            });
+            if matches!(&update, Update::Changed { changes, .. } if changes.is_empty()) {
+                continue;
+            }
+            if self.unreadable.is_empty() {
                 return Poll::Ready(Some(update));
             }
+            self.postponed = Some(Box::new(update));
         }
         // Yield to other tasks.
         cx.waker().wake_by_ref();

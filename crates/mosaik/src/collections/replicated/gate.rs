@@ -3,7 +3,7 @@
 use {
     crate::{
         collections::{
-            Error, Version,
+            Error, Token, Version,
             machine::{Machine, Store},
             state::{State, snapshot::Content, succession::Phase},
             when::{Conditions, Pending},
@@ -33,8 +33,12 @@ pub(crate) struct Gate<S: State> {
     pub(crate) keepers: Option<watch::Receiver<bool>>,
 }
 
-/// Returns the result of the operation at `index`.
-pub(crate) fn outcome<S: State>(content: &Content<S>, index: Index) -> Result<Version, Error<()>> {
+/// Returns the result of the operation at `index`, which has carried `token`.
+pub(crate) fn outcome<S: State>(
+    content: &Content<S>,
+    index: Index,
+    token: Option<Token>,
+) -> Result<Version, Error<()>> {
     let succession = &content.succession;
     match content.had_effect(index.as_u64()) {
         // This includes earlier operations that merely had no effect, which are just as safe to repeat.
@@ -44,6 +48,10 @@ pub(crate) fn outcome<S: State>(content: &Content<S>, index: Index) -> Result<Ve
                 None if succession.is_full && succession.seal.is_none() => Error::Full(()),
                 None => Error::Offline(()),
             })
+        }
+        // The token may have become stale only afterwards, but a retry is just as futile then.
+        Some(false) if token.is_some_and(|token| content.fences.is_stale(token.stored())) => {
+            Err(Error::Fenced(()))
         }
         Some(applied) => Ok(Version::new(index, applied)),
         None => Err(Error::Unknown(())),

@@ -9,6 +9,8 @@ pub(super) mod release;
 #[cfg(test)]
 mod tests;
 pub(super) mod ticking;
+pub(super) mod versions;
+mod withheld;
 
 use {
     super::{
@@ -37,6 +39,7 @@ use {
     permit::Permit,
     std::sync::Arc,
     ticking::Ticker,
+    withheld::Withheld,
 };
 
 use mosaik_state::collections::Remark;
@@ -46,6 +49,9 @@ pub(crate) use opening::{Blueprint, Opening, Role, Typed};
 /// Interval between log messages while a call waits on a stalled collection.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
 
+/// A write that is submitted only when it is polled.
+type Prepared<T> = Pin<Box<dyn Future<Output = Result<T, Error<()>>> + Send + Sync>>;
+
 #[derive(Clone)]
 pub(crate) struct Replicated<S: State> {
     pub(super) access: ContentAccess<S>,
@@ -54,6 +60,10 @@ pub(crate) struct Replicated<S: State> {
     pub(crate) gate: Arc<Gate<S>>,
     /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
+    /// Whether a program awaits this handle's operations, so that they may fail with [`Error::Displaced`].
+    takes_notice: bool,
+    /// Whether this clone writes for a client, whose values this node's own program must be able to read too.
+    is_for_client: bool,
     _ticker: Option<Arc<Ticker>>,
     /// `None` in the clones that the duties themselves use.
     duties: Option<Arc<Duties>>,
@@ -88,12 +98,34 @@ impl<S: State> Replicated<S> {
         }
     }
 
+    /// Returns a clone that writes for a client, with the client's `access`.
+    pub(super) fn for_client(&self, access: ContentAccess<S>) -> Self {
+        Self {
+            is_for_client: true,
+            ..self.with(access)
+        }
+    }
+
     /// Returns a clone whose writes carry `token`.
     pub(super) fn fenced(&self, token: Token) -> Self {
         self.with(ContentAccess {
             token: Some(token),
             ..self.access.clone()
         })
+    }
+
+    /// Returns a clone for the library's own operations. They leave [`Error::Displaced`] to the
+    /// program's next one.
+    pub(crate) fn in_background(&self) -> Self {
+        Self {
+            takes_notice: false,
+            ..self.clone()
+        }
+    }
+
+    /// Returns `true` if the calling operation must fail with [`Error::Displaced`].
+    pub(super) fn take_notice(&self) -> bool {
+        self.takes_notice && self.store.take_notice()
     }
 
     /// Returns a clone whose operations carry `remark`.
@@ -115,7 +147,7 @@ impl<S: State> Replicated<S> {
             .is_some_and(|token| self.store.read().fences.is_stale(token.stored()))
     }
 
-    /// Returns a clone whose writes may erase what the program cannot read.
+    /// Returns a clone that leaves out or erases what the program cannot read.
     pub(super) fn lossy(&self) -> Self {
         self.with(ContentAccess {
             is_lossy: true,
@@ -216,7 +248,13 @@ impl<S: State> Replicated<S> {
                 && self.gate.check_grant(need).is_ok()
                 && self.mismatch_of_values().is_none()
             {
-                return Either::Left(self.group.execute_many(commands));
+                if !self.take_notice() {
+                    return Either::Left(self.group.execute_many(commands));
+                }
+                let withheld = Withheld::new(self, commands);
+                return Either::Right(
+                    Box::pin(async move { Err(withheld.into_error()) }) as Prepared<_>
+                );
             }
             let this = self.clone();
             Either::Right(Box::pin(async move {
@@ -224,11 +262,14 @@ impl<S: State> Replicated<S> {
                 if !this.gate.has_room(added) {
                     return Err(Error::Full(()));
                 }
+                if this.take_notice() {
+                    return Err(Error::Displaced(()));
+                }
                 Ok(this.group.execute_many(commands).await)
-            })
-                as Pin<Box<dyn Future<Output = Result<_, Error<()>>> + Send + Sync>>)
+            }) as Prepared<_>)
         });
         let (store, explain) = (Arc::clone(&self.store), self.gate.explainer());
+        let token = self.token;
         async move {
             let done = match done {
                 Ok(Either::Left(done)) => done.await,
@@ -242,7 +283,7 @@ impl<S: State> Replicated<S> {
                 Ok(indices) => *indices.end(),
                 Err(error) => return Err(explain(Error::of_command(error, item))),
             };
-            gate::outcome(&store.read(), index).map_err(|error| error.map(|()| item))
+            gate::outcome(&store.read(), index, token).map_err(|error| error.map(|()| item))
         }
     }
 
@@ -275,7 +316,7 @@ impl<S: State> Replicated<S> {
                 indices.start().as_u64()..=indices.end().as_u64(),
             );
             indices
-                .map(|index| gate::outcome(&content, index.into()))
+                .map(|index| gate::outcome(&content, index.into(), self.token))
                 .collect()
         }))
     }
@@ -312,6 +353,10 @@ impl<S: State> Replicated<S> {
         }
         if let Some(mismatch) = self.lasting_mismatch() {
             return Err(WriteRejection::OtherType(mismatch));
+        }
+        // A repeat stores nothing.
+        if !tag.is_some_and(|tag| self.store.read().knows_id(tag)) {
+            self.check_readable(&operation)?;
         }
         let schema = self.value_type();
         let pack = |command: &Command<'_, S::Operation<'_>>, tag: Option<&Tag>, remark: &[u8]| {
@@ -360,6 +405,14 @@ impl<S: State> Replicated<S> {
     pub(super) fn refreshed(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<S> {
-        self.gate.refreshed()
+        let refreshed = self.gate.refreshed();
+        let store = self.takes_notice.then(|| Arc::clone(&self.store));
+        async move {
+            let version = refreshed.await?;
+            if store.is_some_and(|store| store.take_notice()) {
+                return Err(Error::Displaced(()));
+            }
+            Ok(version)
+        }
     }
 }

@@ -107,13 +107,14 @@ impl Opening {
             .map_or_else(Vec::new, |it| it.predecessors(self.store))
     }
 
-    fn naming<S: Served>(&self, description: &str, schema: &Schema) -> Naming {
+    fn naming<S: Served>(&self, description: &str, schema: &Schema, role: Role) -> Naming {
         // Handles without a Rust type search for the name, and a migration says where the content is.
         let needs_alternatives = !(self.is_internal
             || schema.is_undeclared()
             || schema.is_dynamic
             || self.config.migration.is_some());
         let value = schema.shape().filter(|_| needs_alternatives);
+        let announces_type = role == Role::Writer && !self.is_internal && schema.can_evolve();
         Naming {
             is_unlisted: false,
             // Servers compare their collections by content, and a lock has none to leave behind.
@@ -124,6 +125,11 @@ impl Opening {
             alternatives: value.map_or_else(Vec::new, |value| {
                 type_names::alternatives(description, &value.outline())
             }),
+            value_type: if announces_type {
+                schema.fingerprint
+            } else {
+                0
+            },
             predecessors: self.predecessors(),
         }
     }
@@ -213,7 +219,7 @@ impl<S: Served> Blueprint<S> {
             .as_ref()
             .filter(|_| !opening.config.is_without_keepers)
             .map(|_| site.locator.is_verified.subscribe());
-        let naming = opening.naming::<S>(&description, &schema);
+        let naming = opening.naming::<S>(&description, &schema, role);
         let Opening {
             config,
             secret,
@@ -293,12 +299,15 @@ impl<S: Served> Blueprint<S> {
             keepers,
         });
         let mut replica = Replicated {
+            is_for_client: false,
             _ticker: Ticker::of(&tasks, &store, &group),
             when: When::new(group.when().clone(), refusal_grace, Arc::clone(&gate) as _),
             access: ContentAccess::new(store, Reader::new(description, schema, group.to_string())),
             gate,
             group,
             votes: is_voter,
+            // A lock's guard reports its own loss.
+            takes_notice: !opening.is_internal && !S::IS_LOCK,
             duties: None,
             permit: Arc::new(permit),
             worker: site.worker().into(),

@@ -5,6 +5,7 @@ use {
         Service, check,
         wire::{Fault, Refusal, Reply, Request, Sequence},
     },
+    crate::collections::displaced::Witness,
     crate::{
         collections::site::Site, groups::peer_policy::Intent, network::keepers::Keeper,
         peer::PeerInfo,
@@ -37,6 +38,7 @@ struct Incoming<'a> {
     class: Class,
     intent: Intent,
     types: Option<u64>,
+    witness: Option<Witness>,
     /// `None` for a page of a scan, and once the request has been executed.
     request: Option<Request>,
     /// The writes that lack a grant, with their positions in the batch.
@@ -66,6 +68,7 @@ impl<'a> Incoming<'a> {
                 Intent::Read
             },
             types: None,
+            witness: None,
             request,
             denied: Vec::new(),
         })
@@ -194,7 +197,7 @@ impl request::Request for Incoming<'_> {
                 }
             }
         }
-        let mut reply = replica.reply(self.types, request).await?;
+        let mut reply = replica.reply(self.types, self.witness, request).await?;
         // A read brings the replica up to date, and may so reveal a write with an id.
         reply.session_version = reply
             .session_version
@@ -242,11 +245,13 @@ impl Service {
         sender: &Sender,
         types: Option<u64>,
         sequence: Option<Sequence>,
+        witness: Option<Witness>,
         request: Request,
     ) -> Result<Reply, Refusal> {
         let request = super::sessions::tagged(request, sender.peer.id(), sequence);
         let mut incoming = Incoming {
             types,
+            witness,
             ..Incoming::new(self, site, &sender.peer, Some(request))?
         };
         let (history, reply) = admit(&mut incoming, sender.history).await?;

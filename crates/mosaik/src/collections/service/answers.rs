@@ -12,6 +12,7 @@ use {
         collections::{
             Error, Token, Version,
             claims::{CANDIDATES, first_candidates},
+            displaced::{Position, ReportsMark, Witness},
             dynamic::undeclared,
             reading::ContentAccess,
             replicated::Replicated,
@@ -72,8 +73,18 @@ impl<S: Served> Backend for Replicated<S> {
         postcard::from_bytes(operation).map_or(Need::Write, |operation| S::need(&operation))
     }
 
-    fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Refusal>> {
+    fn reply(
+        &self,
+        stamp: Option<u64>,
+        witness: Option<Witness>,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Reply, Refusal>> {
         Box::pin(async move {
+            if let Some(witness) = witness {
+                self.check_witness(&witness).await?;
+            }
+            // If the lineage changes during the request, the client must not miss the old one.
+            let before = self.position();
             let answers = match request {
                 Request::Hello => vec![Ok(self.answer_handshake().await?)],
                 Request::Read(reads) => self.answer_reads(&reads).await?,
@@ -95,6 +106,7 @@ impl<S: Served> Backend for Replicated<S> {
                     vec![Ok(Answer::default())]
                 }
             };
+            let position = before.or_else(|| self.position());
             let (leader, content) = (self.group.leader().as_ref().map(node), self.store.read());
             let successor = content.succession.migration().map(|seal| seal.successor);
             Ok(Reply {
@@ -103,6 +115,10 @@ impl<S: Served> Backend for Replicated<S> {
                 successor,
                 history: None,
                 session_version: Some(content.version),
+                position: position.map(|position| Position {
+                    version: content.version,
+                    ..position
+                }),
                 has_new_meaning: content.succession.has_new_meaning(),
                 types: Types::unless(stamp.filter(|_| !planted("repeats-types")), &content),
                 answers,
@@ -116,6 +132,29 @@ impl<S: Served> Backend for Replicated<S> {
 }
 
 impl<S: Served> Replicated<S> {
+    fn position(&self) -> Option<Position> {
+        let lineage = self.group.shared().status.lock().lineage?;
+        let content = self.store.read();
+        (!S::IS_LOCK).then(|| Position {
+            lineage,
+            version: content.version,
+            reports: ReportsMark::of(&content.reports),
+        })
+    }
+
+    /// Fails if a merge may have discarded the client's writes.
+    async fn check_witness(&self, witness: &Witness) -> Result<(), Fault> {
+        let mut position = self.position();
+        if position.is_none_or(|position| position.lineage != witness.lineage()) {
+            self.refreshed().await?;
+            position = self.position();
+        }
+        if position.is_some_and(|position| witness.is_displaced(&position)) {
+            return Err(Fault::Displaced);
+        }
+        Ok(())
+    }
+
     async fn answer_handshake(&self) -> Result<Answer, Refusal> {
         let status = self.status();
         // Refuse new clients during a stall, unless its cause is a full disk. One side of a split
@@ -190,8 +229,9 @@ impl<S: Served> Replicated<S> {
             // The collection has forgotten the type, which the client learns from its next reply.
             (None, None) => return Err(Fault::Offline),
         };
-        Ok(self.with(ContentAccess {
+        Ok(self.for_client(ContentAccess {
             token: author.token,
+            is_lossy: author.is_lossy,
             ..self.writing_as(schema)
         }))
     }
@@ -250,10 +290,6 @@ impl<S: Served> Replicated<S> {
                 Ok(Answer {
                     version: version.as_u64(),
                     applied: version.applied(),
-                    is_fenced_out: write
-                        .author
-                        .token
-                        .is_some_and(|token| self.store.read().fences.is_stale(token.stored())),
                     item: written
                         .as_ref()
                         .filter(|item| item.value().len() <= MAX_SUM_BYTES)

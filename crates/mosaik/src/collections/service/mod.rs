@@ -15,7 +15,7 @@ mod tests;
 pub(crate) mod wire;
 
 use {
-    super::{replicated::Replicated, site::Site},
+    super::{displaced::Witness, replicated::Replicated, site::Site},
     crate::{
         functions::CallContext,
         groups::{
@@ -76,7 +76,12 @@ trait Backend: Send + Sync {
     /// Classifies an encoded operation.
     fn need(&self, operation: &[u8]) -> Need;
 
-    fn reply(&self, stamp: Option<u64>, request: Request) -> BoxFuture<'_, Result<Reply, Refusal>>;
+    fn reply(
+        &self,
+        stamp: Option<u64>,
+        witness: Option<Witness>,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Reply, Refusal>>;
 
     fn scan<'a>(&'a self, scan: Scan, out: &'a Outlet<'a>) -> BoxFuture<'a, Result<(), Fault>>;
 }
@@ -124,7 +129,7 @@ impl Registration {
     pub(super) fn new<S: Served>(site: &Arc<Site>, replica: &Replicated<S>) -> Self {
         let (config, network) = (replica.group.config(), site.discovery.links().network_id());
         let service = Arc::new(Service {
-            replica: Box::new(replica.clone()),
+            replica: Box::new(replica.in_background()),
             readers: Policy::new(network, "a collection's clients", |_| true, config.auth()),
             writers: Policy::of_writers(network, "a collection's writers", config.writers()),
             dropped: CancellationToken::new(),
@@ -175,7 +180,7 @@ let service = find(&site, &call, &context)?;
 let client = Sender { peer: context.caller_info().clone(), history: call.history };
 let reply = tokio::select! {
                 biased;
-                reply = service.reply(&site, &client, call.stamp, call.sequence, call.body) => reply?,
+                reply = service.reply(&site, &client, call.stamp, call.sequence, call.witness, call.body) => reply?,
                 () = site.functions.closing(), if !is_write => return Err(Refusal::from(Fault::Offline)),
             };
 let local = site.discovery.links().local_id();

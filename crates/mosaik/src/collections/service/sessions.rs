@@ -79,10 +79,11 @@ impl<S: Served> Replicated<S> {
                 Recall::Known(version, effect) => Ok(Answer {
                     version,
                     applied: effect != Effect::Unchanged,
-                    is_fenced_out: write
-                        .author
-                        .token
-                        .is_some_and(|token| content.fences.is_stale(token.stored())),
+                    is_fenced_out: effect == Effect::Unchanged
+                        && write
+                            .author
+                            .token
+                            .is_some_and(|token| content.fences.is_stale(token.stored())),
                     item: match effect {
                         Effect::Sum(schema, sum) => Some(pack(&Item::new(schema, &[], &sum))),
                         _ => None,

@@ -64,7 +64,7 @@ impl Subject {
         let stamp = self.map.shared.store.read().schemas.stamp();
         let reply = service
             .replica
-            .reply(Some(stamp), Request::Read(reads))
+            .reply(Some(stamp), None, Request::Read(reads))
             .await
             .unwrap();
         check(&reply, reply.answers.len(), asked.iter().sum())?;

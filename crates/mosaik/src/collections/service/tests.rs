@@ -44,6 +44,7 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
             .call(Message(Call {
                 history: None,
                 sequence: None,
+                witness: None,
                 group,
                 proof,
                 stamp,
@@ -54,6 +55,7 @@ async fn a_client_needs_a_proof_for_its_own_id_and_this_server() {
             .call_stream(Message(Call {
                 history: None,
                 sequence: None,
+                witness: None,
                 group,
                 proof,
                 stamp,
@@ -99,6 +101,7 @@ async fn a_write_reaches_only_a_proven_server_and_is_not_repeated_after_a_lost_r
                     history: None,
                     has_new_meaning: false,
                     session_version: None,
+                    position: None,
                     proof,
                     leader: None,
                     successor: None,

@@ -4,6 +4,7 @@ use {
     crate::{
         collections::{
             Error, Mismatch, Token, Version,
+            displaced::{Position, Witness},
             locks::turns::View,
             state::{
                 Declared, Fingerprint, Item, ItemChange, Policy, Raw, Schema, State,
@@ -42,6 +43,8 @@ pub(crate) enum Fault {
     MigrationFailed(String),
     NotKept(String),
     Invalid(String),
+    UnreadableByMember(String),
+    Displaced,
 }
 
 impl ObjectError for Fault {}
@@ -117,6 +120,8 @@ pub(crate) struct Call<T> {
     /// The sequence number of a batch of writes that the client may repeat. A server that cannot
     /// honour it refuses the batch.
     pub(crate) sequence: Option<Sequence>,
+    /// Makes the server refuse the call if a merge may have discarded the client's writes.
+    pub(crate) witness: Option<Witness>,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -157,6 +162,16 @@ impl Request {
         }
     }
 
+    /// Returns whether the request may fail with [`Fault::Displaced`]. Renewing or ending a claim may
+    /// not, because that also happens in the background.
+    pub(crate) fn takes_notice(&self) -> bool {
+        match self {
+            Self::Write(writes) => writes.iter().any(|write| write.claim.is_none()),
+            Self::Read(_) | Self::Take(_) => true,
+            Self::Hello | Self::Wait(_) => false,
+        }
+    }
+
     pub(crate) const fn is_write(&self) -> bool {
         matches!(self.class(), Class::Write)
     }
@@ -183,6 +198,7 @@ pub(crate) struct Author {
     /// Sent until the client knows that the collection has its type.
     pub(crate) declared: Option<Type>,
     pub(crate) token: Option<Token>,
+    pub(crate) is_lossy: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -235,6 +251,8 @@ pub(crate) struct Reply {
     pub(crate) has_new_meaning: bool,
     /// The collection's version, if the server takes writes in sessions.
     pub(crate) session_version: Option<u64>,
+    /// For the client's [`Witness`]. Locks have none, because a guard reports its own loss.
+    pub(crate) position: Option<Position>,
 }
 
 /// The fields that do not apply to a request have their defaults.
@@ -243,6 +261,8 @@ pub(crate) struct Answer {
     pub(crate) version: u64,
     pub(crate) len: u64,
     pub(crate) applied: bool,
+    /// Whether a write in a session had no effect, and its token is stale. [`Fault::Fenced`] would not
+    /// do, because an error from a repeated batch says nothing about the first attempt.
     pub(crate) is_fenced_out: bool,
     /// Whether a recent recovery delays new leases.
     pub(crate) is_waiting_out: bool,
@@ -452,6 +472,7 @@ impl From<Error<()>> for Fault {
             Error::Overloaded(()) => Self::Overloaded,
             Error::NotAllowed(()) => Self::NotAllowed,
             Error::Fenced(()) => Self::Fenced,
+            Error::UnreadableByMember((), why) => Self::UnreadableByMember(why),
             Error::Full(()) => Self::Full,
             Error::TooLarge { bytes, max, .. } => Self::TooLarge(bytes as u64, max as u64),
             Error::OtherType((), mismatch) => Self::OtherType(
@@ -476,6 +497,8 @@ impl From<Fault> for Error<()> {
             Fault::Overloaded => Self::Overloaded(()),
             Fault::NotAllowed => Self::NotAllowed(()),
             Fault::Fenced => Self::Fenced(()),
+            Fault::Displaced => Self::Displaced(()),
+            Fault::UnreadableByMember(why) => Self::UnreadableByMember((), why),
             Fault::Full => Self::Full(()),
             Fault::TooLarge(bytes, max) => Self::TooLarge {
                 item: (),

@@ -53,26 +53,17 @@ single!(Cell, CellReader, CellKind, "cell");
 const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
 
 impl<T: Value> Cell<T, WRITER> {
-    /// Returns a handle whose writes may erase what this program cannot read. See
-    /// [`Map::lossy`](crate::collections::Map::lossy).
-    #[must_use = "other handles keep protecting what they cannot read"]
-    pub fn lossy(&self) -> Self {
-        Self {
-            shared: self.shared.lossy(),
-            types: PhantomData,
-        }
-    }
-
-    /// Replaces the value as a whole, including fields that this program does not know.
+    /// Replaces the value as a whole.
     ///
-    /// Fails if the previous value is [`Unreadable`] and this handle has reported it as absent.
+    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not know.
+    /// [`Cell::compare_exchange`] keeps such fields, and [`Cell::lossy`] discards them.
     pub fn write(
         &self,
         value: T,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
         let encoded = self
             .shared
-            .check_overwrite::<T>(Place::Only, &[], |cell| cell.item.as_ref())
+            .check_overwrite::<T>(Place::Only, |cell| cell.item.as_ref())
             .and_then(|()| Encoded::default().value(&value));
         let operation = encoded
             .as_ref()

@@ -58,7 +58,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// let bills = Map::<String, u64>::writer(network, "bills");
 ///
 /// let guard = lock.acquire().await?;
-/// // Fenced writes have no effect once the next holder has written.
+/// // Fenced writes fail once the next holder has written.
 /// let bills = bills.fenced(guard.token());
 /// tokio::select! {
 ///     () = bill_customers(&bills) => guard.release().await?,

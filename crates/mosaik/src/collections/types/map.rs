@@ -114,6 +114,14 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         }
     }
 
+    /// Returns a handle for the library's own use. It leaves [`Error::Displaced`] to the program.
+    pub(crate) fn into_background(self) -> Self {
+        Self {
+            shared: self.shared.in_background(),
+            types: PhantomData,
+        }
+    }
+
     /// Opens the map as a reader.
     pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> MapReader<K, V> {
         Self::reader_with_config(network, store_id, CollectionConfig::default())
@@ -160,14 +168,16 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.find::<K, Q>(key).is_some()
     }
 
-    /// Returns the value of this key. Also returns `None` if the value is [`Unreadable`], which
-    /// [`Map::try_get`] tells apart.
+    /// Returns the value of this key.
+    ///
+    /// # Panics
+    /// If the value is [`Unreadable`], for which [`Map::try_get`] returns an error.
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        self.shared.hide(self.try_get(key))?
+        self.shared.readable(self.try_get(key), "try_get")?
     }
 
     /// Returns the value of this key, or an error if this program cannot decode it.
@@ -203,10 +213,13 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.try_get(key).map_err(|why| Error::Unreadable((), why))
     }
 
-    /// Iterates over a snapshot of the entries, in no particular order. Leaves out [`Unreadable`]
-    /// entries, as [`Map::keys`] and [`Map::values`] do if their part is unreadable.
+    /// Iterates over a snapshot of the entries, in no particular order.
+    ///
+    /// # Panics
+    /// At an [`Unreadable`] entry, as [`Map::keys`] and [`Map::values`] do if their part is unreadable.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> {
-        self.try_iter().filter_map(|entry| self.shared.hide(entry))
+        self.try_iter()
+            .filter_map(|entry| self.shared.readable(entry, "try_iter"))
     }
 
     /// Like [`Map::iter`], but yields an error for each entry that this program cannot decode.
@@ -218,33 +231,22 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Iterates over a snapshot of the keys, in no particular order.
     pub fn keys(&self) -> impl Iterator<Item = K> {
         let items = self.shared.store.frozen().table.into_items();
-        items.filter_map(|item| self.shared.key(item.key()))
+        items.filter_map(|item| self.shared.readable(try_key(item.key()), "try_iter"))
     }
 
     /// Iterates over a snapshot of the values, in no particular order.
     pub fn values(&self) -> impl Iterator<Item = V> {
         let items = self.shared.store.frozen().table.into_items();
-        items.filter_map(|item| self.shared.hide(self.value(&item)))
+        items.filter_map(|item| self.shared.readable(self.value(&item), "try_iter"))
     }
 }
 
 impl<K: Key, V: Value> Map<K, V, WRITER> {
-    /// Returns a handle whose writes may erase what this program cannot read: `insert` overwrites
-    /// [`Unreadable`] values, and `update`, compare-exchange and transactions discard unknown
-    /// fields. Use it to repair entries, or to get rid of a field that no version needs any more.
-    #[must_use = "other handles keep protecting what they cannot read"]
-    pub fn lossy(&self) -> Self {
-        Self {
-            shared: self.shared.lossy(),
-            types: PhantomData,
-        }
-    }
-
     /// Appends a value that is written whatever the preceding key holds.
     fn overwriting(&self, encoded: Encoded, value: &V) -> Result<Encoded, WriteRejection> {
         let key = encoded.last();
         self.shared
-            .check_overwrite::<V>(Place::key::<K>(), key, |map| map.table.get(key))?;
+            .check_overwrite::<V>(Place::key::<K>(), |map| map.table.get(key))?;
         encoded.value(value)
     }
 
@@ -255,10 +257,11 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         self.shared.submit((), Ok(KeyedOperation::Clear))
     }
 
-    /// Inserts an entry, replacing any previous value as a whole, including fields that this
-    /// program does not know. To change a value, use [`Map::update`].
+    /// Inserts an entry, replacing any previous value as a whole.
     ///
-    /// Fails if the previous value is [`Unreadable`] and this handle has reported it as absent.
+    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not know.
+    /// [`Map::update`] keeps such fields, and [`Map::lossy`] discards them. The check sees this
+    /// replica's value, so the write can still replace a concurrent one.
     pub fn insert(
         &self,
         key: K,
@@ -320,8 +323,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     /// Sets `key` to `change(current)` and returns the new value. `None` stands for no entry.
     ///
     /// `change` is called again after a concurrent write to the key, with a short delay if that
-    /// keeps happening. If the future is dropped, the last attempt may still take effect. On a
-    /// `fenced` handle whose token is out of date, the call fails with [`Error::Fenced`].
+    /// keeps happening. If the future is dropped, the last attempt may still take effect.
     ///
     /// If another version of the program wrote the value, the fields that `V` does not know are
     /// kept, at any depth. They stay with the same field, map key, tuple position or variant, and
@@ -355,7 +357,6 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             let operation = exchange_at(&stored_key, &exchange);
             match self.shared.submit((), Ok(operation)).await {
                 Ok(version) if version.applied() => return Ok(new),
-                Ok(_) if self.shared.is_fenced_out() => return Err(Error::Fenced(key)),
                 // Another write to the key has succeeded, so the map as a whole makes progress.
                 Ok(_) => conflicts.pause().await,
                 Err(error) => return Err(error.map(|()| key)),

@@ -67,15 +67,17 @@ fn check_config(network: &Network, role: Role, config: &CollectionConfig) {
 }
 
 impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
-    /// Resolves with the value as soon as there is one. If it is [`Unreadable`], this logs an
-    /// error and keeps waiting, whereas [`Once::try_await_value`] fails.
+    /// Resolves with the value as soon as there is one.
+    ///
+    /// # Panics
+    /// If the value is [`Unreadable`], for which [`Once::try_await_value`] returns an error.
     ///
     /// # Cancel safety
     /// This method and `try_await_value` are cancel safe.
     pub async fn await_value(&self) -> T {
         loop {
             let updated = self.when().updated();
-            if let Some(value) = self.read() {
+            if let Some(Some(value)) = self.shared.readable(self.try_read(), "try_await_value") {
                 return value;
             }
             updated.await;

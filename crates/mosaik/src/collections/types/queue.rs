@@ -19,7 +19,7 @@ use {
             handle::handle,
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            state::{KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
+            state::{KeyHasher, Pushed, Queue, QueueOperation, Raw, Schema},
             type_names,
             value::Encoded,
         },
@@ -161,39 +161,52 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.shared.find::<K, Q>(key).is_some()
     }
 
-    /// Returns the value of this key, if this program can decode it. See [`Self::try_get`].
+    /// Returns the value of this key.
+    ///
+    /// # Panics
+    /// If this program cannot decode the value, for which [`Self::try_get`] returns an error.
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        self.shared.hide(self.try_get(key))?
+        self.shared.readable(self.try_get(key), "try_get")?
     }
 
     /// Returns the priority of this key.
+    ///
+    /// # Panics
+    /// If this program cannot decode the priority, for which [`Self::try_iter`] yields an error.
     pub fn get_priority<Q>(&self, key: &Q) -> Option<P>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
         let item = self.shared.find::<K, Q>(key)?;
-        self.shared.key(Queued::of(&item)?.priority)
+        self.shared
+            .readable(self.shared.priority::<P, K>(&item), "try_iter")
     }
 
     /// Returns the entry with the lowest priority. If several entries have that priority,
-    /// returns the one that has had it longest. Skips [unreadable](Self::unreadable_jobs) entries.
+    /// returns the one that has had it longest.
+    ///
+    /// # Panics
+    /// If this program cannot decode the entry, for which [`Self::try_get_min`] returns an error.
     pub fn get_min(&self) -> Option<(P, K, V)> {
-        let state = self.searchable();
-        state.order.values().find_map(|item| self.job_or_skip(item))
+        let state = self.shared.store.frozen();
+        let mut items = state.unranked().chain(state.order.values());
+        items.find_map(|item| self.shared.readable(self.job(item), "try_get_min"))
     }
 
     /// Returns the entry with the highest priority. If several entries have that priority,
-    /// returns the one that has had it longest. Skips [unreadable](Self::unreadable_jobs) entries.
+    /// returns the one that has had it longest.
+    ///
+    /// # Panics
+    /// If this program cannot decode the entry, for which [`Self::try_get_max`] returns an error.
     pub fn get_max(&self) -> Option<(P, K, V)> {
-        let state = self.searchable();
-        state
-            .highest_first()
-            .find_map(|item| self.job_or_skip(item))
+        let state = self.shared.store.frozen();
+        let mut items = state.unranked().chain(state.highest_first());
+        items.find_map(|item| self.shared.readable(self.job(item), "try_get_max"))
     }
 
     /// Returns the highest priority of any entry.
@@ -209,40 +222,37 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 
     /// Iterates over a snapshot of the entries, the lowest priority first.
+    ///
+    /// # Panics
+    /// At an entry that this program cannot decode, as `iter_asc` and `iter_desc` do. [`Self::try_iter`]
+    /// yields an error instead.
     pub fn iter(&self) -> impl Iterator<Item = (P, K, V)> {
         self.iter_asc()
     }
 
     /// Iterates over a snapshot of the entries, the lowest priority first.
     pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> {
-        let items = self.searchable().order.into_iter();
-        items.filter_map(|(_, item)| self.job_or_skip(&item))
+        self.try_iter()
+            .filter_map(|entry| self.shared.readable(entry, "try_iter"))
     }
 
     /// Iterates over a snapshot of the entries, the highest priority first. This is the exact
     /// reverse of `iter_asc`, including among entries of equal priority.
     pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> {
-        let items = self.searchable().order.into_iter().rev();
-        items.filter_map(|(_, item)| self.job_or_skip(&item))
+        self.try_iter()
+            .rev()
+            .filter_map(|entry| self.shared.readable(entry, "try_iter"))
     }
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
-    /// Returns a handle whose writes may erase what this program cannot read, see
-    /// [`Map::lossy`](crate::collections::Map::lossy).
-    #[must_use = "other handles keep protecting what they cannot read"]
-    pub fn lossy(&self) -> Self {
-        Self {
-            shared: self.shared.lossy(),
-            types: PhantomData,
-        }
-    }
-
     /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and the
     /// queue is full, see [`Version::applied`].
     ///
     /// The entry is a new job, with no attempts counted. If the key is claimed, the claim holds, and
     /// the new job waits for it to end. To avoid repeating a job, use [`Self::insert_if_absent`].
+    ///
+    /// The previous value is checked as in [`Map::insert`](crate::collections::Map::insert).
     pub fn insert(
         &self,
         priority: P,

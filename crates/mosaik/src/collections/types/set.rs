@@ -131,10 +131,13 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         ours.table.len() <= theirs.table.len() && ours.table.iter().all(has)
     }
 
-    /// Iterates over a snapshot of the values, in no particular order. Leaves out [`Unreadable`]
-    /// values.
+    /// Iterates over a snapshot of the values, in no particular order.
+    ///
+    /// # Panics
+    /// At an [`Unreadable`] value, for which [`Set::try_iter`] yields an error.
     pub fn iter(&self) -> impl Iterator<Item = T> {
-        self.try_iter().filter_map(|value| self.shared.hide(value))
+        self.try_iter()
+            .filter_map(|value| self.shared.readable(value, "try_iter"))
     }
 
     /// Like [`Set::iter`], but yields an error for each value that this program cannot decode.

@@ -4,7 +4,6 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            error::WriteRejection,
             handle::handle,
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
@@ -14,7 +13,7 @@ use {
         },
         network::Network,
     },
-    core::{future::Future, marker::PhantomData, ops::RangeInclusive, sync::atomic::Ordering},
+    core::{future::Future, marker::PhantomData},
     std::vec::Vec as StdVec,
 };
 
@@ -35,8 +34,7 @@ use {
 ///
 /// Indices are resolved at commit time, so concurrent writes can change which value they refer to.
 ///
-/// The methods that return an `Option` return `None` for an [`Unreadable`] value, and [`Vec::iter`]
-/// skips it. Their `try_` forms return an error instead.
+/// The methods that return values panic at an [`Unreadable`] one. Their `try_` forms return an error instead.
 ///
 /// See [the module](crate::collections) for what all collections have in common.
 pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
@@ -114,7 +112,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Returns the last value.
     pub fn back(&self) -> Option<T> {
-        self.shared.hide(self.try_back())?
+        self.shared.readable(self.try_back(), "try_back")?
     }
 
     /// Returns the last value, or an error if this program cannot decode it.
@@ -129,7 +127,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Returns the first value.
     pub fn front(&self) -> Option<T> {
-        self.get(0)
+        self.shared.readable(self.try_front(), "try_front")?
     }
 
     /// Returns the first value, or an error if this program cannot decode it.
@@ -144,7 +142,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Returns the value at this index.
     pub fn get(&self, index: u64) -> Option<T> {
-        self.shared.hide(self.try_get(index))?
+        self.shared.readable(self.try_get(index), "try_get")?
     }
 
     /// Returns the value at this index, or an error if this program cannot decode it.
@@ -154,18 +152,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Iterates over a snapshot of the values in order.
     ///
-    /// Skips [`Unreadable`] values, after which positions in the iterator are not indices. From
-    /// then on, this handle refuses the writes that a wrong position could misdirect: `insert`,
-    /// `remove` and `swap` at or after an unreadable value, popping one, and `truncate` while there
-    /// is one. [`Vec::try_iter`] avoids that.
+    /// # Panics
+    /// At an [`Unreadable`] value. A [`lossy`](Vec::lossy) handle skips it, after which positions in
+    /// the iterator are not indices.
     pub fn iter(&self) -> impl Iterator<Item = T> {
-        self.try_iter().filter_map(|value| {
-            if value.is_err() {
-                let hidden = &self.shared.reader.hidden;
-                hidden.has_shifted.store(true, Ordering::Release);
-            }
-            self.shared.hide(value)
-        })
+        self.try_iter()
+            .filter_map(|value| self.shared.readable(value, "try_iter"))
     }
 
     /// Like [`Vec::iter`], but yields an error for each value that this program cannot decode.
@@ -196,39 +188,6 @@ enum InsertPosition {
 }
 
 impl<T: Value> Vec<T, WRITER> {
-    /// Returns a handle that writes by index even after [`Vec::iter`] has skipped a value. Use it
-    /// to remove an [`Unreadable`] value on purpose.
-    #[must_use = "other handles keep protecting what they cannot read"]
-    pub fn lossy(&self) -> Self {
-        Self {
-            shared: self.shared.lossy(),
-            types: PhantomData,
-        }
-    }
-
-    /// Refuses a write if [`Vec::iter`] has skipped a value and one of `indices` is unreadable,
-    /// because the program may then mean another position.
-    fn check_positions(&self, indices: RangeInclusive<u64>) -> Result<(), WriteRejection> {
-        let hidden = &self.shared.reader.hidden;
-        if self.shared.is_lossy || !hidden.has_shifted.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let mut values = indices.map_while(|index| self.try_get(index).transpose());
-        values.try_for_each(|value| value.map(drop).map_err(WriteRejection::Unreadable))
-    }
-
-    /// Submits an operation unless [`Vec::check_positions`] refuses it.
-    fn submit_at<I: Send + Sync + 'static>(
-        &self,
-        item: I,
-        indices: RangeInclusive<u64>,
-        operation: ListOperation<'_>,
-    ) -> impl Future<Output = Result<Version, Error<I>>> + Send + Sync + 'static + use<T, I> {
-        let checked = self.check_positions(indices);
-        self.shared
-            .submit(item, checked.as_ref().map(|()| operation))
-    }
-
     /// Removes all values.
     pub fn clear(
         &self,
@@ -259,7 +218,7 @@ impl<T: Value> Vec<T, WRITER> {
         i: u64,
         j: u64,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        self.submit_at((), 0..=i.max(j), ListOperation::Swap(i, j))
+        self.shared.submit((), Ok(ListOperation::Swap(i, j)))
     }
 
     /// Inserts a value at this index and moves those that follow. Has no effect if the index is
@@ -292,15 +251,14 @@ impl<T: Value> Vec<T, WRITER> {
     pub fn pop_back(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        let last = (self.len() as u64).saturating_sub(1);
-        self.submit_at((), last..=last, ListOperation::PopBack)
+        self.shared.submit((), Ok(ListOperation::PopBack))
     }
 
     /// Removes the first value. [`Version::applied`] tells whether there was one.
     pub fn pop_front(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        self.submit_at((), 0..=0, ListOperation::PopFront)
+        self.shared.submit((), Ok(ListOperation::PopFront))
     }
 
     /// Removes the value at `index` and shifts the following values. [`Version::applied`] tells
@@ -309,7 +267,7 @@ impl<T: Value> Vec<T, WRITER> {
         &self,
         index: u64,
     ) -> impl Future<Output = Result<Version, Error<u64>>> + Send + Sync + 'static + use<T> {
-        self.submit_at(index, 0..=index, ListOperation::Remove(index))
+        self.shared.submit(index, Ok(ListOperation::Remove(index)))
     }
 
     /// Keeps only the first `len` values. [`Version::applied`] tells whether any were removed.
@@ -317,7 +275,8 @@ impl<T: Value> Vec<T, WRITER> {
         &self,
         len: usize,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
-        self.submit_at((), 0..=u64::MAX, ListOperation::Truncate(len as u64))
+        self.shared
+            .submit((), Ok(ListOperation::Truncate(len as u64)))
     }
 
     fn put(
@@ -325,11 +284,7 @@ impl<T: Value> Vec<T, WRITER> {
         value: T,
         position: InsertPosition,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        let checked = match position {
-            InsertPosition::At(index) => self.check_positions(0..=index),
-            InsertPosition::Back | InsertPosition::Front => Ok(()),
-        };
-        let encoded = checked.and_then(|()| Encoded::default().value(&value));
+        let encoded = Encoded::default().value(&value);
         let operation = encoded.as_ref().map(|it| match position {
             InsertPosition::Back => ListOperation::PushBack(Raw(it.nth(0))),
             InsertPosition::Front => ListOperation::PushFront(Raw(it.nth(0))),

@@ -3,7 +3,7 @@
 //! ```text
 //! frame    length u32 BE │ kind u8 │ body          the length counts what follows it
 //! core     kind 0 │ slot u32 BE │ a message of the consensus core
-//! hello    kind 1 │ group 32 │ slot u32 BE │ nonce u64 BE │ heard u64 BE │ proof 32 │ side, if any, in postcard
+//! hello    kind 1 │ group 32 │ slot u32 BE │ nonce u64 BE │ heard u64 BE │ proof 32 │ value type u32 BE │ side, if any, in postcard
 //! refused  kind 2 │ group 32 │ nonce u64 BE │ code u32 BE
 //! bye      kind 3 │ slot u32 BE │ code u32 BE
 //! sync     kind 4 │ slot u32 BE │ a message between state synchronisations
@@ -31,7 +31,7 @@ const SYNC: u8 = 4;
 const PROBE: u8 = 5;
 const LEAD: u8 = 6;
 
-const HELLO_BYTES: usize = 32 + 4 + 8 + 8 + 32;
+const HELLO_BYTES: usize = 32 + 4 + 8 + 8 + 32 + 4;
 
 /// Size of a frame's length and kind fields.
 pub(super) const PREFIX: usize = 5;
@@ -55,6 +55,8 @@ pub(crate) struct Hello {
     pub(crate) heard: u64,
     /// Proof that the sender holds the group key, bound to the lane's connection.
     pub(crate) proof: Digest,
+    /// See [`Naming::value_type`](crate::groups::naming::Naming::value_type).
+    pub(crate) value_type: u32,
     /// Sent by nodes with a role.
     pub(crate) side: Option<Side>,
 }
@@ -158,6 +160,7 @@ impl Frame {
                 nonce: body.get_u64(),
                 heard: body.get_u64(),
                 proof: digest(&mut body),
+                value_type: body.get_u32(),
                 side: match postcard::from_bytes(&body) {
                     _ if body.is_empty() => None,
                     Ok(side) if encode_side(side) == body => Some(side),
@@ -216,6 +219,7 @@ impl Frame {
                 bytes.put_u64(hello.nonce);
                 bytes.put_u64(hello.heard);
                 bytes.put_slice(hello.proof.as_bytes());
+                bytes.put_u32(hello.value_type);
                 bytes.put_slice(&side);
                 None
             }
@@ -311,6 +315,7 @@ mod tests {
                 slot: 9,
                 nonce: 10,
                 heard: 11,
+                value_type: 14,
                 proof: Digest::hash(b"proof"),
             }),
             Frame::Refused {

@@ -30,6 +30,10 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// Logs and counts the writes lost to merge conflicts since the last call. Returns the count.
     fn report_displaced(&self) -> u64;
 
+    /// Notes that this member's fork has lost a merge, before the state is reset. `has_dropped`
+    /// tells whether some of its commands were not sent to the winning fork.
+    fn note_lost_merge(&self, has_dropped: bool);
+
     /// Discards the data needed to rewrite the commands up to index `upto`, which have been
     /// compacted out of the log.
     fn forget(&self, upto: u64);

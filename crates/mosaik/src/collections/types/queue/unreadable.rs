@@ -30,11 +30,33 @@ impl<S: State> ContentAccess<S> {
         item: &Item,
     ) -> Result<(P, K, V), Unreadable> {
         let unreadable = |why| self.unreadable(Place::key::<K>(), item, why);
-        let queued = Queued::of(item).ok_or_else(|| unreadable("it is malformed".to_owned()))?;
-        let priority = P::decode(queued.priority)
-            .map_err(|why| unreadable(format!("its priority cannot be decoded: {why}")))?;
-        let value = self.decode(item.schema(), queued.value);
+        let priority = self.priority::<P, K>(item)?;
+        let value = self.decode(item.schema(), self.queued::<K>(item)?.value);
         Ok((priority, try_key(item.key())?, value.map_err(unreadable)?))
+    }
+
+    fn queued<'a, K: Key>(&self, item: &'a Item) -> Result<Queued<'a>, Unreadable> {
+        Queued::of(item)
+            .ok_or_else(|| self.unreadable(Place::key::<K>(), item, "it is malformed".to_owned()))
+    }
+
+    pub(super) fn priority<P: Key, K: Key>(&self, item: &Item) -> Result<P, Unreadable> {
+        P::decode(self.queued::<K>(item)?.priority).map_err(|why| {
+            let why = format!("its priority cannot be decoded: {why}");
+            self.unreadable(Place::key::<K>(), item, why)
+        })
+    }
+
+    /// Fails if replacing a job would erase what this program cannot read.
+    pub(in crate::collections) fn check_replaceable_job<P: Key, K: Key, V: Value>(
+        &self,
+        item: &Item,
+    ) -> Result<(), WriteRejection> {
+        self.priority::<P, K>(item)
+            .map_err(WriteRejection::Unreadable)?;
+        without_priority(item).map_or(Ok(()), |item| {
+            self.check_replaceable::<V>(Place::key::<K>(), &item)
+        })
     }
 }
 
@@ -57,10 +79,34 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
             .transpose()
     }
 
+    /// Like [`get_min`](Self::get_min), but returns an error if this program cannot decode that entry,
+    /// or the priority of any entry.
+    pub fn try_get_min(&self) -> Result<Option<(P, K, V)>, Unreadable> {
+        let state = self.shared.store.frozen();
+        let first = state.unranked().chain(state.order.values()).next();
+        first.map(|item| self.job(item)).transpose()
+    }
+
+    /// Like [`get_max`](Self::get_max), but returns errors as [`try_get_min`](Self::try_get_min) does.
+    pub fn try_get_max(&self) -> Result<Option<(P, K, V)>, Unreadable> {
+        let state = self.shared.store.frozen();
+        let first = state.unranked().chain(state.highest_first()).next();
+        first.map(|item| self.job(item)).transpose()
+    }
+
+    /// Like [`iter`](Self::iter), but yields an error for each entry that this program cannot decode.
+    /// Those whose priority it cannot decode come last.
+    pub fn try_iter(&self) -> impl DoubleEndedIterator<Item = Result<(P, K, V), Unreadable>> {
+        let state = self.shared.store.frozen();
+        let unranked: Vec<_> = state.unranked().cloned().collect();
+        let ranked = state.order.into_iter().map(|(_, item)| item);
+        ranked.chain(unranked).map(|item| self.job(&item))
+    }
+
     /// Returns the entries that this program cannot decode, in no particular order.
     ///
-    /// They count towards [`len`](Self::len), but claims, iteration, `get_min` and `get_max` skip
-    /// them, and log their keys. This decodes every entry.
+    /// They count towards [`len`](Self::len), but claims skip them, and log their keys.
+    /// This decodes every entry.
     pub fn unreadable_jobs(&self) -> Vec<Unreadable> {
         let items = self.shared.store.frozen().table.into_items();
         items.filter_map(|item| self.job(&item).err()).collect()
@@ -78,30 +124,23 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         Self::try_entry(&self.shared, 0, item)
     }
 
-    /// Checks the last key, whose entry is about to be overwritten. Fails if this handle has presented
-    /// that entry as absent, and it is still unreadable.
+    /// Checks the entry of the last key, which is about to be overwritten.
     pub(super) fn overwritten(&self, encoded: Encoded) -> Result<Encoded, WriteRejection> {
-        if !self.shared.is_lossy && self.shared.reader.hidden.contains(encoded.last()) {
-            let stored = self
-                .shared
-                .store
-                .read()
-                .state
-                .table
-                .get(encoded.last())
-                .cloned();
-            let stored = stored.map(|item| self.job(&item));
-            stored.transpose().map_err(WriteRejection::Unreadable)?;
+        let key = encoded.last();
+        if let Some(item) = self.shared.replaced_item::<V>(|queue| queue.table.get(key)) {
+            self.shared.check_replaceable_job::<P, K, V>(&item)?;
         }
         Ok(encoded)
     }
 
     /// Decodes an entry, or logs that it is skipped.
-    pub(super) fn job_or_skip(&self, item: &Item) -> Option<(P, K, V)> {
+    fn job_or_skip(&self, item: &Item) -> Option<(P, K, V)> {
         if self.is_skipped(item) {
             return None;
         }
-        self.job(item).map_err(|why| self.pass_over(item, why)).ok()
+        self.job(item)
+            .map_err(|why| self.pass_over(item, &why))
+            .ok()
     }
 
     /// Returns whether an entry is worth claiming. A value of this program's own type is not
@@ -116,8 +155,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         skipped.get(item.key()).is_some_and(|it| it.is_same(item))
     }
 
-    pub(in crate::collections) fn pass_over(&self, item: &Item, why: Unreadable) {
-        self.shared.hide::<()>(Err(why));
+    pub(in crate::collections) fn pass_over(&self, item: &Item, why: &Unreadable) {
+        self.shared.reader.hidden.log(why);
         let mut skipped = self.shared.reader.skipped.0.lock();
         skipped.insert(item.key().into(), item.clone());
     }

@@ -127,6 +127,9 @@ impl Member {
         dropped: u64,
     ) {
         self.log.carrying.current = None;
+        if let Some(carrier) = self.machine.carrier() {
+            carrier.note_lost_merge(dropped > 0);
+        }
         let group = self.config.group_id();
         if dropped == 0 && self.machine.carrier().is_some() {
             // Conflicts cannot be counted yet: they appear when the winning side's log is applied.

@@ -66,6 +66,8 @@ pub(crate) struct Bond {
     /// The peer's rights at the last ticket check.
     rights: Option<Rights>,
     pub(super) side: Option<Role>,
+    /// The value type in the peer's hello.
+    value_type: u32,
     pub(crate) evidence: Evidence,
 }
 
@@ -85,6 +87,7 @@ impl Bond {
             failures: 0,
             rights: None,
             side: None,
+            value_type: 0,
             evidence: Evidence::default(),
         }
     }
@@ -203,6 +206,7 @@ impl Member {
             nonce,
             heard,
             side: peer_policy.map(|policy| policy.side),
+            value_type: self.config.naming.value_type,
             proof: self
                 .config
                 .key()
@@ -264,6 +268,7 @@ impl Member {
         bond.rights = Some(rights);
         bond.evidence.is_proven = true;
         bond.side = hello.side;
+        bond.value_type = hello.value_type;
         io.peers.set_proven(&peer);
         let heard = bond.handshake.receive_hello(hello);
         if heard.renewed {
@@ -466,6 +471,7 @@ impl Member {
             return;
         }
         state.set_may_write(rights.may_write() && grants.is_none_or(|it| it.access.trusts(&entry)));
+        state.set_value_type(bond.value_type);
         self.shared.bonds.insert(peer, Arc::clone(&state));
         let Some(bond) = self.membership.bonds.get_mut(&key) else {
             return;

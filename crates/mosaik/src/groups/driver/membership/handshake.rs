@@ -99,6 +99,7 @@ mod tests {
         let (nonce, heard) = sides[from].handshake.next_hello(fresh);
         sides[1 - from].arriving.push_back(Hello {
             side: None,
+            value_type: 0,
             group: Digest::zero(),
             slot: from as u32,
             nonce,

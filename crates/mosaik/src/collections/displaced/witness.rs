@@ -1,0 +1,58 @@
+//! [`Witness`]: what a client remembers of its writes, from which any server can tell whether a merge
+//! may have discarded them. The server that acknowledged them may be gone by then.
+
+use {
+    super::ReportsMark,
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+};
+
+/// Where in a collection's history a replica is.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Position {
+    pub(crate) lineage: Digest,
+    pub(crate) version: u64,
+    pub(crate) reports: ReportsMark,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Witness {
+    /// The lineage of the latest reply, the version of the latest write, and the reports that were
+    /// known before the lineage first changed.
+    seen: Position,
+    /// Whether the lineage has changed since the first write. The old one may merge at any later time.
+    has_moved: bool,
+}
+
+impl Witness {
+    /// Updates a client's witness after a reply from a replica at `now`.
+    pub(crate) fn advance(witness: &mut Option<Self>, now: Position, has_written: bool) {
+        let Some(Self { seen, has_moved }) = witness else {
+            *witness = has_written.then_some(Self {
+                seen: now,
+                has_moved: false,
+            });
+            return;
+        };
+        *has_moved |= seen.lineage != now.lineage;
+        seen.lineage = now.lineage;
+        if has_written {
+            seen.version = now.version;
+        }
+        if !*has_moved {
+            seen.reports = now.reports;
+        }
+    }
+
+    pub(crate) const fn lineage(&self) -> Digest {
+        self.seen.lineage
+    }
+
+    /// Returns whether a replica that is up to date at `now` may lack the client's writes.
+    pub(crate) fn is_displaced(&self, now: &Position) -> bool {
+        let is_other_lineage = self.seen.lineage != now.lineage;
+        // A merge carries commands over one to one, so a shorter history cannot have all of them.
+        let is_shorter = is_other_lineage && now.version < self.seen.version;
+        is_shorter || (is_other_lineage || self.has_moved) && now.reports.exceeds(self.seen.reports)
+    }
+}

@@ -1,0 +1,116 @@
+//! Keeps a handle that states its value type, as Python's do, from erasing what that type lacks.
+//!
+//! A handle without a type sees every field, so its writes replace a value as they are told to.
+
+use {
+    super::codec::{Codec, undeclared},
+    crate::{
+        collections::{
+            Error,
+            client::Remote,
+            reading::ContentAccess,
+            state::{Item, State},
+        },
+        dynamic::Value,
+    },
+    core::sync::atomic::Ordering,
+};
+
+/// Returns whether a write must examine the values that it replaces.
+pub(super) fn may_erase<S: State>(access: &ContentAccess<S>) -> bool {
+    let reader = &access.reader;
+    !access.is_lossy
+        && reader.schema.can_evolve()
+        && (access.has_other_types() || reader.has_read_foreign.load(Ordering::Relaxed))
+        && access.mismatch_of_values().is_none()
+}
+
+/// Returns the items with these keys, or none if a write can erase nothing.
+pub(super) async fn replaced(remote: &Remote, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>> {
+    if may_erase(remote) {
+        remote.get_all(keys).await
+    } else {
+        Ok(Vec::new())
+    }
+}
+
+impl Codec {
+    /// Fails if replacing these items would erase what the handle's type cannot hold.
+    pub(super) fn check_replaceable<S: State>(
+        &self,
+        access: &ContentAccess<S>,
+        items: &[Item],
+    ) -> Result<(), Error<()>> {
+        for item in items {
+            if let Some(current) = self.decode_value(access, Some(item))? {
+                self.check_known(access, item, &current)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if `current`, which the handle has read from `item`, lacks some of the stored fields.
+    pub(super) fn check_known<S: State>(
+        &self,
+        access: &ContentAccess<S>,
+        item: &Item,
+        current: &Value,
+    ) -> Result<(), Error<()>> {
+        if access.is_lossy || access.reader.schema.is_undeclared() {
+            return Ok(());
+        }
+        let whole = self.decode_value(&access.writing_as(undeclared()), Some(item))?;
+        // The stored value may nest unions that `current` has flat.
+        let nested = access
+            .value_type()
+            .shape()
+            .and_then(|shape| shape.fit(current).ok());
+        let current = nested.as_ref().unwrap_or(current);
+        match whole
+            .as_ref()
+            .and_then(|whole| dropped_field(whole, current))
+        {
+            Some(name) => Err(Error::UnknownFields {
+                item: (),
+                reason: format!(
+                    "the stored value has the field {name:?}. Add it to this program's type, or discard it with `lossy()`"
+                ),
+            }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns a field of `whole` that was dropped in its conversion to `read`.
+fn dropped_field<'v>(whole: &'v Value, read: &Value) -> Option<&'v str> {
+    let look_up = |fields: &[(String, Value)], name: &'v str, whole| match fields
+        .iter()
+        .find(|field| field.0 == name)
+    {
+        Some((_, read)) => dropped_field(whole, read),
+        None => Some(name),
+    };
+    match (whole, read) {
+        (Value::Some(whole), _) => dropped_field(whole, read),
+        (_, Value::Some(read)) => dropped_field(whole, read),
+        (Value::Variant(_, Some(whole)), Value::Variant(_, Some(read))) => {
+            dropped_field(whole, read)
+        }
+        (Value::Seq(whole), Value::Seq(read)) => whole
+            .iter()
+            .zip(read)
+            .find_map(|(whole, read)| dropped_field(whole, read)),
+        (Value::Map(whole), Value::Map(read)) => whole
+            .iter()
+            .zip(read)
+            .find_map(|(whole, read)| dropped_field(&whole.1, &read.1)),
+        (Value::Struct(whole), Value::Struct(read)) => whole
+            .iter()
+            .find_map(|(name, whole)| look_up(read, name, whole)),
+        (Value::Map(whole), Value::Struct(read)) => whole.iter().find_map(|entry| match entry {
+            (Value::Text(name), whole) => look_up(read, name, whole),
+            _ => None,
+        }),
+        _ => None,
+    }
+}
