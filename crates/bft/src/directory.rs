@@ -137,3 +137,33 @@ fn a_change_that_the_released_shape_hides_is_refused() {
         [Ok(()), Err(Halt::OtherTypes(_)), Ok(())]
     ));
 }
+
+#[test]
+fn an_appended_field_is_refused_unless_the_folder_has_recorded_it() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    enum Command<N> {
+        Deposit(u8, u32),
+        Adjust(u8, N),
+    }
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Old {
+        cents: u64,
+    }
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct New {
+        cents: u64,
+        fee: u64,
+    }
+
+    let directory = testkit::TempDir::new("commands");
+    let path = directory.file(COMMANDS);
+    let [old, new] = [Shape::of::<Command<Old>>(), Shape::of::<Command<New>>()].map(Option::unwrap);
+    check_commands(&path, &old).unwrap();
+    assert!(matches!(
+        check_commands(&path, &new),
+        Err(Halt::OtherTypes(_))
+    ));
+    // Release 0.8 records the new type.
+    replace(&path, &new.to_marked_wire()).unwrap();
+    check_commands(&path, &new).unwrap();
+}

@@ -77,9 +77,11 @@ impl Content {
     }
 
     fn conflict(&self, shape: &Shape, versions: &[Digest]) -> Option<String> {
-        versions.iter().find_map(|hash| {
-            shape.positional_conflict(&Shape::from_wire(self.shapes.get(hash)?).ok()?)
-        })
+        let recorded: Vec<_> = versions
+            .iter()
+            .filter_map(|hash| Shape::from_wire(self.shapes.get(hash)?).ok())
+            .collect();
+        shape.conflict_with_recorded(&recorded)
     }
 }
 

@@ -8,7 +8,7 @@ use {
     },
     core::{fmt::Debug, marker::PhantomData},
     mosaik::{
-        Datum, Group, Strong, UniqueId,
+        Datum, Group, Network, Strong, UniqueId,
         groups::{ApplyContext, Halted, LogReplaySync, StateMachine},
     },
     serde::{Deserialize, Serialize},
@@ -140,4 +140,52 @@ async fn changed_commands_are_refused_by_peers_and_by_the_data_directory() {
         .await,
         "Adjust(1, -5)"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_appended_field_is_refused_by_peers_and_by_the_data_directory() {
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    struct Old {
+        cents: u64,
+    }
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    struct New {
+        cents: u64,
+        #[serde(default)]
+        fee: u64,
+    }
+
+    let one_voter = |timings| mosaik::groups::ConsensusConfig {
+        max_voters: 1,
+        ..timings
+    };
+    let old =
+        |node: &Network| join_machine(node, "key", Journal::<Old>::new("fees"), one_voter(quick()));
+    let new =
+        |node: &Network| join_machine(node, "key", Journal::<New>::new("fees"), one_voter(late()));
+    let (network, [directory]) = (network_id(), data_dirs());
+    let first = on_disk(network, directory.path(), None).await;
+    let group = old(&first);
+    applied(&group).await;
+    succeeds("a command", group.execute(Old { cents: 500 })).await;
+
+    let peer = node_knowing(network, &first).await;
+    let changed = new(&peer);
+    for node in [&first, &peer] {
+        begins(node, "incompatible commands").await;
+    }
+    assert_eq!(changed.status().lineage, None);
+    peer.close().await;
+    first.close().await;
+
+    let node = on_disk(network, directory.path(), None).await;
+    let changed = new(&node);
+    within("the refusal", changed.ended()).await;
+    assert_eq!(
+        changed.status().halted,
+        Some(Halted::OtherCommands(
+            "only one version has the field \"fee\"".into()
+        ))
+    );
+    assert_eq!(applied(&old(&node)).await, "Old { cents: 500 }");
 }

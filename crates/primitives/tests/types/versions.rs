@@ -164,8 +164,66 @@ fn commands_may_be_renamed_and_appended_but_not_moved_or_retyped() {
             "{to}"
         );
     }
-    let [old, new] = ["{ a: u8 }", "{ a: u8, b: u8 }"].map(|text| text.parse::<Shape>().unwrap());
+}
+
+#[test]
+fn no_version_of_a_command_may_ignore_a_field() {
+    // A part that takes anything makes a type's values carry their names.
+    for (template, with_default) in [
+        ("{ a: u8 FEE }", ", fee: default u8"),
+        ("{ a: u8 FEE }", ", fee: optional u8"),
+        ("enum { Stop, Pay: { a: u8, b: u8 FEE } }", ", fee: u8"),
+        ("{ a: u8, last: optional { b: u8 FEE } }", ", fee: u8"),
+        ("{ a: anything FEE }", ", fee: default u8"),
+        ("{ a: anything FEE, b: u8 }", ", fee: default u8"),
+        ("enum { Note: anything, Pay: [{ a: u8 FEE }] }", ", fee: u8"),
+    ] {
+        let [old, new] =
+            ["", with_default].map(|fee| template.replace("FEE", fee).parse::<Shape>().unwrap());
+        for (ours, theirs) in [(&old, &new), (&new, &old)] {
+            assert_eq!(
+                ours.positional_conflict(theirs).as_deref(),
+                Some("only one version has the field \"fee\""),
+                "{template}"
+            );
+        }
+    }
+}
+
+#[test]
+fn commands_with_names_may_be_moved_and_renamed_with_an_alias() {
+    types! {
+        enum Old { Note(serde_json::Value), Pay { from: u8, to: u8 } }
+        enum New { Stop, #[serde(alias = "Pay")] Send { #[serde(alias = "to")] payee: u8, from: u8 }, Note(serde_json::Value) }
+    }
+    let [old, new] = [Old::positional_shape(), New::positional_shape()].map(Option::unwrap);
     assert_eq!(new.positional_conflict(&old), None);
+    assert_eq!(old.positional_conflict(&new), None);
+}
+
+#[test]
+fn recorded_commands_that_differ_in_a_field_stay_accepted() {
+    let shape = |variants: &str| format!("enum {{ {variants} }}").parse::<Shape>().unwrap();
+    let (old, new) = ("Pay: { a: u8 }", "Pay: { a: u8, fee: u8 }");
+    let with_burn = "Pay: { a: u8 }, Burn: { a: u8 }";
+    for (recorded, program, is_accepted) in [
+        ([old, new], old, true),
+        ([old, new], new, true),
+        ([old, new], with_burn, true),
+        ([old, new], "Pay: { a: u8, fee: u8 }, Stop", true),
+        ([old, new], "Pay: { a: u8, fee: u8, tip: u8 }", false),
+        ([old, new], "Pay: { a: u8, fee: i8 }", false),
+        ([old, with_burn], new, false),
+        (
+            [old, with_burn],
+            "Pay: { a: u8 }, Burn: { a: u8, fee: u8 }",
+            false,
+        ),
+        ([new, with_burn], "Pay: { a: u8, fee: u8 }, Stop", false),
+    ] {
+        let conflict = shape(program).conflict_with_recorded(&recorded.map(shape));
+        assert_eq!(conflict.is_none(), is_accepted, "{program}: {conflict:?}");
+    }
 }
 
 #[test]

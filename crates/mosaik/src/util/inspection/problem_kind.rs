@@ -406,7 +406,7 @@ kinds! {
         INCOMPATIBLE_COMMANDS = "incompatible commands" {
             severity: "error",
             meaning: "Two members of a group do not connect, because a variant or field of their \
-                commands has moved or has another type.",
+                commands has moved or has another type, or only one of them has a field.",
             remedy: "See [a group's commands](migrations.md#a-groups-commands).",
         }
         MIGRATED_COLLECTION = "migrated collection" {
