@@ -78,9 +78,13 @@ def record(cls: type[Any]) -> Record | None:
     return None
 
 
+def _pydantic_field(cls: type[Any], name: str) -> Any:
+    return (getattr(cls, "model_fields", None) or getattr(cls, "__pydantic_fields__", {})).get(name)
+
+
 def _field(cls: type[Any], name: str, hint: Any, is_required: bool) -> Field:
     hint = substitute(hint, lambda it: cls if special_name(it) == "Self" else it)
-    own = (getattr(cls, "model_fields", None) or getattr(cls, "__pydantic_fields__", {})).get(name)
+    own = _pydantic_field(cls, name)
     # Pydantic also heeds its `Field` in the other classes that a model contains.
     declared = getattr(cls, "__dataclass_fields__", {}).get(name)
     others = [*getattr(hint, "__metadata__", ()), *unwrap(hint)[1].values()]
@@ -89,6 +93,18 @@ def _field(cls: type[Any], name: str, hint: Any, is_required: bool) -> Field:
         if hasattr(info, "get_default") and (info.exclude or getattr(info, "exclude_if", None)):
             return Field(name, hint, is_required, functools.partial(_sent, name, info, declared))
     return Field(name, hint, is_required)
+
+
+def has_default(cls: type[Any], name: str) -> bool:
+    """Returns whether the class fills in a missing field, with a default other than `None`."""
+    if info := _pydantic_field(cls, name):
+        return not info.is_required() and info.default is not None
+    if declared := getattr(cls, "__dataclass_fields__", {}).get(name):
+        if declared.default is dataclasses.MISSING:
+            return declared.default_factory is not dataclasses.MISSING
+        # An ordinary dataclass would take Pydantic's `Field` itself for the value.
+        return declared.default is not None and not hasattr(declared.default, "get_default")
+    return getattr(cls, "_field_defaults", {}).get(name) is not None
 
 
 def _sent(name: str, info: Any, declared: Any, value: object) -> object:

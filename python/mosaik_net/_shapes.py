@@ -13,10 +13,10 @@ import sys
 import types
 import typing
 from collections import abc
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
-from . import _classes, _conversions, _native
+from . import _classes, _conversions, _native, _spellings
 from ._aliases import alternatives, flattened, is_union, unwrap
 from ._conversions import FROZEN_DICT, Convert, ordered
 from ._errors import InvalidValueError
@@ -38,6 +38,8 @@ class Member:
     constant: object = None
     """The object that a variant without content stands for, or the class of another's content."""
     substitute: Convert | None = None
+    overrides_none: bool = False
+    """Whether the field is optional, and its class has another default than `None`."""
 
 
 @dataclass
@@ -194,7 +196,9 @@ class _Table:
             name = markers.get(Name, Name(attribute)).name
             is_optional = bare is not types.NoneType and types.NoneType in self._alternatives(bare)
             is_required = is_required and not is_optional
-            members.append(Member(part, name, sys.intern(attribute), is_required, None, substitute))
+            member = Member(part, name, sys.intern(attribute), is_required, None, substitute)
+            member.overrides_none = is_optional and _classes.has_default(cls, attribute)
+            members.append(member)
         return Part(
             "struct",
             cls.__name__,
@@ -270,6 +274,18 @@ def _simplify(value: Any) -> object:
     raise TypeError(f"cannot send an object of the class {type(value).__name__}")
 
 
+def _unifying(part: Part) -> Part:
+    """Returns a copy of a key's part that gives equal values one spelling."""
+    lower = part.lower or _same
+    if part.kind == "anything":
+        return replace(part, lower=functools.partial(_spellings.without_hint, _simplify))
+    if part.cls is abc.Set:
+        return replace(part, lower=_spellings.in_one_order)
+    if part.kind in ("text", "f32", "f64", "map"):
+        return replace(part, lower=lambda value: lower(_spellings.unified(value)))
+    return part
+
+
 def _parts(hint: object, name_union: abc.Callable[[Any], str] | None = None) -> list[Part]:
     table = _Table(name_union)
     table.add(hint)
@@ -317,7 +333,8 @@ def codec(hint: object, is_key: bool = False) -> _native.Codec:
         for member in (member for part in parts for member in part.members):
             if is_key and member.substitute:
                 member.substitute = functools.partial(_unchanged, member.substitute)
-        return _native.Codec(parts, _simplify, nested)
+        unifying = _native.Codec([*map(_unifying, parts)], _simplify, [], None) if is_key else None
+        return _native.Codec(parts, _simplify, nested, unifying)
 
     forms, nested = list(_nested_forms(hint)), []
     for form in forms:

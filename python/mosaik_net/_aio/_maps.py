@@ -11,6 +11,7 @@ from .._errors import UnreadableError
 from .._hints import K, T
 from .._results import Changes, Token
 from .._shapes import codec
+from ._keys import Spellings, stored_key, stored_keys
 from ._source import Source, take
 from ._waiting import run
 
@@ -31,18 +32,21 @@ class Map(Generic[K, T]):
     def _writer(self, id: str | bytes | None) -> _native.Map:
         return self._handle if id is None else self._handle.with_write_id(write_id(id))
 
+    async def _key(self, key: object) -> _native.Data:
+        return await stored_key(self._handle, self._keys.encode_key(key))
+
     @overload
     async def get(self, key: K) -> T | None: ...
     @overload
     async def get(self, key: K, default: _D) -> T | _D: ...
     async def get(self, key: K, default: object = None) -> object:
         """Returns the value of `key`, or `default` if there is none."""
-        found = await run(self._handle.get(self._keys.encode(key)))
+        found = await run(self._handle.get(await self._key(key)))
         return default if found is None else self._values.decode(found)
 
     async def contains(self, key: K) -> bool:
         """Returns whether `key` has a value."""
-        return await run(self._handle.contains(self._keys.encode(key)))
+        return await run(self._handle.contains(await self._key(key)))
 
     async def size(self) -> int:
         """Returns the number of entries."""
@@ -63,15 +67,17 @@ class Map(Generic[K, T]):
     ) -> None:
         """Inserts several entries atomically."""
         pairs = entries.items() if isinstance(entries, Mapping) else entries
-        data = [(self._keys.encode(key), self._values.encode(value)) for key, value in pairs]
+        keys, values = [], []
+        for key, value in pairs:
+            keys.append(self._keys.encode_key(key))
+            values.append(self._values.encode(value))
+        data = list(zip(await stored_keys(self._handle, keys), values, strict=True))
         await run(self._writer(id).insert(data, ttl))
 
     async def insert_if_absent(self, key: K, value: T, *, ttl: float | None = None) -> bool:
         """Adds an entry unless `key` has a value, and returns whether it did."""
-        exchange = self._handle.exchange(
-            self._keys.encode(key), None, self._values.encode(value), ttl
-        )
-        is_written, _ = await run(exchange)
+        place, new = await self._key(key), self._values.encode(value)
+        is_written, _ = await run(self._handle.exchange(place, None, new, ttl))
         return is_written
 
     async def update(
@@ -81,7 +87,7 @@ class Map(Generic[K, T]):
 
         `change` runs again if another write comes between, and can raise an exception to give up.
         """
-        place = self._keys.encode(key)
+        place = await self._key(key)
         stored = await run(self._handle.get(place))
         while True:
             new = change(None if stored is None else self._values.decode(stored))
@@ -99,13 +105,13 @@ class Map(Generic[K, T]):
         An `id` needs a map of integers, and no `ttl`.
         """
         total: T = self._values.decode(
-            await run(self._writer(id).add(self._keys.encode(key), _NUMBERS.encode(delta), ttl))
+            await run(self._writer(id).add(await self._key(key), _NUMBERS.encode(delta), ttl))
         )
         return total
 
     async def remove(self, key: K, *, id: str | bytes | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
-        return await run(self._writer(id).remove(self._keys.encode(key)))
+        return await run(self._writer(id).remove(await self._key(key)))
 
     async def clear(self) -> None:
         """Removes all entries."""
@@ -135,40 +141,43 @@ class Transaction(Generic[K, T]):
 
     def __init__(self, handle: _native.Map, keys: _native.Codec, values: _native.Codec) -> None:
         self._handle, self._keys, self._values = handle, keys, values
-        self._expected: list[tuple[_native.Data, _native.Data | None]] = []
-        self._changes: list[tuple[_native.Data, _native.Data | None, float | None]] = []
+        self._expected: list[tuple[Spellings, _native.Data | None]] = []
+        self._changes: list[tuple[Spellings, _native.Data | None, float | None]] = []
 
     def expect(self, key: K, value: T | None) -> "Transaction[K, T]":
         """Requires that `get(key)` returns `value`, which is `None` for an absent key."""
         expected = None if value is None else self._values.encode(value)
-        self._expected.append((self._keys.encode(key), expected))
+        self._expected.append((self._keys.encode_key(key), expected))
         return self
 
     def insert(self, key: K, value: T, *, ttl: float | None = None) -> "Transaction[K, T]":
         """Adds an entry, or replaces its whole value."""
-        self._changes.append((self._keys.encode(key), self._values.encode(value), ttl))
+        self._changes.append((self._keys.encode_key(key), self._values.encode(value), ttl))
         return self
 
     def remove(self, key: K) -> "Transaction[K, T]":
         """Removes an entry if it exists."""
-        self._changes.append((self._keys.encode(key), None, None))
+        self._changes.append((self._keys.encode_key(key), None, None))
         return self
 
     async def commit(self) -> bool:
         """Makes all changes and returns `True`, or none if a condition does not hold."""
         expected = []
-        for key, value in self._expected:
+        for spellings, value in self._expected:
+            key = await stored_key(self._handle, spellings)
             stored = await run(self._handle.get(key))
             is_same = stored is not None and self._is_read_as(stored, value)
             expected.append((key, stored if is_same else value))
-        return await run(self._handle.transact(expected, self._changes))
+        keys = await stored_keys(self._handle, [change[0] for change in self._changes])
+        changes = [(key, *change[1:]) for key, change in zip(keys, self._changes, strict=True)]
+        return await run(self._handle.transact(expected, changes))
 
     def _is_read_as(self, stored: _native.Data, value: _native.Data | None) -> bool:
         """Compares as `get` shows a value: with sorted sets and defaults, and possibly `None`."""
         read = self._values.decode(stored)
         if value is None:
             return read is None
-        return value.is_same(stored) or value.is_same(self._values.encode(read))
+        return value.is_same(self._values.encode(read))
 
 
 class Watch(Source[Changes[K, T]]):

@@ -74,7 +74,8 @@ async def opened(
                 pair = old.convert(forms[form].decode(key), old_values.decode(value))
                 if not isinstance(pair, tuple) or len(pair) != 2:
                     raise TypeError("convert must return a tuple of a key and a value")
-                entry.replace(keys.encode(pair[0]), values.encode(pair[1]))
+                unified, _ = keys.encode_key(pair[0])
+                entry.replace(unified, values.encode(pair[1]))
             except Exception as error:
                 cause = error
                 entry.fail(repr(error))

@@ -13,6 +13,7 @@ from .._hints import K, T
 from .._logs import log
 from .._results import Pending, Token, utc
 from ._jobs import Job
+from ._keys import stored_key
 from ._source import Source, take
 from ._waiting import run
 
@@ -25,6 +26,9 @@ class Queue(Generic[T, K]):
 
     def _writer(self, id: str | bytes | None) -> _native.Queue:
         return self._handle if id is None else self._handle.with_write_id(write_id(id))
+
+    async def _key(self, key: object) -> _native.Data:
+        return await stored_key(self._handle, self._keys.encode_key(key))
 
     async def push(
         self,
@@ -43,7 +47,7 @@ class Queue(Generic[T, K]):
         A push with a recent `id` returns `True` and adds nothing, even if its job is done. An `id`
         needs servers, and no `keep=True`.
         """
-        place = self._keys.encode(self._new_key(id) if key is None else key)
+        place = await self._key(self._new_key(id) if key is None else key)
         job = self._values.encode(value)
         return await run(self._writer(id).push(priority, place, job, after, timestamp(at)))
 
@@ -87,7 +91,7 @@ class Queue(Generic[T, K]):
 
     async def remove(self, key: K, *, id: str | bytes | None = None) -> bool:
         """Removes a job, and returns whether it existed."""
-        return await run(self._writer(id).remove(self._keys.encode(key)))
+        return await run(self._writer(id).remove(await self._key(key)))
 
     async def clear(self) -> None:
         """Removes all jobs."""
@@ -95,7 +99,7 @@ class Queue(Generic[T, K]):
 
     async def get(self, key: K) -> T | None:
         """Returns the value of a job, or `None` if there is no such job."""
-        found = await run(self._handle.get(self._keys.encode(key)))
+        found = await run(self._handle.get(await self._key(key)))
         value: T | None = None if found is None else self._values.decode(found)
         return value
 
@@ -108,7 +112,7 @@ class Queue(Generic[T, K]):
 
     async def retry(self, key: K) -> bool:
         """Starts a dead letter afresh, or a failing job now. Returns whether it was either."""
-        return await run(self._handle.retry(self._keys.encode(key)))
+        return await run(self._handle.retry(await self._key(key)))
 
     async def skip(self, key: K) -> bool:
         """Removes a job in any state, as `remove` does."""
@@ -116,11 +120,11 @@ class Queue(Generic[T, K]):
 
     async def discard(self, key: K) -> bool:
         """Removes a job only if it is a dead letter, and returns whether it was."""
-        return await run(self._handle.discard(self._keys.encode(key)))
+        return await run(self._handle.discard(await self._key(key)))
 
     async def cancel(self, key: K) -> bool:
         """Removes a job only if it is not due yet, and returns whether it did."""
-        return await run(self._handle.cancel(self._keys.encode(key)))
+        return await run(self._handle.cancel(await self._key(key)))
 
     async def retry_dead_letters(self) -> int:
         """Starts all dead letters afresh, and returns their number."""
@@ -132,7 +136,7 @@ class Queue(Generic[T, K]):
 
     async def requeue(self, key: K) -> bool:
         """Starts a dead letter afresh, and returns whether it was one."""
-        return await run(self._handle.requeue(self._keys.encode(key)))
+        return await run(self._handle.requeue(await self._key(key)))
 
 
 class QueueJob(Job[T], Generic[T, K]):

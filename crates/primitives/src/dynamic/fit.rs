@@ -28,10 +28,15 @@ pub(super) enum Purpose {
 }
 
 pub(super) fn fit(shape: &Shape, value: &Value, purpose: Purpose) -> Result<Value> {
+    let defaults = match purpose {
+        Purpose::Read => shape.defaults(),
+        _ => &[],
+    };
     let (shape, uuid) = shape.split_uuids();
     let mut fitter = Fitter {
         shape,
         uuid: uuid.filter(|_| purpose != Purpose::Read),
+        defaults,
         purpose,
         depth: 0,
         field_bytes: 0,
@@ -43,6 +48,8 @@ struct Fitter<'s> {
     shape: &'s Shape,
     /// The node whose values must be UUIDs.
     uuid: Option<Id>,
+    /// The optional fields that stay missing, because the reader has another default than `None`.
+    defaults: &'s [(Id, usize)],
     purpose: Purpose,
     depth: u16,
     /// The memory of the fields so far. A shape from a peer may add many to a small value.
@@ -132,7 +139,7 @@ impl Fitter<'_> {
                 let given = fields(record, value).ok_or_else(misfit)?;
                 // A struct that was decoded without an optional field is encoded without it again.
                 let omits = self.purpose == Purpose::Encode && matches!(value, Value::Struct(_));
-                self.record(record, &given, omits)?
+                self.record(id, record, &given, omits)?
             }
             (Node::Enum(variants), _) => {
                 if let Value::Text(text) = value
@@ -275,8 +282,15 @@ impl Fitter<'_> {
         }
     }
 
-    /// Converts a struct. Missing optional fields become `None`, unless `omits` is set.
-    fn record(&mut self, record: &Record, given: &[(&str, &Value)], omits: bool) -> Result<Value> {
+    /// Converts a struct. Missing optional fields become `None`, unless `omits` is set or the
+    /// reader has a default for them.
+    fn record(
+        &mut self,
+        id: Id,
+        record: &Record,
+        given: &[(&str, &Value)],
+        omits: bool,
+    ) -> Result<Value> {
         // A misspelled name would otherwise lose its value without a word.
         if (self.purpose != Purpose::Read || record.is_strict)
             && let Some((name, _)) = given.iter().find(|(name, _)| record.field(name).is_none())
@@ -286,7 +300,7 @@ impl Fitter<'_> {
             return Err(error.in_field(name));
         }
         let mut fitted = Vec::new();
-        for field in &record.fields {
+        for (at, field) in record.fields.iter().enumerate() {
             self.spend(size_of::<(String, Value)>() + field.name.len())?;
             let in_field = |error: ValueError| error.in_field(&field.name);
             let refuse = |why: &dyn Display| Err(in_field(ValueError::new(why)));
@@ -301,7 +315,7 @@ impl Fitter<'_> {
                     let part = self.shape.part(field.of);
                     return refuse(&format_args!("missing field, expected {part}"));
                 }
-                _ if is_optional && !omits => Value::None,
+                _ if is_optional && !omits && !self.defaults.contains(&(id, at)) => Value::None,
                 _ if self.purpose == Purpose::Key => {
                     return refuse(&"missing field; only the program knows its default");
                 }

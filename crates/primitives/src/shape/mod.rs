@@ -85,6 +85,23 @@ struct Notes {
     nested: Vec<Arc<Shape>>,
     /// If this shape is such a form, the shape that its values have in the program.
     flat: Option<Arc<Shape>>,
+    /// See [`Shape::with_defaults`].
+    defaults: Vec<(Id, usize)>,
+}
+
+impl Shape {
+    /// Marks the optional fields whose default is not `None`, each by its struct and its position.
+    /// If a value lacks such a field, reading leaves the field out, for the program to fill in.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_defaults(mut self, fields: Vec<(Id, usize)>) -> Self {
+        self.notes.defaults = fields;
+        self
+    }
+
+    pub(crate) fn defaults(&self) -> &[(Id, usize)] {
+        &self.notes.defaults
+    }
 }
 
 impl PartialEq for Shape {

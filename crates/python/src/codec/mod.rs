@@ -9,7 +9,11 @@ pub(crate) use payload::{Blob, Payload, Raw};
 use {
     crate::failure::{Failure, Kind, Result},
     mosaik::dynamic::{Field, Id, Node, Record, Shape, Value, Variant},
-    pyo3::{exceptions::PyException, prelude::*, types::PyString},
+    pyo3::{
+        exceptions::PyException,
+        prelude::*,
+        types::{PyInt, PyString},
+    },
     std::sync::Arc,
 };
 
@@ -47,6 +51,7 @@ struct Member {
     name: String,
     attribute: Py<PyString>,
     is_required: bool,
+    overrides_none: bool,
     constant: Py<PyAny>,
     substitute: Option<Py<PyAny>>,
 }
@@ -83,6 +88,8 @@ pub(crate) struct Codec {
     /// The codecs that release 0.6 may have for the same hint.
     #[pyo3(get)]
     pub(crate) nested: Vec<Py<Codec>>,
+    /// For the hint of a key, the codec that gives equal keys one spelling.
+    unifying: Option<Py<Codec>>,
 }
 
 impl Codec {
@@ -134,7 +141,12 @@ impl Codec {
 #[pymethods]
 impl Codec {
     #[new]
-    fn new(parts: Vec<Part>, simplify: Py<PyAny>, nested: Vec<Py<Self>>) -> Result<Self> {
+    fn new(
+        parts: Vec<Part>,
+        simplify: Py<PyAny>,
+        nested: Vec<Py<Self>>,
+        unifying: Option<Py<Self>>,
+    ) -> Result<Self> {
         let nodes = parts
             .iter()
             .map(Part::node)
@@ -145,17 +157,36 @@ impl Codec {
         let shape = Shape::from_nodes(nodes).map_err(Failure::invalid)?;
         let uuids = (0..).zip(&parts).filter(|(_, part)| part.kind == "uuid");
         let shape = shape.with_uuids(&uuids.map(|(id, _)| id).collect::<Vec<_>>());
+        let defaults = (0..).zip(&parts).flat_map(|(id, part)| {
+            let members = part.members.iter().enumerate();
+            members.filter_map(move |(at, member)| member.overrides_none.then_some((id, at)))
+        });
+        let shape = shape.with_defaults(defaults.collect());
         let forms = nested.iter().map(|form| Shape::clone(&form.get().shape));
         Ok(Self {
             shape: Arc::new(shape.with_nested(forms.collect())),
             parts,
             simplify,
             nested,
+            unifying,
         })
     }
 
     fn encode(&self, value: &Bound<'_, PyAny>) -> PyResult<Data> {
         self.value(value).map(Data)
+    }
+
+    /// Returns a key in the spelling that all equal keys share, and as it was given if that differs.
+    fn encode_key(&self, key: &Bound<'_, PyAny>) -> PyResult<(Data, Option<Data>)> {
+        let given = self.value(key)?;
+        let has_one_spelling = key.is_instance_of::<PyString>() || key.is_instance_of::<PyInt>();
+        let Some(unifying) = self.unifying.as_ref().filter(|_| !has_one_spelling) else {
+            return Ok((Data(given), None));
+        };
+        let unified = unifying.get().value(key)?;
+        // As values, `-0.0` and `0.0` are equal.
+        let differs = given.to_json() != unified.to_json();
+        Ok((Data(unified), differs.then_some(Data(given))))
     }
 
     fn decode<'py>(&self, py: Python<'py>, data: &Data) -> PyResult<Bound<'py, PyAny>> {

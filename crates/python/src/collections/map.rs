@@ -124,6 +124,15 @@ impl Map {
         )
     }
 
+    fn contains_each(&self, keys: Vec<Data>) -> Operation {
+        let map = Arc::clone(&self.client);
+        let found = super::keys::contains_each(keys, move |key| {
+            let map = Arc::clone(&map);
+            async move { map.contains_key(&key).await }
+        });
+        self.node.read("a server", found)
+    }
+
     fn size(&self) -> Operation {
         let map = Arc::clone(&self.client);
         self.node

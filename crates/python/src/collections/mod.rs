@@ -4,6 +4,7 @@
 //! serves that handle like any other client.
 
 mod finding;
+mod keys;
 mod lock;
 mod map;
 mod queue;

@@ -277,6 +277,15 @@ impl Queue {
             .write(async move { Ok(in_any_form(|| queue.clear()).await.map(drop)?) })
     }
 
+    fn contains_each(&self, keys: Vec<Data>) -> Operation {
+        let queue = Arc::clone(&self.client);
+        let found = super::keys::contains_each(keys, move |key| {
+            let queue = Arc::clone(&queue);
+            async move { queue.contains_key(&key).await }
+        });
+        self.node.read("a server", found)
+    }
+
     fn size(&self) -> Operation {
         let queue = Arc::clone(&self.client);
         self.node
