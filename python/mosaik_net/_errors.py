@@ -34,6 +34,13 @@ class InvalidValueError(Error, ValueError):
     """The field at fault, such as `items[2].price`."""
 
 
+class IdReusedError(InvalidValueError):
+    """An earlier item of the topic has this id, and another key or value."""
+
+    offset: int
+    """The earlier item's offset."""
+
+
 class ConflictError(Error):
     """A topic does not end where a batch expects."""
 

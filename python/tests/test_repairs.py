@@ -87,11 +87,12 @@ async def test_python_manages_what_the_tool_manages(world: World) -> None:
     net = world.client()
     topic, queue = net.topic("t", int), await net.queue("q", int)
     await topic.publish_many(range(100))
-    assert await topic.configure(max_bytes=1024, dry_run=True) == 100
+    assert await topic.configure(max_bytes=1024, dry_run=True) == 0
+    assert await topic.configure(max_bytes=1024, drop_oldest=True, dry_run=True) == 100
     with pytest.raises(mosaik.NotFoundError):
         await net.topic("mistyped", int).configure(max_bytes=1024, dry_run=True)
     assert [(it["name"], it["first"]) for it in await net.topics()] == [("t", 0)]
-    assert await topic.configure(max_bytes=1024) == 100
+    assert await topic.configure(max_bytes=1024, drop_oldest=True) == 100
     await topic.delete()
     assert await net.topics() == []
     assert await topic.publish(1) == 100
@@ -132,6 +133,9 @@ async def test_receipts_tell_repeats_from_new_items(world: World) -> None:
     topic = world.client().topic("t", int)
     for is_repeat in (False, True):
         assert await topic.publish_with_receipt(1, id="a") == mosaik.Receipt(0, is_repeat)
-    batch = topic.batch().publish(2, id="a").publish(3, id="b")
+    with pytest.raises(mosaik.IdReusedError) as reused:
+        await topic.publish(2, id="a")
+    assert (reused.value.offset, reused.value.has_run) == (0, False)
+    batch = topic.batch().publish(1, id="a").publish(3, id="b")
     assert await batch.commit_with_receipts() == [mosaik.Receipt(0, True), mosaik.Receipt(1, False)]
     assert await batch.commit() == [0, 1]

@@ -174,6 +174,10 @@ impl From<topics::Error> for Problem {
             Error::Unreadable { .. } => Kind::Unreadable,
             Error::Gap { .. } => Kind::Gap,
             Error::Stale => Kind::Lost,
+            Error::IdReused { offset, .. } => {
+                let offset = json::number(*offset);
+                return Kind::KeyReused.because(&error).with("offset", offset);
+            }
             _ => Kind::Conflict,
         };
         kind.because(&error).after_running(error.has_run())
@@ -190,7 +194,7 @@ impl From<machines::Error> for Problem {
             Error::WrongType(_) | Error::NotInVersion { .. } => Kind::Misfit,
             Error::TooLarge { .. } => Kind::TooLarge,
             Error::Overloaded => Kind::TooMany,
-            Error::OutboxFull => Kind::Full,
+            Error::OutboxFull | Error::TooManyIds => Kind::Full,
             Error::IdInUse => Kind::KeyReused,
             Error::Unreadable(_) => Kind::Unreadable,
             _ => Kind::Conflict,

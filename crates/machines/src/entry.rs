@@ -75,6 +75,8 @@ pub enum Entry {
         deliveries: Vec<Delivery>,
         confirmations: Vec<(u32, Link)>,
     },
+    /// Like `Execute`. From the first such entry on, the ids of commands stay for a time.
+    Submit(Batch),
 }
 
 impl Entry {
@@ -154,6 +156,7 @@ pub enum Refused {
     Omitted,
     OutboxFull,
     IdInUse,
+    TooManyIds,
 }
 
 impl From<Refused> for Error {
@@ -162,6 +165,7 @@ impl From<Refused> for Error {
             Refused::Omitted => Self::WrongType("a member has refused the command".to_owned()),
             Refused::OutboxFull => Self::OutboxFull,
             Refused::IdInUse => Self::IdInUse,
+            Refused::TooManyIds => Self::TooManyIds,
         }
     }
 }

@@ -78,6 +78,10 @@ pub enum Error {
     /// after the gap.
     #[error("outputs are missing, or the machine has been restored or dropped")]
     Gap,
+    /// The ids of the last two minutes, with their outcomes, fill their memory. The machine takes
+    /// commands with a new id again once older ids have expired.
+    #[error("the machine's ids of the last two minutes fill their memory; try again later")]
+    TooManyIds,
 }
 
 impl Error {

@@ -40,6 +40,7 @@ fn every_error_tells_whether_its_operation_has_run() {
         Machine::Unavailable(why()),
         Machine::IdInUse,
         Machine::OutboxFull,
+        Machine::TooManyIds,
         Machine::TermEnded
     );
 

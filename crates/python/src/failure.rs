@@ -18,6 +18,7 @@ pub(crate) enum Kind {
     Full,
     Gap,
     HandlerFailure,
+    IdReused,
     InvalidValue,
     LeaseLost,
     NotAllowed,
@@ -42,7 +43,8 @@ pub(crate) struct Failure {
     /// A collection's `Offline` has no reason, so the node adds the reasons from its report.
     pub(crate) lacks_reason: bool,
     missed: Option<u64>,
-    next: Option<u64>,
+    /// An offset in a topic, and the name of the attribute that has it.
+    offset: Option<(&'static str, u64)>,
     pub(crate) path: String,
 }
 
@@ -55,7 +57,7 @@ impl Kind {
             has_run: Some(false),
             lacks_reason: false,
             missed: None,
-            next: None,
+            offset: None,
             path: String::new(),
         }
     }
@@ -113,8 +115,8 @@ impl Failure {
         if let Some(missed) = self.missed {
             error.setattr("missed", missed)?;
         }
-        if let Some(next) = self.next {
-            error.setattr("next", next)?;
+        if let Some((name, offset)) = self.offset {
+            error.setattr(name, offset)?;
         }
         Ok(PyErr::from_value(error))
     }
@@ -185,8 +187,14 @@ impl From<topics::Error> for Failure {
             E::Gap { missed, .. } => return Kind::Gap.of(&error).missing(*missed),
             E::Conflict { next, .. } => {
                 return Self {
-                    next: Some(*next),
+                    offset: Some(("next", *next)),
                     ..Kind::Conflict.of(&error)
+                };
+            }
+            E::IdReused { offset, .. } => {
+                return Self {
+                    offset: Some(("offset", *offset)),
+                    ..Kind::IdReused.of(&error)
                 };
             }
             E::Unavailable(_) => Kind::Unavailable,
@@ -219,7 +227,7 @@ impl From<machines::Error> for Failure {
             E::NotAllowed(_) => Kind::NotAllowed,
             E::Invalid(_) | E::TooLarge { .. } | E::IdInUse => Kind::InvalidValue,
             E::WrongType(_) | E::NotInVersion { .. } => Kind::WrongType,
-            E::Overloaded | E::OutboxFull => Kind::Full,
+            E::Overloaded | E::OutboxFull | E::TooManyIds => Kind::Full,
             E::Unreadable(_) => Kind::Unreadable,
             _ => Kind::Other,
         };

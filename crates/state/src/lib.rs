@@ -14,6 +14,8 @@
 
 pub mod cluster;
 pub mod collections;
+pub mod ids;
+pub mod parts;
 pub mod request;
 pub mod stored;
 pub mod topics;

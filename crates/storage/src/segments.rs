@@ -57,6 +57,15 @@ impl<'a> Record<'a> {
         self.encode_upto(self.value.len(), before, out)
     }
 
+    /// Returns a CRC-32 of the key and the value alone. Topics store it with an item's id.
+    pub fn content_checksum(&self) -> u32 {
+        let mut crc = crc32fast::Hasher::new();
+        crc.update(&(self.key.len() as u32).to_le_bytes());
+        crc.update(self.key);
+        crc.update(self.value);
+        crc.finalize()
+    }
+
     /// Like [`Self::encode`], but leaves out the value, with which a record ends.
     pub fn encode_head(&self, before: u64, out: &mut Vec<u8>) -> u64 {
         self.encode_upto(0, before, out)

@@ -106,8 +106,9 @@ class Topic(Generic[T]):
     ) -> int:
         """Returns the item's offset, once a majority of the servers has synced it.
 
-        An item with a recent `id` is not stored again. Workers get the items of a `key` in order,
-        and a delayed item only `after` some seconds, or `at` a time.
+        An item with a recent `id` is not stored again, and raises `IdReusedError` if its key or
+        value differs. Workers get the items of a `key` in order, and a delayed item only `after`
+        some seconds, or `at` a time.
         """
         options = _options(id, key, headers, after, at)
         offset, _ = await run(self._handle.publish(self._values.encode(item), options))

@@ -32,7 +32,7 @@ class Machine(Generic[T, R, Q, A]):
     ) -> R:
         """Returns the command's outcome, once a majority of the voters has stored it.
 
-        A repeat with an `id` that is among the machine's last 100,000 is not applied, and gets the
+        A repeat of an `id` within two minutes or the last 100,000 ids is not applied, and gets the
         first outcome. Another command with that id raises `InvalidValueError`.
 
         A machine with shards needs a `key`, which chooses the shard.

@@ -15,7 +15,7 @@ use {
         },
         keepers::{self, Cluster, Grant, Right, Role},
         network::NetworkBuilder,
-        topics::{Start, Topic},
+        topics::{Config, Start, Topic, WhenFull},
     },
     std::{
         fs::File,
@@ -115,7 +115,12 @@ async fn rates(nodes: &[Network], options: &Options) -> Result<()> {
         .map(|it| {
             (
                 Map::<u64, Bytes>::client(it, NAME),
-                Topic::<Bytes>::new(it, NAME).publisher(),
+                Topic::<Bytes>::with_config(
+                    it,
+                    NAME,
+                    Config::default().when_full(WhenFull::DropOldest),
+                )
+                .publisher(),
             )
         })
         .collect();

@@ -42,6 +42,7 @@ mosaik-bench servers shares [--servers N] [--seconds N]
 mosaik-bench servers grants [--servers N] [--seconds N]
 mosaik-bench servers traffic [--servers N] [--seconds N]
 mosaik-bench servers delays [--servers N] [--seconds N] [--items N]
+mosaik-bench servers ids [--servers N] [--seconds N]
 mosaik-bench servers filters [--servers N] [--items N]
 mosaik-bench servers fixture
 mosaik-bench servers churn TOOL [--replacements N]
@@ -134,7 +135,7 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
         [traffic::PEER, file, seed] => runtime.block_on(traffic::serve(file, seed)),
         ["fixture"] => runtime.block_on(work::fixture()),
         [
-            name @ ("cycles" | "shares" | "grants" | "traffic" | "delays" | "filters"),
+            name @ ("cycles" | "shares" | "grants" | "traffic" | "delays" | "ids" | "filters"),
             ..,
         ] => match Options::parse(&words[1..]) {
             Ok(options) if name == "grants" => runtime.block_on(grants::run(&options)),
@@ -161,6 +162,7 @@ async fn measure(name: &str, options: &Options) -> Result<()> {
     let outcome = match name {
         "cycles" => Box::pin(cycles::run(&network, options, &servers, directory.path())).await,
         "delays" => Box::pin(work::delays(&network, options, &servers)).await,
+        "ids" => Box::pin(work::ids(&network, options, &servers)).await,
         "filters" => Box::pin(work::filters(&network, options)).await,
         _ => Box::pin(shares::run(&network, options)).await,
     };

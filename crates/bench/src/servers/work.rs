@@ -1,4 +1,4 @@
-//! What delayed items cost a server and other work, what a filter saves, and how soon a test's network is ready.
+//! What ids and delayed items cost a server and other work, what a filter saves, and how soon a test's network is ready.
 
 use {
     super::{Options, cycles::resident_bytes},
@@ -7,7 +7,7 @@ use {
     mosaik::{
         Bytes, Network,
         testing::TestNetwork,
-        topics::{Item, Publish, Publisher, Reader, Start, Topic},
+        topics::{Config, Item, Publish, Publisher, Reader, Start, Topic, WhenFull},
     },
     std::{
         fs,
@@ -22,6 +22,9 @@ const IN_FLIGHT: usize = 1_024;
 const ROUNDS: usize = 7;
 const ROUND_ITEMS: usize = 100_000;
 const DUE_PER_SECOND: u32 = 1_000;
+const IDS_PER_SECOND: u32 = 70_000;
+/// Longer than a topic keeps its ids.
+const ID_ROUND: Duration = Duration::from_secs(150);
 const SETTLE: Duration = Duration::from_secs(5);
 
 async fn publish(
@@ -68,6 +71,80 @@ async fn rate(topic: &Topic<Bytes>) -> Result<f64> {
 fn percentile<T: Copy + PartialOrd>(values: &mut [T], percent: usize) -> T {
     values.sort_by(|a, b| a.partial_cmp(b).expect("no value is NaN"));
     values[(values.len() - 1) * percent / 100]
+}
+
+/// What the servers take for a stream of items.
+struct Cost {
+    items_per_second: f64,
+    /// The most resident memory that any server had, in MiB.
+    peak_mib: f64,
+    /// The processor time of all servers for one item, in microseconds.
+    processor_us: f64,
+}
+
+/// Returns the processor time that the servers have used.
+fn processor_time(servers: &[Process]) -> Result<Duration> {
+    let mut ticks = 0;
+    for server in servers {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", server.id()))?;
+        let fields = stat.rsplit_once(')').ok_or("no name in stat")?.1;
+        for field in fields.split_whitespace().skip(11).take(2) {
+            ticks += field.parse::<u64>()?;
+        }
+    }
+    Ok(Duration::from_millis(10 * ticks))
+}
+
+/// Publishes at most [`IDS_PER_SECOND`] items a second for the time of a `round`.
+async fn paced(
+    topic: &Topic<Bytes>,
+    servers: &[Process],
+    round: Duration,
+    options: impl Fn(Publish, usize) -> Publish,
+) -> Result<Cost> {
+    let (publisher, started, before) =
+        (topic.publisher(), Instant::now(), processor_time(servers)?);
+    let (mut count, mut peak) = (0, 0);
+    while started.elapsed() < round {
+        let step = IDS_PER_SECOND as usize / 4;
+        publish(&publisher, step, |item, nth| options(item, count + nth)).await?;
+        count += step;
+        for server in servers {
+            peak = peak.max(resident_bytes(server)?);
+        }
+        let due = Duration::from_secs(count as u64) / IDS_PER_SECOND;
+        sleep(due.saturating_sub(started.elapsed())).await;
+    }
+    let used = processor_time(servers)?.saturating_sub(before);
+    Ok(Cost {
+        items_per_second: count as f64 / started.elapsed().as_secs_f64(),
+        peak_mib: peak as f64 / f64::from(1_u32 << 20),
+        processor_us: used.as_secs_f64() * 1e6 / count as f64,
+    })
+}
+
+/// Compares the same stream of items without ids, for `--seconds`, and with ids.
+pub(super) async fn ids(network: &Network, options: &Options, servers: &[Process]) -> Result<()> {
+    let config = Config::default()
+        .with_max_bytes(256 << 20)
+        .when_full(WhenFull::DropOldest);
+    let topic = Topic::<Bytes>::with_config(network, "ids", config);
+    let round = Duration::from_secs(options.seconds as u64);
+    let without = paced(&topic, servers, round, |item, _| item).await?;
+    let with_id = |item: Publish, nth: usize| item.id(nth.to_le_bytes());
+    let with = paced(&topic, servers, ID_ROUND, with_id).await?;
+    for (name, cost) in [("without ids", &without), ("with ids", &with)] {
+        println!(
+            "{name}: {:.0} items a second, {:.2} µs of the servers' processors each, at most {:.0} MiB",
+            cost.items_per_second, cost.processor_us, cost.peak_mib
+        );
+    }
+    println!(
+        "ids cost a server {:.0} MiB (goal: 300), and leave {:.2} of its rate for each processor second (goal: 0.9)",
+        with.peak_mib - without.peak_mib,
+        without.processor_us / with.processor_us
+    );
+    Ok(())
 }
 
 pub(super) async fn delays(

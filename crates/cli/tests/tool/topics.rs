@@ -64,6 +64,11 @@ fn scripts_publish_work_and_manage() {
         );
     }
     shell.fails(
+        "topic pub -n shop t --id 7 --key k 9",
+        1,
+        "item 1: the id belongs to item 3",
+    );
+    shell.fails(
         "topic pub -n shop t --id-field id {\"id\":null}",
         2,
         "missing or empty",
@@ -109,6 +114,8 @@ fn scripts_publish_work_and_manage() {
     assert!(!shell.start("inspect --check").wait(seconds(60)).success());
     shell.fails("topic delete -n shop t", 2, "--yes");
     shell.output("topic delete -n shop t --group g --yes");
+    shell.fails("topic pub -n shop t item", 1, "no consumer group");
+    shell.output("topic configure -n shop t --when-full drop-oldest");
     shell.output("topic pub -n shop t item");
     shell.fails(
         "topic sub -n shop t --from 0 --until-end",

@@ -115,6 +115,9 @@ impl Ledger {
                 Err(Refused::IdInUse)
             });
         }
+        if id.is_some() && !self.repeats.takes_ids() {
+            return Ok(Err(Refused::TooManyIds));
+        }
         // Two full shards could wait for each other if they refused each other's commands.
         let is_from_shard = matches!(origin, Origin::Shard(_));
         if self.outbox.is_full()
@@ -157,7 +160,7 @@ impl Ledger {
                 content: program.fingerprint_command(command, active),
                 outcome: outcome.clone(),
             };
-            self.repeats.remember_named(id, named);
+            self.repeats.remember_named(id, named, place.time_ms);
         }
         Ok(Ok(outcome))
     }

@@ -216,6 +216,10 @@ impl Replica {
                 Err(why) => return Ok(Reply::NotActivated(why)),
             },
             Entry::Execute(batch) => return self.execute(&batch, place, witness),
+            Entry::Submit(batch) => {
+                ledger.repeats.keep_ids(place.time_ms);
+                return self.execute(&batch, place, witness);
+            }
             Entry::Lead => {}
             Entry::Mark {
                 subject, voters, ..

@@ -6,7 +6,10 @@ use {
         entry::{Encoded, Outcomes},
         planted,
     },
-    mosaik_state::topics::Turn,
+    mosaik_state::{
+        ids::{self, Ids},
+        topics::Turn,
+    },
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };
@@ -91,6 +94,14 @@ pub(super) struct Named {
     pub(super) outcome: Encoded,
 }
 
+impl ids::Value for Named {
+    const BYTES: u64 = 128;
+
+    fn heap_bytes(&self) -> u64 {
+        self.outcome.bytes.len() as u64
+    }
+}
+
 pub(super) enum Recall<'a> {
     New,
     Repeat(&'a Outcomes),
@@ -103,7 +114,11 @@ pub(super) struct Repeats {
     sessions: Recent<Latest>,
     /// The index of the latest batch whose session has been forgotten.
     forgotten: u64,
-    ids: Recent<Named>,
+    /// The ids until the first [`Entry::Submit`](crate::Entry::Submit).
+    counted: Recent<Named>,
+    /// Replaces `counted`. Snapshots have these apart from the other fields.
+    #[serde(skip)]
+    pub(super) timed: Option<Ids<Named>>,
 }
 
 impl Repeats {
@@ -141,12 +156,37 @@ impl Repeats {
         }
     }
 
-    pub(super) fn named(&self, id: u128) -> Option<&Named> {
-        self.ids.get(id).filter(|_| !planted("forgets-ids"))
+    /// Starts the timed ids, or removes the expired ones. Earlier ids have no known age, so they
+    /// count as new.
+    pub(super) fn keep_ids(&mut self, now: u64) {
+        let timed = self.timed.get_or_insert_default();
+        let mut counted = core::mem::take(&mut self.counted);
+        for id in counted.order.into_values() {
+            if let Some(known) = counted.values.remove(&id) {
+                timed.insert(id, known.value, ids::expiry(now));
+            }
+        }
+        timed.expire(now);
     }
 
-    pub(super) fn remember_named(&mut self, id: u128, named: Named) {
-        let bytes = named.outcome.bytes.len();
-        self.ids.insert(id, named, bytes, MAX_IDS);
+    pub(super) fn takes_ids(&self) -> bool {
+        !self.timed.as_ref().is_some_and(Ids::is_full)
+    }
+
+    pub(super) fn named(&self, id: u128) -> Option<&Named> {
+        let named = match &self.timed {
+            Some(timed) => timed.get(id),
+            None => self.counted.get(id),
+        };
+        named.filter(|_| !planted("forgets-ids"))
+    }
+
+    pub(super) fn remember_named(&mut self, id: u128, named: Named, now: u64) {
+        if let Some(timed) = &mut self.timed {
+            timed.insert(id, named, ids::expiry(now));
+        } else {
+            let bytes = named.outcome.bytes.len();
+            self.counted.insert(id, named, bytes, MAX_IDS);
+        }
     }
 }

@@ -4,6 +4,7 @@
 use {
     super::{Ledger, Replica, audit::OwnDigests},
     crate::{Shard, Stopped, planted},
+    mosaik_state::ids::Ids,
     std::io::{self, Write},
 };
 
@@ -11,19 +12,26 @@ use {
 const PREFIX: &[u8] = b"mosaik machine 2\0";
 /// Like [`PREFIX`], but the shard and its messages come first.
 const SHARD_PREFIX: &[u8] = b"mosaik machine 3\0";
+/// Precedes the timed ids, which one of the other formats follows.
+const IDS_PREFIX: &[u8] = b"mosaik machine 4\0";
 
 /// Returns the ledger, the state's fingerprint, and the state.
 fn decode(snapshot: &[u8]) -> Option<(Ledger, u64, &[u8])> {
+    let (timed, snapshot) = match snapshot.strip_prefix(IDS_PREFIX) {
+        Some(mut rest) => (Some(Ids::read(&mut rest).ok()?), rest),
+        None => (None, snapshot),
+    };
     let ((shard, exchange), head) = match snapshot.strip_prefix(SHARD_PREFIX) {
         Some(rest) => postcard::take_from_bytes(rest).ok()?,
         None => (Default::default(), snapshot.strip_prefix(PREFIX)?),
     };
     let ((ledger, fingerprint), state) = postcard::take_from_bytes(head).ok()?;
-    let ledger = Ledger {
+    let mut ledger = Ledger {
         shard,
         exchange,
         ..ledger
     };
+    ledger.repeats.timed = timed;
     Some((ledger, fingerprint, state))
 }
 
@@ -47,6 +55,10 @@ impl Replica {
             return Err(io::Error::other("the members' digests differ"));
         }
         // A group that only asks whether the machine can be saved fails this first write.
+        if let Some(timed) = &self.ledger.repeats.timed {
+            out.write_all(IDS_PREFIX)?;
+            timed.queue().write(out)?;
+        }
         let Ledger {
             shard, exchange, ..
         } = &self.ledger;

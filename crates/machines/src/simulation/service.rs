@@ -52,7 +52,7 @@ impl World<'_> {
         self.builds[process.release].check_commands(active, &mut commands);
         let orders = ids.into_iter().zip(commands);
         let orders = orders.map(|(id, command)| command.ok().map(|command| Order { id, command }));
-        let entry = Entry::Execute(Batch {
+        let entry = Entry::Submit(Batch {
             types: active.id(),
             origin: Origin::Client {
                 turn: request.turn,

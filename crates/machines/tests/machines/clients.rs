@@ -6,7 +6,7 @@ use {
         group::{Group, build, client, deposit, outcome},
     },
     bytes::Bytes,
-    mosaik_machines::{Batch, Entry, Error, Origin, Refused, Reply},
+    mosaik_machines::{Batch, Entry, Error, Order, Origin, Refused, Reply},
     mosaik_primitives::Datum,
 };
 
@@ -95,4 +95,35 @@ pub(crate) fn a_reelected_leaders_pending_command_is_ignored() {
     assert_eq!(group.status(0).era_of(3), None);
     assert_eq!(group.append(seal), Some(Reply::Stale));
     assert!(group.status(0).era_of(3).is_some_and(|next| next != era));
+}
+
+#[test]
+fn an_id_stays_for_two_minutes_however_many_follow_even_if_a_stored_log_has_it() {
+    let mut group = Group::of::<Old>(1);
+    let first = group.execute_as(Some(0), &deposit(5));
+    let Entry::Execute(one) = group.batch(client(u128::MAX, 0, 0), None, &deposit(0)) else {
+        unreachable!("the group makes such batches");
+    };
+    let command = one.orders[0].clone().unwrap().command;
+    let submit = |group: &mut Group, ids: core::ops::RangeInclusive<u128>| {
+        let orders = ids.map(|id| {
+            let (id, command) = (Some(id), command.clone());
+            Some(Order { id, command })
+        });
+        group.append(Entry::Submit(Batch {
+            types: one.types,
+            origin: client(u128::MAX, group.log.len() as u64, 0),
+            orders: orders.collect(),
+        }));
+    };
+    submit(&mut group, 1..=100_000);
+    let snapshot = group.save(0);
+    group.start(0, build::<Old>(), Some(&snapshot), None);
+    group.settle();
+    group.now += core::time::Duration::from_secs(110);
+    submit(&mut group, 1..=1);
+    assert_eq!(group.execute_as(Some(0), &deposit(5)), first);
+    group.now += core::time::Duration::from_secs(20);
+    submit(&mut group, 1..=1);
+    assert_ne!(group.execute_as(Some(0), &deposit(5)), first);
 }

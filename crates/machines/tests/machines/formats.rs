@@ -38,6 +38,7 @@ const fn kind(entry: &Entry) -> &'static str {
         Entry::RollCall => "roll call",
         Entry::Activate { .. } => "activate",
         Entry::Execute(_) => "execute",
+        Entry::Submit(_) => "submit",
         Entry::Lead => "lead",
         Entry::Mark { .. } => "mark",
         Entry::Vote { .. } => "vote",

@@ -99,9 +99,10 @@ pub enum Error<T> {
     /// has the reason.
     #[error("The migration has failed: {1}")]
     MigrationFailed(T, String),
-    /// The servers have reached their [limit](crate::keepers::Server::with_max_bytes) on data.
+    /// The servers have reached their [limit](crate::keepers::Server::with_max_bytes) on data, or
+    /// the write has an id, and the collection's ids of the last two minutes fill their memory.
     #[error(
-        "The servers are full: remove entries, or raise their --max-bytes or the prefix's `mosaik limit`"
+        "The servers are full: remove entries, or raise their --max-bytes or the prefix's `mosaik limit`. After millions of writes with ids, wait two minutes"
     )]
     Full(T),
     /// This node's [credentials](crate::credentials) lack a grant, have expired or have been revoked. The text has the reason and the remedy.

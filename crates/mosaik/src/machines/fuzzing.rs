@@ -83,7 +83,7 @@ fn serve(replica: &mut Replica, bytes: &Bytes) -> Option<Bytes> {
     let mut commands = [Ok(bytes.clone())];
     BUILD.check_commands(&BUILD.types, &mut commands);
     let [command] = commands;
-    let entry = Entry::Execute(Batch {
+    let entry = Entry::Submit(Batch {
         types,
         origin: Origin::Leader {
             era: replica.status().era,

@@ -22,12 +22,13 @@ pub enum Start {
     Now,
 }
 
-/// What retention does with items that a consumer group has not acknowledged.
+/// What retention does with items that a consumer group has not acknowledged, or that wait for the
+/// topic's first group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum WhenFull {
-    /// Keeps them at any age. Publishers get [`Error::Full`](super::Error::Full) when the topic has
-    /// reached its size.
+    /// Keeps them, and publishers get [`Error::Full`](super::Error::Full) when the topic has reached
+    /// its size. The limit on age removes them only if the topic has no consumer group.
     #[default]
     Refuse,
     /// Removes them like other items. The group gets [`Error::Gap`](super::Error::Gap).
@@ -44,7 +45,7 @@ pub enum WhenFull {
 pub struct Config(pub(super) Settings);
 
 impl Config {
-    /// Sets the size beyond which the oldest items are removed, from 1 KiB to 1 TiB. Each item
+    /// Sets the topic's size, at which [`WhenFull`] applies, from 1 KiB to 1 TiB. Each item
     /// counts with its key, its headers and 31 more bytes. Default: 1 GiB.
     pub const fn with_max_bytes(mut self, max: u64) -> Self {
         self.0.max_bytes = Some(max);

@@ -47,10 +47,12 @@ pub enum Error {
     #[error("the topic is full, because {}", full(slowest))]
     #[non_exhaustive]
     Full {
-        /// The consumer group that is furthest behind. Empty if delayed items fill the topic.
+        /// The consumer group that is furthest behind. Empty if delayed items fill the topic, and a
+        /// single space if the topic has no consumer group.
         slowest: String,
     },
-    /// The servers lack disk space, or cannot write.
+    /// The servers lack disk space or memory, or cannot write. A topic's ids of the last two minutes
+    /// may take 256 MiB, which is room for 74,000 a second.
     #[error("the servers cannot store more items: {0}")]
     DiskFull(String),
     /// More than 65,536 items or 64 MiB are waiting in this handle.
@@ -129,6 +131,14 @@ pub enum Error {
     /// The worker's filter differs from that of its consumer group, which the text describes.
     #[error("the consumer group selects {0}. Use that filter or none, or delete the group first")]
     OtherFilter(String),
+    /// An earlier item with another key or value has this [id](super::Publish::id). The item, or its
+    /// whole batch, was not stored. The publisher's other items are not affected.
+    #[error("the id belongs to item {offset}, which has another key or value; use a new id")]
+    #[non_exhaustive]
+    IdReused {
+        /// The earlier item's offset.
+        offset: u64,
+    },
 }
 
 impl Error {
@@ -161,6 +171,7 @@ impl Error {
             | Self::DelayTooLong
             | Self::Conflict { .. }
             | Self::OtherFilter(_)
+            | Self::IdReused { .. }
             | Self::Damaged { .. } => Some(false),
         }
     }
@@ -191,6 +202,7 @@ impl From<StoredError> for Error {
             StoredError::Ahead { next } => Self::Ahead { next },
             StoredError::Stale => Self::Stale,
             StoredError::Damaged { first, next } => Self::Damaged { first, next },
+            StoredError::IdReused { offset } => Self::IdReused { offset },
         }
     }
 }
@@ -237,6 +249,10 @@ impl From<Refusal> for Error {
 fn full(slowest: &str) -> String {
     if mosaik_state::stored::is_delayed_items(slowest) {
         "it has too many delayed items".to_owned()
+    } else if mosaik_state::stored::is_no_group(slowest) {
+        "it has no consumer group to acknowledge its oldest items. Start a worker, or set `max_age` \
+         or `DropOldest` (`mosaik topic configure`)"
+            .to_owned()
     } else {
         format!("consumer group {slowest:?} has not acknowledged its oldest items")
     }

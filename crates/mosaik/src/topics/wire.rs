@@ -179,7 +179,7 @@ impl Request {
     /// Returns whether the request is small, and takes one commit that may be repeated.
     pub(crate) fn fits_a_bundle(&self) -> bool {
         match self {
-            Self::Execute(_, Operation::Publish(drafts) | Operation::Append(drafts, _)) => {
+            Self::Execute(_, operation) if let Some(drafts) = operation.encoded_drafts() => {
                 drafts.len() <= MAX_BUNDLED_BYTES
             }
             Self::Execute(_, Operation::Settle(_, all)) => all.len() <= MAX_BUNDLED_SETTLEMENTS,

@@ -12,6 +12,7 @@ use {
         planted::planted,
         snapshot::{Command, Content},
     },
+    crate::ids::{self, Ids},
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::{
@@ -20,12 +21,14 @@ use {
     },
 };
 
-/// The first byte of a tagged command. Neither this nor [`END`] is the number of a `Command`'s variant.
+/// The first byte of a tagged command. None of these bytes is the number of a `Command`'s variant.
 const TAGGED: u8 = 0x7e;
+/// Like [`TAGGED`], for a write with an id. From the first such command on, ids stay for a time.
+const TAGGED_WITH_ID: u8 = 0x7d;
 /// Removes a table without ids. Only stored logs have this command.
 pub const END: &[u8] = &[0x7f];
 
-pub const MAX_IDS: usize = 100_000;
+const MAX_COUNTED_IDS: usize = 100_000;
 /// A session weighs this much, and each run of its latest batch weighs 1.
 const SESSION_WEIGHT: u64 = 3;
 /// Room for 4,096 sessions with uniform batches.
@@ -53,7 +56,8 @@ pub struct Tag {
 impl Tag {
     /// Encodes a write's command with this tag before it.
     pub fn encode<O: Serialize>(&self, command: &Command<'_, O>) -> postcard::Result<Vec<u8>> {
-        let tagged = (TAGGED, self, command);
+        let first = self.id.map_or(TAGGED, |_| TAGGED_WITH_ID);
+        let tagged = (first, self, command);
         postcard::to_extend(
             &tagged,
             Vec::with_capacity(postcard::experimental::serialized_size(&tagged)?),
@@ -61,7 +65,10 @@ impl Tag {
     }
 
     pub(super) fn split(command: &[u8]) -> Option<(Self, &[u8])> {
-        postcard::take_from_bytes(command.strip_prefix(&[TAGGED])?).ok()
+        let [TAGGED | TAGGED_WITH_ID, rest @ ..] = command else {
+            return None;
+        };
+        postcard::take_from_bytes(rest).ok()
     }
 }
 
@@ -78,6 +85,23 @@ pub enum Effect {
     Sum(Fingerprint, Box<[u8]>),
     /// The write was skipped, because a different one has had its id.
     IdReused,
+    /// The write was skipped, because there is no room for its id.
+    TooManyIds,
+}
+
+/// The checksum of a write's command, its version and its effect.
+pub(super) type Original = ([u8; 8], u64, Effect);
+
+impl ids::Value for Original {
+    const BYTES: u64 = 64;
+
+    fn heap_bytes(&self) -> u64 {
+        match &self.2 {
+            // The allocation for a sum takes this much, whatever the sum's length.
+            Effect::Sum(..) => 32,
+            _ => 0,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,11 +172,10 @@ impl Batch {
     }
 }
 
-/// The latest writes that had an id and an effect.
+/// The latest writes that had an id and an effect, until the first [`TAGGED_WITH_ID`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Ids {
-    /// The checksum of each write's command, its version and its effect.
-    writes: BTreeMap<WriteId, ([u8; 8], u64, Effect)>,
+struct Counted {
+    writes: BTreeMap<WriteId, Original>,
     oldest_first: VecDeque<WriteId>,
 }
 
@@ -165,10 +188,38 @@ pub struct Sessions {
     weight: u64,
     /// The latest version whose write may be missing from `batches`.
     forgotten: u64,
-    ids: Ids,
+    counted: Counted,
+    /// Replaces `counted`. Snapshots have these apart from the other fields.
+    #[serde(skip)]
+    pub(super) timed: Option<Ids<Original>>,
 }
 
 impl Sessions {
+    fn original(&self, id: WriteId) -> Option<&Original> {
+        match &self.timed {
+            Some(timed) => timed.get(id),
+            None => self.counted.writes.get(&id),
+        }
+    }
+
+    fn remember(&mut self, id: WriteId, original: Original, now: u64) {
+        match &mut self.timed {
+            Some(timed) => timed.insert(id, original, ids::expiry(now)),
+            None => self.counted.insert(id, original),
+        }
+    }
+
+    /// Starts the timed ids. The earlier ones have no known age, so they count as new.
+    fn keep_ids(&mut self, now: u64) {
+        let timed = self.timed.get_or_insert_default();
+        let mut counted = core::mem::take(&mut self.counted);
+        for id in counted.oldest_first {
+            if let Some(original) = counted.writes.remove(&id) {
+                timed.insert(id, original, ids::expiry(now));
+            }
+        }
+    }
+
     fn recall(&self, tag: &Tag) -> Recall {
         match self.batches.get(&u64::from_le_bytes(tag.session)) {
             Some(batch) if batch.number == tag.number && !planted("repeats-writes") => {
@@ -216,9 +267,9 @@ impl Sessions {
     }
 }
 
-impl Ids {
-    fn insert(&mut self, id: WriteId, write: ([u8; 8], u64, Effect)) {
-        if self.oldest_first.len() >= MAX_IDS
+impl Counted {
+    fn insert(&mut self, id: WriteId, write: Original) {
+        if self.oldest_first.len() >= MAX_COUNTED_IDS
             && let Some(oldest) = self.oldest_first.pop_front()
         {
             self.writes.remove(&oldest);
@@ -234,7 +285,7 @@ impl<S: State> Content<S> {
     pub fn has_write_ids(&self) -> bool {
         self.sessions
             .as_ref()
-            .is_some_and(|sessions| !sessions.ids.writes.is_empty())
+            .is_some_and(|sessions| sessions.timed.is_some() || !sessions.counted.writes.is_empty())
     }
 
     /// Returns whether a write with this tag will be skipped because of its id.
@@ -244,8 +295,12 @@ impl<S: State> Content<S> {
 
     /// Returns the version at which a write with this tag's id has had an effect.
     pub fn version_of_id(&self, tag: &Tag) -> Option<u64> {
-        let (_, version, _) = self.sessions.as_ref()?.ids.writes.get(&tag.id?)?;
+        let (_, version, _) = self.sessions.as_ref()?.original(tag.id?)?;
         Some(*version)
+    }
+
+    pub(super) fn timed_ids(&self) -> Option<&Ids<Original>> {
+        self.sessions.as_ref()?.timed.as_ref()
     }
 
     pub fn recall(&self, tag: &Tag) -> Recall {
@@ -267,18 +322,32 @@ impl<S: State> Content<S> {
         }
     }
 
-    pub(super) fn apply_tagged(&mut self, tag: &Tag, command: &[u8], cx: Cx, notes: &mut Notes) {
+    /// Applies `tagged`, which consists of `tag` and `command`.
+    pub(super) fn apply_tagged(
+        &mut self,
+        tagged: &[u8],
+        (tag, command): (&Tag, &[u8]),
+        cx: Cx,
+        notes: &mut Notes,
+    ) {
         let is_new = self.recall(tag) == Recall::New;
         let mut sessions = self
             .sessions
             .take()
             .unwrap_or_else(|| Arc::new(self.no_sessions()));
-        if !is_new {
+        if is_new {
+            let table = Arc::make_mut(&mut sessions);
+            if tagged.starts_with(&[TAGGED_WITH_ID]) {
+                table.keep_ids(cx.at);
+            }
+            if let Some(timed) = &mut table.timed {
+                timed.expire(cx.at);
+            }
+            if let Some((version, effect)) = self.apply_new(table, tag, command, cx, notes) {
+                table.record(tag, cx.index, version, effect);
+            }
+        } else {
             self.skip(cx, notes);
-        } else if let table = Arc::make_mut(&mut sessions)
-            && let Some((version, effect)) = self.apply_new(&mut table.ids, tag, command, cx, notes)
-        {
-            table.record(tag, cx.index, version, effect);
         }
         self.sessions = Some(sessions);
     }
@@ -286,14 +355,14 @@ impl<S: State> Content<S> {
     /// Returns `None` if a full or sealed collection has blocked the write, which may then be attempted again.
     fn apply_new(
         &mut self,
-        ids: &mut Ids,
+        table: &mut Sessions,
         tag: &Tag,
         command: &[u8],
         cx: Cx,
         notes: &mut Notes,
     ) -> Option<(u64, Effect)> {
         let checksum = || Self::checksum(command);
-        if let Some((first, version, effect)) = tag.id.and_then(|id| ids.writes.get(&id))
+        if let Some((first, version, effect)) = tag.id.and_then(|id| table.original(id))
             && !planted("ignores-write-ids")
         {
             self.skip(cx, notes);
@@ -305,6 +374,10 @@ impl<S: State> Content<S> {
                     Effect::IdReused
                 },
             ));
+        }
+        if tag.id.is_some() && table.timed.as_ref().is_some_and(Ids::is_full) {
+            self.skip(cx, notes);
+            return Some((cx.index, Effect::TooManyIds));
         }
         if tag.wants_sum {
             notes.want_changes();
@@ -320,7 +393,7 @@ impl<S: State> Content<S> {
             _ => Effect::Applied,
         };
         if let Some(id) = tag.id {
-            ids.insert(id, (checksum(), cx.index, effect.clone()));
+            table.remember(id, (checksum(), cx.index, effect.clone()), cx.at);
         }
         Some((cx.index, effect))
     }

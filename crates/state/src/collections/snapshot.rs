@@ -11,7 +11,7 @@ use {
         succession::{Succession, Transition},
         timers::Epoch,
     },
-    crate::cluster::Level,
+    crate::{cluster::Level, ids::Ids},
     mosaik_primitives::{
         Digest,
         codec::{EncodeError, try_serialize},
@@ -37,6 +37,8 @@ const SESSIONS_FORMAT: u8 = 5;
 /// The format of a state that a [`Command::Raise`] has raised: the level, followed by one of the
 /// other formats. The level comes first in every later format too.
 const LEVEL_FORMAT: u8 = 6;
+/// Follows the sessions if their ids stay for a time: those ids, followed by one of the other formats.
+const IDS_FORMAT: u8 = 7;
 /// Maximum size of a snapshot's header or of one item. No command can write a larger item.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
@@ -169,7 +171,7 @@ impl<S: State> Content<S> {
     /// Applies a command. A malformed command has no effect.
     pub fn apply(&mut self, bytes: &[u8], cx: Cx, notes: &mut Notes) {
         if let Some((tag, command)) = Tag::split(bytes) {
-            return self.apply_tagged(&tag, command, cx, notes);
+            return self.apply_tagged(bytes, (&tag, command), cx, notes);
         }
         if bytes == sessions::END && !self.has_write_ids() {
             self.sessions = None;
@@ -304,6 +306,10 @@ impl<S: State> Content<S> {
         {
             out.write_all(&[SESSIONS_FORMAT])?;
             part(out, &sessions)?;
+            if let Some(ids) = self.timed_ids() {
+                out.write_all(&[IDS_FORMAT])?;
+                ids.queue().write(out)?;
+            }
         }
         if let Some(succession) = self.saved_succession()? {
             out.write_all(&[SUCCESSION_FORMAT])?;
@@ -358,8 +364,13 @@ impl<S: State> Content<S> {
         let mut sessions = None;
         if format == [SESSIONS_FORMAT] {
             read_part(from, &mut buffer)?;
-            sessions = Some(Arc::new(postcard::from_bytes(&buffer).map_err(damaged)?));
+            let mut table: Sessions = postcard::from_bytes(&buffer).map_err(damaged)?;
             from.read_exact(&mut format)?;
+            if format == [IDS_FORMAT] {
+                table.timed = Some(Ids::read(from)?);
+                from.read_exact(&mut format)?;
+            }
+            sessions = Some(Arc::new(table));
         }
         if format == [SUCCESSION_FORMAT] {
             read_part(from, &mut buffer)?;
@@ -474,9 +485,17 @@ impl<S: State> Content<S> {
         let end = self.state.is_upgraded().then(Vec::new);
         let salt = self.salt().map(|salt| salt.to_le_bytes().to_vec());
         let parts = timers.chain(self.state.records()).chain(end).chain(salt);
+        let mut ids = None;
+        if let Some(timed) = self.timed_ids() {
+            let mut hasher = blake3::Hasher::new();
+            timed.queue().write(&mut hasher)?;
+            bytes += hasher.count() as usize;
+            ids = Some(hasher.finalize().as_bytes().to_vec());
+        }
         let head = parts
             .chain(self.saved_succession()?)
             .chain(self.saved_sessions()?)
+            .chain(ids)
             .chain(self.saved_level().map(Vec::from))
             .fold(Digest::hash(&head), |digest, part| {
                 bytes += part.len();

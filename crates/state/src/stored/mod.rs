@@ -5,10 +5,10 @@
 mod cluster;
 mod topics;
 
-pub use topics::is_delayed_items;
+pub use topics::{is_delayed_items, is_no_group};
 pub(crate) use {
     cluster::{RAISED, UPGRADED},
-    topics::{DELAYED_ITEMS, NO_ORIGIN, is_loss},
+    topics::{DELAYED_ITEMS, NO_GROUP, NO_ORIGIN, TIMED_IDS, is_loss},
 };
 
 /// Starts the record of a queue's schedule. No key is long enough to start a job's record like this.
@@ -26,6 +26,8 @@ fn sentinels_are_pinned() {
 
     assert_eq!(UPGRADED, [0xff_u8; 10]);
     assert_eq!(RAISED, [0xfe_u8; 10]);
+    assert_eq!(TIMED_IDS, [0xff_u8; 10]);
+    assert!(is_no_group(" ") && crate::topics::check_name(" ").is_err());
     assert_eq!(NO_ORIGIN, [1, 0xff]);
     assert_eq!(SCHEDULE_MARK, [0xff, 0xff, 0xff, 0xff, 0x0f]);
     assert!(is_delayed_items("") && !is_delayed_items("group"));

@@ -10,12 +10,22 @@ use {
 pub(crate) const NO_ORIGIN: [u8; 2] = [1, 0xff];
 /// Stands for the slowest group's name when delayed items fill a topic.
 pub(crate) const DELAYED_ITEMS: &str = "";
+/// Stands for the slowest group's name when a full topic has no group. No name ends with a space.
+pub(crate) const NO_GROUP: &str = " ";
+/// Starts a saved topic that has timed ids. Other states start with their version, which is never
+/// encoded like this.
+pub(crate) const TIMED_IDS: [u8; 10] = [0xff; 10];
 /// Replaces the end of a validator's signature in a rule for workers.
 const WORKER_MARK: &[u8; 8] = b"\0worker\0";
 
 /// Returns whether delayed items fill a topic, given the name of the group that is said to block it.
 pub fn is_delayed_items(slowest: &str) -> bool {
     slowest == DELAYED_ITEMS
+}
+
+/// Returns whether a full topic has no consumer group, given the name of the group that is said to block it.
+pub fn is_no_group(slowest: &str) -> bool {
+    slowest == NO_GROUP
 }
 
 /// Returns whether a `Buried` for this group accepts a loss. No group has an empty name, so no earlier log has one.

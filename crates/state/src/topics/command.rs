@@ -106,6 +106,23 @@ pub enum Operation {
     LeaseOnce(u128, Claim, String, Scan),
     /// Like `Settle`. A settlement that repeats its id is not stale.
     SettleOnce(String, Vec<(Settlement, Option<u128>)>),
+    /// From here on, ids stay for a time, and an item must equal the one whose id it repeats.
+    KeepIds,
+    /// Like `Create` followed by `KeepIds`. If the topic is new, it also keeps its items while it
+    /// has no consumer group.
+    Found {
+        declared: Settings,
+        checked: Option<Rules>,
+    },
+    /// Like `Append`, for a machine's outputs.
+    ///
+    /// Replicas may encode one output differently, so repeats are not compared. The expected end
+    /// stops late repeats, so only the count keeps the ids. A full topic would stop the machine, so
+    /// if these are the topic's first items, only consumer groups hold items back.
+    Outputs(
+        #[serde(deserialize_with = "sharing::deserialize")] Bytes,
+        Whole,
+    ),
 }
 
 /// Asks for all of a batch to be stored, or none of it.
@@ -132,13 +149,14 @@ impl Operation {
             | Self::Shelve(..)
             | Self::CountExactly
             | Self::LeaseOnce(..)
-            | Self::SettleOnce(..) => false,
+            | Self::SettleOnce(..)
+            | Self::Outputs(..) => false,
             _ => true,
         }
     }
 
     pub fn has_delays(&self) -> bool {
-        let Self::Append(drafts, _) = self else {
+        let (Self::Append(drafts, _) | Self::Outputs(drafts, _)) = self else {
             return false;
         };
         Draft::decode_all(drafts, true).is_ok_and(|all| all.iter().any(|draft| draft.1.is_some()))
@@ -151,20 +169,40 @@ impl Operation {
         let sizes = drafts
             .iter()
             .map(|(draft, _)| draft.record(0, 0).size() as u64);
-        Ok(if matches!(self, Self::Append(_, Some(_))) {
-            sizes.sum()
-        } else {
-            sizes.max().unwrap_or(0)
-        })
+        Ok(
+            if matches!(self, Self::Append(_, Some(_)) | Self::Outputs(..)) {
+                sizes.sum()
+            } else {
+                sizes.max().unwrap_or(0)
+            },
+        )
     }
 
     /// Returns the items that the operation publishes.
     pub(super) fn drafts(&self) -> Result<Vec<(Draft<'_>, Option<Due>)>, Refusal> {
         match self {
             Self::Publish(drafts) => Draft::decode_all(drafts, false),
-            Self::Append(drafts, _) => Draft::decode_all(drafts, true),
+            Self::Append(drafts, _) | Self::Outputs(drafts, _) => Draft::decode_all(drafts, true),
             _ => Ok(Vec::new()),
         }
+    }
+
+    /// Returns the encoded items that the operation publishes.
+    pub const fn encoded_drafts(&self) -> Option<&Bytes> {
+        match self {
+            Self::Publish(drafts) | Self::Append(drafts, _) | Self::Outputs(drafts, _) => {
+                Some(drafts)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether [`KeepIds`](Self::KeepIds) must precede the operation.
+    pub const fn may_have_ids(&self) -> bool {
+        matches!(
+            self,
+            Self::Publish(_) | Self::Append(..) | Self::LeaseOnce(..) | Self::SettleOnce(..)
+        )
     }
 
     /// Returns whether the operation adds to the topic's files on behalf of a client.
@@ -173,6 +211,7 @@ impl Operation {
             self,
             Self::Publish(_)
                 | Self::Append(..)
+                | Self::Outputs(..)
                 | Self::Resolve(Resolution {
                     records: Some(_),
                     ..
@@ -203,6 +242,9 @@ pub enum Outcome {
     Moved(u64),
     /// The consumer group has this other filter.
     OtherFilter(Option<Filter>),
+    /// Like `Published`, but the items with these indices differ from the ones whose ids they have.
+    /// They were not stored, and the runs have the offsets of those earlier items.
+    PublishedExcept(Vec<u32>, Vec<(u64, u32)>, Option<Refusal>),
 }
 
 /// A declared item type.

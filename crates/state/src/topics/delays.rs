@@ -9,6 +9,7 @@ use {
         Consumers, Operation, Outcome, Place, State,
         kept::{Kept, Offsets, RETRIED, Table},
     },
+    crate::ids,
     core::ops::Range,
     serde::{Deserialize, Serialize},
     std::collections::{BTreeMap, VecDeque},
@@ -125,7 +126,7 @@ impl State {
                 return;
             };
             if let Some(id) = item.id() {
-                self.ids.insert(id, item.handle);
+                self.remember_item(id, item.original(), ids::expiry(self.now));
             }
             self.kept.put(item.released(1));
             let end = self.reach();
@@ -192,7 +193,7 @@ impl State {
     /// Returns whether retention could, from this operation on, remove an item without counting it
     /// as missed.
     pub fn may_miscount(&self, next: &Operation) -> bool {
-        let will_drop = matches!(next, Operation::Configure(new) | Operation::Create { declared: new, .. } if new.drops_oldest());
+        let will_drop = matches!(next, Operation::Configure(new) | Operation::Create { declared: new, .. } | Operation::Found { declared: new, .. } if new.drops_oldest());
         !self.counts_exactly && self.kept.len > 0 && (will_drop || self.settings.drops_oldest())
     }
 

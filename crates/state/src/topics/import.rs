@@ -3,15 +3,16 @@
 use {
     super::{
         Appended, Closed, Command, Consumers, Draft, Kept, MAX_GROUPS, MAX_SEGMENT_BYTES,
-        MAX_TYPE_BYTES, MAX_TYPE_NAME_BYTES, MAX_TYPES, Operation, Outcome, Place, Refusal,
-        SHELF_POSITIONS, Segment, Settings, State, Turn, Type, check_name,
+        MAX_TYPE_BYTES, MAX_TYPE_NAME_BYTES, MAX_TYPES, Operation, Original, Outcome, Place,
+        Refusal, SHELF_POSITIONS, Segment, Settings, State, Turn, Type, check_name,
         consumers::Supplement,
         delays::{Line, MAX_KEPT},
-        kept::RETRIED,
+        kept::{RETRIED, checksums},
         letters::{MAX_CLOSED_EARLY, MAX_REMEMBERED_GROUPS},
         shelves::Shelf,
         snapshot::encode,
     },
+    crate::ids::{BUDGET_BYTES, Key, Value},
     bytes::Bytes,
     mosaik_storage::segments::{Record, verify},
     serde::{Deserialize, Serialize},
@@ -19,8 +20,9 @@ use {
 
 /// Keeps sums of offsets, positions and times from overflowing.
 pub(super) const MAX_NUMBER: u64 = 1 << 60;
-/// How many kept items or arrivals go into one step.
+/// How many kept items, arrivals or ids go into one step.
 const STEP_LEN: usize = 16_384;
+const MAX_IMPORTED_ID_BYTES: u64 = BUDGET_BYTES + MAX_KEPT as u64 * Original::BYTES;
 
 /// An entry of a topic's log. The first two variants are encoded as a [`Command`] is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,6 +62,12 @@ pub enum Import {
     /// The next part of the line of items that have become due.
     Line(Bytes),
     Letters(String, Closed),
+    /// Starts the timed ids, and sets the offset from which items wait for a consumer group.
+    KeepIds(Option<u64>),
+    /// The next ids, each with its expiry time.
+    Ids(Vec<(Key, Original, u64)>),
+    /// The checksums of delayed items.
+    Checksums(Vec<Original>),
 }
 
 /// Returns the answer to an operation on a topic that is being imported.
@@ -67,7 +75,9 @@ pub(super) fn refusal(operation: &Operation) -> Refusal {
     const UNFINISHED: &str =
         "the topic is being imported. If that was interrupted, drop the topic and import it again";
     match operation {
-        Operation::Create { .. } => Refusal::Unavailable(UNFINISHED.to_owned()),
+        Operation::Create { .. } | Operation::Found { .. } => {
+            Refusal::Unavailable(UNFINISHED.to_owned())
+        }
         _ => Refusal::NotFound,
     }
 }
@@ -125,9 +135,24 @@ impl State {
             .collect()
     }
 
+    /// Returns the steps for timed ids. There can be millions, so each step is made when it is needed.
+    fn export_ids(&self) -> impl Iterator<Item = Import> + use<> {
+        let queue = self.timed.as_ref().map(|ids| ids.items.queue().clone());
+        let start = queue.is_some().then_some(Import::KeepIds(self.spared_from));
+        let mut ids = queue.unwrap_or_default().drain();
+        let steps = core::iter::from_fn(move || {
+            let step: Vec<_> = ids.by_ref().take(STEP_LEN).collect();
+            (!step.is_empty()).then_some(Import::Ids(step))
+        });
+        let delayed = checksums(self.kept.range(0..RETRIED));
+        let delayed = delayed.chunks(STEP_LEN).map(<[_]>::to_vec);
+        let delayed: Vec<_> = delayed.map(Import::Checksums).collect();
+        start.into_iter().chain(steps).chain(delayed)
+    }
+
     /// Returns the steps of an import that precede the [files](Self::files), and those that follow
     /// them.
-    pub fn export(&self) -> [Vec<Import>; 2] {
+    pub fn export(&self) -> (Vec<Import>, impl Iterator<Item = Import> + use<>) {
         let types = self.types.iter().cloned().map(Import::Type);
         let groups = self.groups.iter().map(|(name, group)| {
             let mut bytes = encode(group);
@@ -140,18 +165,12 @@ impl State {
             end: self.end,
             ids: self.ids.latest.iter().copied().collect(),
         };
-        [
-            [Import::Begin(self.settings.clone())]
-                .into_iter()
-                .chain(types)
-                .collect(),
-            [end]
-                .into_iter()
-                .chain(self.export_kept())
-                .chain(groups)
-                .chain([Import::Open])
-                .collect(),
-        ]
+        let first = core::iter::once(Import::Begin(self.settings.clone())).chain(types);
+        let last = core::iter::once(end)
+            .chain(self.export_kept())
+            .chain(groups);
+        let last = Vec::from_iter(last).into_iter().chain(self.export_ids());
+        (first.collect(), last.chain([Import::Open]))
     }
 
     pub fn apply_entry(&mut self, entry: Entry, now: u64, out: &mut Vec<Appended>) -> Outcome {
@@ -233,6 +252,7 @@ impl State {
                 });
             }
             Import::End { end, ids } => {
+                require(!self.keeps_ids())?;
                 require(follows(end) && ids.iter().all(|(_, offset)| *offset < end.offset))?;
                 self.end = end;
                 for (id, offset) in ids {
@@ -263,6 +283,31 @@ impl State {
                 self.is_extended = true;
                 self.letters.insert(name, closed);
             }
+            Import::KeepIds(spared_from) => {
+                self.keep_ids();
+                self.spared_from = spared_from;
+            }
+            Import::Ids(ids) => self.import_ids(ids)?,
+            Import::Checksums(delayed) => {
+                require(self.keeps_ids())?;
+                for original in delayed {
+                    self.kept.restore_checksum(original)?;
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn import_ids(&mut self, ids: Vec<(Key, Original, u64)>) -> Option<()> {
+        let known = &mut self.timed.as_mut()?.items;
+        for (key, original, expiry) in ids {
+            // Delayed items become due whatever the budget, so an export can exceed it by those.
+            require(
+                known.memory_bytes() < MAX_IMPORTED_ID_BYTES
+                    && { original.offset } < self.end.offset
+                    && known.get(key).is_none(),
+            )?;
+            known.insert(key, original, expiry);
         }
         Some(())
     }

@@ -3,6 +3,7 @@
 //! freeze for a snapshot.
 
 use {
+    super::known_ids::Original,
     core::ops::Range,
     serde::{Deserialize, Serialize},
     std::{
@@ -33,6 +34,9 @@ pub struct Kept {
     /// Which filters selected the item when it was published: 0 for none, the tag that they share,
     /// or `u32::MAX`.
     pub(super) audience: u32,
+    /// The checksum that goes with the id, or 0. It is saved apart from the item.
+    #[serde(skip)]
+    pub(super) checksum: u32,
 }
 
 impl Kept {
@@ -49,7 +53,15 @@ impl Kept {
         Self {
             due: RELEASED + references,
             id: [0; 16],
+            checksum: 0,
             ..self
+        }
+    }
+
+    pub(super) const fn original(&self) -> Original {
+        Original {
+            offset: self.handle,
+            checksum: self.checksum,
         }
     }
 
@@ -68,6 +80,12 @@ impl Kept {
 }
 
 pub(super) type Items = Arc<Vec<Kept>>;
+
+/// Returns the checksums that these items have.
+pub(super) fn checksums<'a>(items: impl Iterator<Item = &'a Kept>) -> Vec<Original> {
+    let items = items.filter(|item| item.checksum != 0);
+    items.map(Kept::original).collect()
+}
 
 #[derive(Debug)]
 struct Chunk {
@@ -145,6 +163,15 @@ impl Table {
     /// Adds an item, or replaces the one with its handle.
     pub(super) fn put(&mut self, item: Kept) {
         self.set(item.handle, Some(item));
+    }
+
+    /// Gives a waiting item its saved checksum. Returns `None` if there is no such item with an id.
+    pub(super) fn restore_checksum(&mut self, original: Original) -> Option<()> {
+        let item = *self.get(original.offset)?;
+        item.id()?;
+        let checksum = original.checksum;
+        self.put(Kept { checksum, ..item });
+        Some(())
     }
 
     pub(super) fn remove(&mut self, handle: u64) -> Option<Kept> {

@@ -10,7 +10,7 @@ use {
 impl State {
     /// Returns whether a claim or settlement with this id has had an effect.
     pub fn knows_lease_id(&self, id: u128) -> bool {
-        self.lease_ids.get(id).is_some()
+        self.lease_with(id).is_some()
     }
 
     pub(super) fn lease_once(
@@ -21,7 +21,7 @@ impl State {
         scan: &Scan,
     ) -> Result<Outcome, Refusal> {
         self.counts_exactly = true;
-        if let Some((offset, token)) = self.lease_ids.get(id) {
+        if let Some((offset, token)) = self.lease_with(id) {
             let now = self.now;
             let group = self.group(&claim.group)?;
             group.expire(now);
@@ -33,6 +33,7 @@ impl State {
                 None => Outcome::Settled(vec![0]),
             });
         }
+        self.check_lease_ids()?;
         self.report_gap(&claim.group)?;
         self.advance(&claim.group, scan)?;
         claim.count = 1;
@@ -40,7 +41,7 @@ impl State {
         if let Outcome::Claimed { token, grants } = &outcome
             && let Some(grant) = grants.first()
         {
-            self.lease_ids.insert(id, (grant.at.offset, *token));
+            self.remember_lease(id, (grant.at.offset, *token));
         }
         Ok(outcome)
     }
@@ -51,17 +52,21 @@ impl State {
         settlements: Vec<(Settlement, Option<u128>)>,
     ) -> Result<Outcome, Refusal> {
         self.counts_exactly = true;
+        let mut ids = settlements.iter().filter_map(|(_, id)| *id);
+        if ids.any(|id| !self.knows_lease_id(id)) {
+            self.check_lease_ids()?;
+        }
         let (now, mut stale) = (self.now, Vec::new());
         for ((settlement, id), index) in settlements.into_iter().zip(0..) {
             let lease = (settlement.offset, settlement.token);
-            let known = id.and_then(|id| self.lease_ids.get(id));
+            let known = id.and_then(|id| self.lease_with(id));
             if known == Some(lease) {
                 continue;
             }
             if known.is_some() || !self.group(group)?.settle(settlement, now) {
                 stale.push(index);
             } else if let Some(id) = id {
-                self.lease_ids.insert(id, lease);
+                self.remember_lease(id, lease);
             }
         }
         Ok(Outcome::Settled(stale))

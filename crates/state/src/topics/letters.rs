@@ -145,6 +145,7 @@ impl State {
                 key: key_hash(record.key).unwrap_or(0),
                 id: [0; 16],
                 audience: 0,
+                checksum: 0,
             };
             if group.revive(record.offset, &item, now) {
                 items.push((item.released(1), record));

@@ -93,7 +93,7 @@ impl State {
         }
         runs.sort_unstable();
         runs.dedup();
-        self.ids.forget(|offset| {
+        self.forget_items(|offset| {
             let run = runs.get(runs.partition_point(|(_, next)| *next <= offset));
             run.is_some_and(|(first, _)| *first <= offset)
         });

@@ -10,6 +10,7 @@ mod delays;
 mod filter;
 mod import;
 mod kept;
+mod known_ids;
 mod lease_ids;
 mod letters;
 mod losses;
@@ -35,8 +36,10 @@ use {
     command::key_hash,
     delays::Line,
     kept::Table,
+    known_ids::Timed,
     mosaik_primitives::Digest,
-    repeats::{Ids, Sessions},
+    publishing::Source,
+    repeats::{Counted, Sessions},
     serde::{Deserialize, Serialize},
     shelves::Shelves,
     std::{
@@ -53,6 +56,7 @@ pub use {
     filter::Filter,
     import::{Entry, Import},
     kept::Kept,
+    known_ids::Original,
     letters::{Closed, Letter, Resolution},
     names::{DEAD, check_name, root},
     note::{Annex, MAX_HEADER_BYTES, Note, Origin, decode_headers, encode_headers},
@@ -124,7 +128,7 @@ pub struct State {
     refused_bytes: u64,
     pub groups: BTreeMap<String, Consumers>,
     pub sessions: Sessions,
-    ids: Ids,
+    ids: Counted,
     /// The keepers that have every item, with their incarnations, the latest last.
     pub holders: Vec<(Digest, u64)>,
     /// Whether a command has been applied that is not basic. Until then, the remaining
@@ -147,7 +151,14 @@ pub struct State {
     letters: BTreeMap<String, Closed>,
     /// The offsets and tokens of the latest claims and settlements that had an id.
     #[serde(skip)]
-    lease_ids: Ids<(u64, u64)>,
+    lease_ids: Counted<(u64, u64)>,
+    /// Replaces `ids` and `lease_ids` after [`Operation::KeepIds`].
+    #[serde(skip)]
+    timed: Option<Box<Timed>>,
+    /// The offset at which the topic was created, if it keeps its items while it has no consumer
+    /// group.
+    #[serde(skip)]
+    spared_from: Option<u64>,
 }
 
 impl State {
@@ -165,6 +176,7 @@ impl State {
                 && self.bytes() == 0
                 && self.types.is_empty()
                 && self.ids.latest.is_empty()
+                && self.timed.as_ref().is_none_or(|ids| ids.items.len() == 0)
     }
 
     /// Estimates the memory that the state takes.
@@ -181,6 +193,7 @@ impl State {
             + size_of::<Segment>() * self.segments.len()
             + types) as u64
             + 6 * self.sessions.weight
+            + self.timed.as_deref().map_or(0, Timed::memory_bytes)
     }
 
     /// Returns the segment that has `offset`, or `None` for the topic's end.
@@ -235,6 +248,7 @@ impl State {
             return outcome;
         }
         self.is_extended |= !operation.is_basic();
+        self.expire_ids();
         self.release();
         let end = self.end.offset;
         let outcome = self
@@ -263,15 +277,14 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         let (version, now) = (self.version, self.now);
         match operation {
-            Operation::Create { .. } if self.is_importing() => {
+            Operation::Create { .. } | Operation::Found { .. } if self.is_importing() => {
                 return Err(import::refusal(&operation));
             }
-            Operation::Create { checked, .. } if checked != self.settings.rules => {}
-            Operation::Create { declared, .. } => {
-                declared.validate()?;
-                (self.exists, self.settings) = (true, self.settings.or(&declared));
-                self.settings.rules.get_or_insert_default();
-            }
+            Operation::Create { checked, .. } | Operation::Found { checked, .. }
+                if checked != self.settings.rules => {}
+            Operation::Create { declared, .. } => self.create(&declared)?,
+            Operation::Found { declared, .. } => self.found(&declared)?,
+            Operation::KeepIds => self.keep_ids(),
             Operation::Holds(node, incarnation) => {
                 self.holders.retain(|(other, _)| *other != node);
                 self.holders
@@ -302,11 +315,13 @@ impl State {
                 self.types.push(new);
                 self.types_version = version;
             }
-            Operation::Publish(drafts) => {
-                return self.publish(&drafts, Draft::decode_all(&drafts, false)?, None, out);
-            }
+            Operation::Publish(drafts) => return self.publish(&drafts, Source::Plain, out),
             Operation::Append(drafts, whole) => {
-                return self.publish(&drafts, Draft::decode_all(&drafts, true)?, whole, out);
+                return self.publish(&drafts, Source::Extended(whole), out);
+            }
+            Operation::Outputs(drafts, whole) => {
+                self.spared_from.take_if(|first| *first == self.end.offset);
+                return self.publish(&drafts, Source::Machine(whole), out);
             }
             Operation::Cancel(ids) => return Ok(self.cancel(&ids)),
             Operation::Join(name, _) if self.groups.contains_key(&name) => {}
@@ -371,6 +386,23 @@ impl State {
             Operation::Tick => self.groups.values_mut().for_each(|group| group.expire(now)),
         }
         Ok(Outcome::Done)
+    }
+
+    fn create(&mut self, declared: &Settings) -> Result<(), Refusal> {
+        declared.validate()?;
+        (self.exists, self.settings) = (true, self.settings.or(declared));
+        self.settings.rules.get_or_insert_default();
+        Ok(())
+    }
+
+    fn found(&mut self, declared: &Settings) -> Result<(), Refusal> {
+        let is_new = !self.exists;
+        self.create(declared)?;
+        self.keep_ids();
+        if is_new {
+            self.spared_from = Some(self.end.offset);
+        }
+        Ok(())
     }
 
     /// Creates a group, or replaces it with one that has its filter.
@@ -443,6 +475,7 @@ impl State {
                 ..Shelves::default()
             },
             letters: core::mem::take(&mut self.letters),
+            timed: self.keeps_ids().then(Box::default),
             ..Self::default()
         };
     }
@@ -462,13 +495,15 @@ impl State {
             .values()
             .map(Consumers::due)
             .chain(trim)
-            .chain(self.next_due());
+            .chain(self.next_due())
+            .chain(self.surplus_ends_at());
         times.min().filter(|at| *at < u64::MAX)
     }
 
     pub fn needs_tick(&self, now: u64) -> bool {
         self.can_trim(0, now)
             || self.next_due().is_some_and(|due| due <= now)
+            || self.surplus_ends_at().is_some_and(|end| end <= now)
             || self.groups.values().any(|group| group.due() <= now)
     }
 }

@@ -2,15 +2,17 @@
 
 use {
     super::{
-        Appended, Draft, Kept, MAX_SEGMENT_BYTES, Note, Operation, Outcome, Place, Refusal,
-        SEGMENTS_PER_LIMIT, Segment, State, Whole, delays::MAX_KEPT, key_hash, shelves::crc,
+        Appended, Draft, Kept, MAX_SEGMENT_BYTES, Note, Operation, Original, Outcome, Place,
+        Refusal, SEGMENTS_PER_LIMIT, Segment, State, Whole, delays::MAX_KEPT, key_hash,
+        shelves::crc,
     },
     crate::{
         collections::Raw,
+        ids,
         work::{Due, MAX_DELAY_MS},
     },
     bytes::Bytes,
-    std::collections::BTreeSet,
+    std::collections::BTreeMap,
 };
 
 /// Beyond this number, as when a stopped group holds old items back, segments end only by size.
@@ -22,9 +24,19 @@ const CLOCK_TOLERANCE_MS: u64 = 86_400_000;
 pub(super) const SHARED_VALUE_BYTES: usize = 2 << 10;
 pub(super) const SHARED_COMMAND_BYTES: usize = 64 << 10;
 
+/// The operation that has brought some drafts.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    Plain,
+    Extended(Option<Whole>),
+    Machine(Whole),
+}
+
 /// A draft with the time at which it is due.
 struct Timed<'a> {
     draft: Draft<'a>,
+    /// The checksum to remember with the draft's id, or 0.
+    checksum: u32,
     /// That time, and the draft's note with it.
     due: Option<(u64, Vec<u8>)>,
 }
@@ -42,14 +54,58 @@ impl Timed<'_> {
     }
 }
 
+/// Returns the items that an atomic batch would store, given the original of each. Fails if an item
+/// differs from the one whose id it has.
+fn new_items<'a, 'b>(
+    items: &'a [Timed<'b>],
+    known: &[Option<Original>],
+) -> Result<Vec<&'a Timed<'b>>, Refusal> {
+    let (mut new, mut checksums) = (Vec::new(), BTreeMap::new());
+    for (item, original) in items.iter().zip(known) {
+        if let Some(original) = original {
+            if !original.matches(item.checksum) {
+                let offset = original.offset;
+                return Err(Refusal::IdReused { offset });
+            }
+            continue;
+        }
+        let earlier = item
+            .draft
+            .id
+            .and_then(|id| checksums.insert(id, item.checksum));
+        match earlier {
+            None => new.push(item),
+            Some(checksum) if checksum == item.checksum => {}
+            Some(_) => {
+                return Err(Refusal::invalid(
+                    "two different items of the batch have the same id",
+                ));
+            }
+        }
+    }
+    Ok(new)
+}
+
 impl State {
     pub(super) fn segment_bytes(&self) -> u64 {
         MAX_SEGMENT_BYTES.min(self.settings.max_bytes() / SEGMENTS_PER_LIMIT)
     }
 
-    fn timed<'a>(&self, (draft, due): (Draft<'a>, Option<Due>)) -> Result<Timed<'a>, Refusal> {
+    fn timed<'a>(
+        &self,
+        (draft, due): (Draft<'a>, Option<Due>),
+        source: Source,
+    ) -> Result<Timed<'a>, Refusal> {
+        let checksum = match source {
+            Source::Plain | Source::Extended(_) => self.checksum_of(&draft),
+            Source::Machine(_) => 0,
+        };
         let Some(time) = due.map(|due| due.time(self.now)) else {
-            return Ok(Timed { draft, due: None });
+            return Ok(Timed {
+                draft,
+                checksum,
+                due: None,
+            });
         };
         if time > self.now + MAX_DELAY_MS + CLOCK_TOLERANCE_MS {
             return Err(Refusal::invalid(
@@ -60,14 +116,18 @@ impl State {
         note.annex.due = Some(time);
         Ok(Timed {
             draft,
+            checksum,
             due: Some((time, note.encode())),
         })
     }
 
-    /// Returns the offset of the item that a new one with this id would repeat.
-    pub fn offset_of(&self, id: Option<u128>) -> Option<u64> {
-        let delayed = || Some(self.kept.with_id(id?)?.handle);
-        self.ids.get(id?).or_else(delayed)
+    /// Returns whether the operation publishes an item with an id that the topic does not know.
+    pub fn adds_ids(&self, operation: &Operation) -> bool {
+        let is_new =
+            |(draft, _): &(Draft<'_>, _)| draft.id.is_some() && self.offset_of(draft.id).is_none();
+        operation
+            .drafts()
+            .is_ok_and(|drafts| drafts.iter().any(is_new))
     }
 
     /// Returns whether the operation publishes items, and the topic knows the ids of all of them.
@@ -81,14 +141,14 @@ impl State {
     pub(super) fn publish(
         &mut self,
         encoded: &Bytes,
-        drafts: Vec<(Draft<'_>, Option<Due>)>,
-        whole: Option<Whole>,
+        source: Source,
         out: &mut Vec<Appended>,
     ) -> Result<Outcome, Refusal> {
+        let drafts = Draft::decode_all(encoded, !matches!(source, Source::Plain))?;
         if !drafts.iter().all(|(draft, _)| self.knows(draft.schema)) {
             return Ok(Outcome::Undeclared);
         }
-        let items = drafts.into_iter().map(|draft| self.timed(draft));
+        let items = drafts.into_iter().map(|draft| self.timed(draft, source));
         let items = items.collect::<Result<Vec<_>, _>>()?;
         let delayed = items.iter().filter(|item| item.due.is_some()).count();
         if delayed > 0 && self.kept.len + delayed > MAX_KEPT {
@@ -96,16 +156,27 @@ impl State {
                 "a topic has at most {MAX_KEPT} delayed items"
             )));
         }
+        let whole = match source {
+            Source::Plain => None,
+            Source::Extended(whole) => whole,
+            Source::Machine(whole) => Some(whole),
+        };
+        // Look up an atomic batch's ids first. The batch itself may evict one, and no space is
+        // reserved for that item.
+        let known = whole.map(|_| items.iter().map(|item| self.original(item.draft.id)));
+        let known = known.map_or_default(Vec::from_iter);
+        // Check the budget once, so that it never ends a batch in the middle.
+        let room_for_ids = self.check_item_ids();
         if let Some(Whole { expected_end }) = whole {
-            let mut ids = BTreeSet::new();
-            let new = items.iter().filter(|Timed { draft, .. }| {
-                self.offset_of(draft.id).is_none() && draft.id.is_none_or(|id| ids.insert(id))
-            });
-            let bytes: usize = new.map(Timed::size).sum();
+            let new = new_items(&items, &known)?;
+            let bytes: usize = new.iter().map(|item| item.size()).sum();
             // A retried batch is already stored, so skip the `expected_end` check.
             let is_repeat = bytes == 0 && !items.is_empty();
             if expected_end.is_some_and(|end| end != self.end.offset) && !is_repeat {
                 return Ok(Outcome::Moved(self.end.offset));
+            }
+            if new.iter().any(|item| item.draft.id.is_some()) {
+                room_for_ids.clone()?;
             }
             if bytes > 0 {
                 self.make_room(bytes as u64)?;
@@ -117,24 +188,35 @@ impl State {
         }
         let mut runs: Vec<(u64, u32)> = Vec::new();
         let mut left = items.iter().map(Timed::size).sum();
-        // Look up an atomic batch's ids first. The batch itself may evict one, and no space was
-        // reserved for that item.
-        let known = whole.map(|_| items.iter().map(|item| self.offset_of(item.draft.id)));
-        let mut known = known.map_or_default(Vec::from_iter).into_iter();
-        for item in &items {
-            let known = known.next().flatten();
-            let known = known.or_else(|| self.offset_of(item.draft.id));
-            let offset = known.map_or_else(|| self.append(item, (encoded, left), out), Ok);
+        let (mut known, mut reused, mut refusal) = (known.into_iter(), Vec::new(), None);
+        for (item, index) in items.iter().zip(0..) {
+            let original = known.next().flatten();
+            let original = original.or_else(|| self.original(item.draft.id));
+            let offset = match (original, &room_for_ids) {
+                (Some(original), _) => {
+                    reused.extend((!original.matches(item.checksum)).then_some(index));
+                    Ok(original.offset)
+                }
+                (None, Err(full)) if item.draft.id.is_some() => Err(full.clone()),
+                (None, _) => self.append(item, (encoded, left), out),
+            };
             left -= item.size();
             match (offset, runs.last_mut()) {
                 (Ok(offset), Some((first, count))) if *first + u64::from(*count) == offset => {
                     *count += 1;
                 }
                 (Ok(offset), _) => runs.push((offset, 1)),
-                (Err(error), _) => return Ok(Outcome::Published(runs, Some(error))),
+                (Err(error), _) => {
+                    refusal = Some(error);
+                    break;
+                }
             }
         }
-        Ok(Outcome::Published(runs, None))
+        Ok(if reused.is_empty() {
+            Outcome::Published(runs, refusal)
+        } else {
+            Outcome::PublishedExcept(reused, runs, refusal)
+        })
     }
 
     /// Appends one item, and returns its offset. `left` is the size of the batch's records from
@@ -202,15 +284,30 @@ impl State {
         self.end = at.after(record.size());
         (segment.end, segment.last_time, self.refused_bytes) = (self.end, time, 0);
         match due {
-            Some(due) => self.delay(&draft, at, due, &records[start..]),
-            None => self.offer(&draft, at),
+            Some(due) => self.delay(item, at, due, &records[start..]),
+            None => self.offer(item, at),
         }
         Ok(at.offset)
     }
 
-    fn offer(&mut self, draft: &Draft<'_>, at: Place) {
+    fn offer(
+        &mut self,
+        Timed {
+            draft, checksum, ..
+        }: &Timed<'_>,
+        at: Place,
+    ) {
         if let Some(id) = draft.id {
-            self.ids.insert(id, at.offset);
+            let original = Original {
+                offset: at.offset,
+                checksum: *checksum,
+            };
+            let expiry = if *checksum == 0 {
+                0
+            } else {
+                ids::expiry(self.now)
+            };
+            self.remember_item(id, original, expiry);
         }
         // Advance the filtered groups at once, so that items which they do not select cost them no
         // scan.
@@ -222,7 +319,8 @@ impl State {
         }
     }
 
-    fn delay(&mut self, draft: &Draft<'_>, at: Place, due: u64, record: &[u8]) {
+    fn delay(&mut self, item: &Timed<'_>, at: Place, due: u64, record: &[u8]) {
+        let draft = &item.draft;
         let (end, mut audience) = (self.reach(), 0);
         for group in self.groups.values_mut() {
             audience = match group.tag_if_selecting(draft.key.0) {
@@ -241,6 +339,7 @@ impl State {
             key: key_hash(draft.key.0).unwrap_or(0),
             id: draft.id.unwrap_or(0).to_le_bytes(),
             audience,
+            checksum: item.checksum,
         });
     }
 }

@@ -23,6 +23,7 @@ pub enum Refusal {
     Ahead { next: u64 },
     Stale,
     Damaged { first: u64, next: u64 },
+    IdReused { offset: u64 },
 }
 
 impl Refusal {

@@ -35,6 +35,7 @@ pub struct Sessions {
 fn weight(outcome: &Outcome) -> u64 {
     64 + match outcome {
         Outcome::Published(runs, _) => runs.len(),
+        Outcome::PublishedExcept(reused, runs, _) => reused.len() + runs.len(),
         Outcome::Claimed { grants, .. } => grants.len(),
         Outcome::Settled(stale) => stale.len(),
 
@@ -94,15 +95,17 @@ impl Sessions {
     }
 }
 
-/// What has become of the latest ids. For items, that is their offset.
+/// The latest ids of a topic that has had no [`KeepIds`](super::Operation::KeepIds), with what has
+/// become of them. For items, that is their offset.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Ids<V = u64> {
+#[serde(rename = "Ids")]
+pub(super) struct Counted<V = u64> {
     pub(super) latest: VecDeque<(u128, V)>,
     #[serde(skip, default = "BTreeMap::new")]
     index: BTreeMap<u128, V>,
 }
 
-impl<V: Copy> Ids<V> {
+impl<V: Copy> Counted<V> {
     pub(super) fn reindex(&mut self) {
         self.index = self.latest.iter().copied().collect();
     }

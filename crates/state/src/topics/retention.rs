@@ -2,7 +2,7 @@
 
 use {
     super::{Refusal, Segment, Settings, State},
-    crate::stored::DELAYED_ITEMS,
+    crate::stored::{DELAYED_ITEMS, NO_GROUP},
 };
 
 impl State {
@@ -38,6 +38,12 @@ impl State {
         (!settings.drops_oldest() && group.floor() < oldest.end.offset).then_some(name)
     }
 
+    /// Returns whether the size removes no item, because no consumer group has had the chance to
+    /// read it.
+    fn awaits_group(&self, settings: &Settings) -> bool {
+        self.spared_from.is_some() && self.groups.is_empty() && !settings.drops_oldest()
+    }
+
     /// Returns the group with the most unfinished items, or an empty name if the shelves have only
     /// items that are not due.
     pub(super) fn keeps_apart(&self) -> &str {
@@ -51,19 +57,20 @@ impl State {
     }
 
     /// Returns the group because of which publishers are refused. The name is empty if delayed
-    /// items fill the topic.
+    /// items fill the topic, and a space if the topic has no group.
     pub fn blocked_by(&self) -> Option<&str> {
         if self.bytes() + self.refused_bytes <= self.settings.max_bytes() {
             return None;
         }
         match self.segments.front() {
+            Some(_) if self.awaits_group(&self.settings) => Some(NO_GROUP),
             Some(oldest) => self.spared_for(&self.settings, oldest),
             None => (self.shelves.live > 0).then(|| self.keeps_apart()),
         }
     }
 
     fn may_remove(&self, settings: &Settings, oldest: &Segment, bytes: u64, now: u64) -> bool {
-        (bytes > settings.max_bytes()
+        (bytes > settings.max_bytes() && !self.awaits_group(settings)
             || now.saturating_sub(oldest.last_time) > settings.max_age_ms())
             && self.spared_for(settings, oldest).is_none()
             && self.exists

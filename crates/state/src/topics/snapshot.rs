@@ -1,11 +1,23 @@
 //! The saved form of a topic's state: the basic fields, and then, once a later command
 //! has been applied, the [`Extension`] and the chunks of kept items. An empty chunk stands for
 //! [`State::counts_exactly`], and a second one precedes the ids of leases.
+//!
+//! A state with timed ids starts with [`TIMED_IDS`], and is streamed in parts: all of the above,
+//! the retention with the delayed items' checksums, and the ids of items and of leases.
 
 use {
     super::{
-        Closed, Consumers, Kept, State, consumers::Supplement, delays::Line, kept::Items,
+        Closed, Consumers, Kept, Original, State,
+        consumers::Supplement,
+        delays::Line,
+        kept::{Items, checksums},
+        known_ids::{Lease, Timed},
         shelves::Shelves,
+    },
+    crate::{
+        ids::{Ids, Queue},
+        parts,
+        stored::TIMED_IDS,
     },
     serde::{Deserialize, Serialize},
     std::{borrow::Cow, collections::BTreeMap, io},
@@ -24,14 +36,44 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("the state has only numbers, text and bytes")
 }
 
-/// A state at one moment. The kept items are shared, and encoded only as they are written.
-pub struct Frozen(Vec<u8>, Vec<Items>);
+/// A state at one moment. The kept items and the ids are shared, and encoded only as they are written.
+pub struct Frozen {
+    head: Vec<u8>,
+    kept: Vec<Items>,
+    spared_from: Option<u64>,
+    ids: Option<(Queue<Original>, Queue<Lease>)>,
+}
 
 impl Frozen {
+    /// Returns whether [`State::read`] reads this state, and so finds its end in a stream.
+    pub const fn is_streamed(&self) -> bool {
+        self.ids.is_some()
+    }
+
     pub fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        out.write_all(&self.0)?;
-        let mut chunks = self.1.iter();
-        chunks.try_for_each(|items| out.write_all(&encode(&**items)))
+        let Some((items, leases)) = &self.ids else {
+            out.write_all(&self.head)?;
+            let mut chunks = self.kept.iter();
+            return chunks.try_for_each(|items| out.write_all(&encode(&**items)));
+        };
+        out.write_all(&TIMED_IDS)?;
+        parts::write(out, &self.without_ids())?;
+        parts::write_value(out, &(self.spared_from, checksums(self.kept())))?;
+        items.write(out)?;
+        leases.write(out)
+    }
+
+    fn kept(&self) -> impl Iterator<Item = &Kept> {
+        self.kept.iter().flat_map(|chunk| chunk.iter())
+    }
+
+    /// Encodes the kept items as one chunk, so that the bytes do not depend on the table's history.
+    fn without_ids(&self) -> Vec<u8> {
+        let (mut bytes, items) = (self.head.clone(), Vec::from_iter(self.kept()));
+        if !items.is_empty() {
+            bytes.extend(encode(&items));
+        }
+        bytes
     }
 }
 
@@ -52,20 +94,54 @@ impl State {
         if !self.lease_ids.latest.is_empty() {
             head.extend(encode(&(Vec::<Kept>::new(), &self.lease_ids)));
         }
-        Frozen(head, self.kept.chunks().cloned().collect())
+        let timed = self.timed.as_ref();
+        Frozen {
+            head,
+            kept: self.kept.chunks().cloned().collect(),
+            spared_from: self.spared_from,
+            ids: timed.map(|ids| (ids.items.queue().clone(), ids.leases.queue().clone())),
+        }
     }
 
     /// Returns the same bytes for states that have applied the same commands.
     pub fn encode(&self) -> Vec<u8> {
-        let Frozen(mut bytes, chunks) = self.freeze();
-        let items: Vec<_> = chunks.iter().flat_map(|chunk| chunk.iter()).collect();
-        if !items.is_empty() {
-            bytes.extend(encode(&items));
+        let (frozen, mut bytes) = (self.freeze(), Vec::new());
+        if !frozen.is_streamed() {
+            return frozen.without_ids();
         }
+        frozen.write(&mut bytes).expect("a vector takes any bytes");
         bytes
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
+    pub fn decode(mut bytes: &[u8]) -> io::Result<Self> {
+        if bytes.starts_with(&TIMED_IDS) {
+            return Self::read(&mut bytes);
+        }
+        Self::decode_without_ids(bytes).map_err(parts::malformed)
+    }
+
+    /// Reads a [streamed](Frozen::is_streamed) state, and nothing beyond it.
+    pub fn read(from: &mut dyn io::Read) -> io::Result<Self> {
+        let mut start = [0; TIMED_IDS.len()];
+        from.read_exact(&mut start)?;
+        if start != TIMED_IDS {
+            return Err(parts::malformed("the saved topic lacks its ids"));
+        }
+        let mut state = Self::decode_without_ids(&parts::read(from)?).map_err(parts::malformed)?;
+        let delayed: Vec<Original>;
+        (state.spared_from, delayed) = parts::read_value(from)?;
+        for original in delayed {
+            let restored = state.kept.restore_checksum(original);
+            restored.ok_or_else(|| parts::malformed("a saved checksum has no delayed item"))?;
+        }
+        state.timed = Some(Box::new(Timed {
+            items: Ids::read(from)?,
+            leases: Ids::read(from)?,
+        }));
+        Ok(state)
+    }
+
+    fn decode_without_ids(bytes: &[u8]) -> Result<Self, postcard::Error> {
         let (mut state, mut rest): (Self, _) = postcard::take_from_bytes(bytes)?;
         let mut supplements = Vec::new();
         if !rest.is_empty() {

@@ -1,6 +1,7 @@
 //! Drives the state with seeded commands, on a virtual clock.
 
 mod groups;
+mod safe_defaults;
 
 use {
     super::*,
@@ -414,7 +415,7 @@ fn an_operation_during_an_import_loses_no_item_that_has_become_due() {
     old.run(Operation::Join(GROUP.into(), 0));
     old.run(Operation::Append(drafts.into(), None));
     assert_eq!(old.state.delayed_count(), 1);
-    let [head, tail] = old.state.export();
+    let (head, tail) = old.state.export();
     let files = old
         .state
         .files()

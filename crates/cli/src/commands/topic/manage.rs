@@ -39,7 +39,7 @@ enum Policy {
 pub(crate) struct ConfigureArgs {
     #[command(flatten)]
     target: Target,
-    /// Remove the oldest items beyond this size, such as 500MB or 4GiB. A new topic has 1GiB.
+    /// The size at which --when-full applies, such as 500MB or 4GiB. A new topic has 1GiB.
     #[arg(long, value_name = "SIZE", value_parser = parse::size)]
     max_bytes: Option<u64>,
     /// Remove items at this age, such as 7d. A new topic has `none`.

@@ -116,8 +116,8 @@ macro_rules! client {
             /// process repeats it with this id.
             ///
             /// A repeat returns the first result, and a different write with the id fails with
-            /// [`Error::Invalid`]. A collection remembers the ids of its latest 100,000 such writes
-            /// that had an effect. Needs servers.
+            /// [`Error::Invalid`]. A collection remembers the id of a write that had an effect for
+            /// two minutes, and after that while it is among the latest 100,000. Needs servers.
             ///
             /// A call that reads first, such as `update`, sees its own earlier effect when it is
             /// repeated. It then gets that error, or finds its condition unmet.

@@ -389,6 +389,7 @@ impl<S: Served> Replicated<S> {
                 .remarking(worker)
                 .submit_tagged((), Ok(operation), tag.as_ref());
             let claim = claimed.await?.as_u64();
+            self.check_claim(tag.as_ref())?;
             let granted = self.granted_to_id(take, Some(claim));
             if let Some(granted) = granted.or_else(|| self.granted(claim)) {
                 return Ok(granted);

@@ -66,6 +66,14 @@ impl<S: Served> Replicated<S> {
         self.store.read().sessions.is_some() || self.group.shared().has_only_listed_voters()
     }
 
+    /// Fails if the claim with this tag was skipped for lack of room for its id.
+    pub(super) fn check_claim(&self, tag: Option<&Tag>) -> Result<(), Fault> {
+        match tag.map(|tag| self.store.read().recall(tag)) {
+            Some(Recall::Known(_, Effect::TooManyIds)) => Err(Fault::Full),
+            _ => Ok(()),
+        }
+    }
+
     /// Replaces the answers to tagged writes with their recorded results, because a repeated write
     /// is skipped when it is applied.
     pub(super) fn recall(&self, writes: &[Write], answers: &mut [Result<Answer, Fault>]) {
@@ -76,6 +84,7 @@ impl<S: Served> Replicated<S> {
                 Recall::Known(_, Effect::IdReused) => Err(Fault::Invalid(
                     "a different write has already had this id".to_owned(),
                 )),
+                Recall::Known(_, Effect::TooManyIds) => Err(Fault::Full),
                 Recall::Known(version, effect) => Ok(Answer {
                     version,
                     applied: effect != Effect::Unchanged,

@@ -133,7 +133,7 @@ impl TopicServer {
 
     pub(in crate::keepers) async fn export(&self, name: &str, out: &Outlet) -> Result<(), Error> {
         let replica = self.current(name).await?;
-        let ([first, last], segments) = {
+        let ((first, last), segments) = {
             let state = Some(replica.store.state.read())
                 .filter(|state| state.exists)
                 .ok_or(Refusal::from(topics::Error::NotFound))?;

@@ -96,7 +96,7 @@ impl TopicServer {
         let Some((generation, seen)) = listed.filter(|_| log.table.get(name).is_none()) else {
             return Ok(None);
         };
-        let create = Operation::Create {
+        let create = Operation::Found {
             declared: declared.clone(),
             checked: None,
         };

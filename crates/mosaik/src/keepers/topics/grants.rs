@@ -25,6 +25,7 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
         Request::Execute(_, operation) => match operation {
             Operation::Publish(_)
             | Operation::Append(..)
+            | Operation::Outputs(..)
             | Operation::Cancel(_)
             | Operation::Declare(..) => (Need::Write, None),
             Operation::Join(group, _)
@@ -37,6 +38,8 @@ pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {
             | Operation::Leave(_)
             | Operation::Buried(..) => (Need::Manage, None),
             Operation::Create { .. }
+            | Operation::Found { .. }
+            | Operation::KeepIds
             | Operation::Claim(..)
             | Operation::Lease(..)
             | Operation::LeaseOnce(..)

@@ -199,9 +199,14 @@ impl Replica {
     }
 
     /// Returns the id under which to publish a dead letter to this topic. Tokens restart after an
-    /// import, so `id` may belong to an earlier letter of the same item. If that letter is closed,
-    /// this derives another id, so that the new one does not count as a repeat.
-    async fn letter_id(&self, mut id: u128, closed: &Closed) -> Result<u128, Error> {
+    /// import, so `id` may belong to an earlier letter. If that letter is closed, or of another
+    /// item, this derives another id, so that the new one does not count as a repeat.
+    async fn letter_id(
+        &self,
+        mut id: u128,
+        item: &Record<'_>,
+        closed: &Closed,
+    ) -> Result<u128, Error> {
         loop {
             let Some(offset) = self.store.state.read().offset_of(Some(id)) else {
                 return Ok(id);
@@ -219,10 +224,12 @@ impl Replica {
                 Err(Error::Gap { .. }) => Bytes::new(),
                 page => page?.1,
             };
-            let earlier = Record::decode(&page).map(|record| Letter {
-                time: record.time,
-                offset,
-            });
+            let earlier = Record::decode(&page)
+                .filter(|record| (record.key, record.value) == (item.key, item.value))
+                .map(|record| Letter {
+                    time: record.time,
+                    offset,
+                });
             if earlier.is_some_and(|letter| !closed.contains(&letter)) {
                 return Ok(id);
             }
@@ -243,7 +250,7 @@ impl Replica {
         if !target.store.state.read().exists {
             let checked = target.store.state.read().settings.rules.clone();
             target
-                .commit(Operation::Create {
+                .commit(Operation::Found {
                     declared: Settings::default(),
                     checked,
                 })
@@ -275,7 +282,6 @@ impl Replica {
             };
             // Derive the id from the letter, because a new leader may move the same letter again.
             let id = hash(&[&token.to_le_bytes()[..], &note.encode()].concat());
-            let id = Some(target.letter_id(id, closed).await?);
             let item = self.granted(&group, &[grant]).await?;
             if let Some(record) = Record::decode(&item) {
                 note.annex = Annex {
@@ -287,7 +293,7 @@ impl Replica {
                 let headers = note.annex.headers.0;
                 note.annex.headers = Raw(&headers[..headers.len().min(MAX_HEADER_BYTES)]);
                 let draft = Draft {
-                    id,
+                    id: Some(target.letter_id(id, &record, closed).await?),
                     schema: record.schema,
                     key: Raw(record.key),
                     note: Raw(&note.encode()),

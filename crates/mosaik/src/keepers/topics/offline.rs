@@ -87,7 +87,7 @@ impl Logs {
             return Ok(());
         };
         let (state, files) = (topic.state.read(), &topic.files);
-        let [first, last] = state.export();
+        let (first, mut last) = state.export();
         first.iter().try_for_each(|step| sink(encode(step)))?;
         for segment in state.files() {
             let missing = || {
@@ -99,7 +99,7 @@ impl Logs {
             let records = files.read_whole(&segment).ok_or_else(missing)?;
             sink(encode(&state.export_file(segment)(records.into())))?;
         }
-        last.iter().try_for_each(|step| sink(encode(step)))
+        last.try_for_each(|step| sink(encode(&step)))
     }
 }
 

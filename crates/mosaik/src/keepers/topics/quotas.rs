@@ -78,11 +78,20 @@ impl Replica {
                     "they have reached --max-bytes or the prefix's limit, and create no consumer group".to_owned(),
                 ))
             }
-            Operation::Append(..) if self.is_full() && operation.has_delays() => Err(Error::DiskFull(
+            Operation::Append(..) | Operation::Outputs(..) if self.is_full() && operation.has_delays() => Err(Error::DiskFull(
                 "they have reached --max-bytes or the prefix's limit, and delay no further item".to_owned(),
+            )),
+            Operation::Publish(_) | Operation::Append(..) if self.outgrows_ids(operation) => Err(Error::DiskFull(
+                "they have reached --max-bytes or the prefix's limit, and take no new id until older ones expire".to_owned(),
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether the operation adds to the ids of a burst on a full server.
+    fn outgrows_ids(&self, operation: &Operation) -> bool {
+        let has_surplus = self.store.state.read().has_surplus_ids();
+        has_surplus && self.is_full() && self.store.state.read().adds_ids(operation)
     }
 
     /// Returns whether a group's window may grow. On a full server it stays small, so that the

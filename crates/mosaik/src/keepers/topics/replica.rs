@@ -17,6 +17,7 @@ use {
             report::{Problem, Subject, TopicReport},
         },
     },
+    bytes::Bytes,
     mosaik_state::cluster::Generation,
     std::sync::Arc,
 };
@@ -100,6 +101,9 @@ impl Replica {
         if operation.adds_items() && self.store.is_open_segment_unverified() {
             self.prepare(Operation::Roll).await?;
         }
+        if operation.may_have_ids() && !self.store.state.read().keeps_ids() {
+            self.prepare(Operation::KeepIds).await?;
+        }
         if self.store.state.read().may_miscount(&operation) {
             self.prepare(Operation::CountExactly).await?;
         }
@@ -120,9 +124,7 @@ impl Replica {
 
     pub(super) async fn submit(&self, entry: Entry) -> Result<Outcome, Refusal> {
         let bytes = match &entry {
-            Entry::Request(_, Operation::Publish(drafts) | Operation::Append(drafts, _)) => {
-                drafts.len()
-            }
+            Entry::Request(_, operation) => operation.encoded_drafts().map_or(0, Bytes::len),
             _ => 0,
         };
         let permits = PROPOSED_BYTES.min(bytes.try_into().unwrap_or(u32::MAX));
@@ -139,6 +141,7 @@ impl Replica {
     pub(super) async fn commit(&self, operation: Operation) -> Result<(), Refusal> {
         match Box::pin(self.execute(None, operation)).await? {
             Outcome::Refused(error) | Outcome::Published(_, Some(error)) => Err(error.into()),
+            Outcome::PublishedExcept(..) => Err(Refusal::offline("another item has taken an id")),
             Outcome::Undeclared => Err(Refusal::offline("the topic's types have changed")),
             _ => Ok(()),
         }

@@ -16,10 +16,13 @@ use {
 
 /// Returns whether a client may send this operation at all. The servers commit the others by
 /// themselves.
-fn is_well_formed(operation: &Operation) -> bool {
+fn is_well_formed(operation: &Operation, topic: &str) -> bool {
     match operation {
         Operation::Publish(drafts) | Operation::Append(drafts, _) => {
             drafts.len() <= 3 * MAX_ITEM_BYTES
+        }
+        Operation::Outputs(drafts, _) => {
+            drafts.len() <= 3 * MAX_ITEM_BYTES && topic.contains(".outputs") && root(topic) == topic
         }
         Operation::Cancel(ids) => ids.len() <= MAX_BATCH,
         Operation::Settle(_, settlements) => settlements.len() <= MAX_BATCH,
@@ -144,7 +147,7 @@ impl TopicServer {
         operation: Operation,
         client: &PeerInfo,
     ) -> Result<Answer, Refusal> {
-        if !is_well_formed(&operation) {
+        if !is_well_formed(&operation, &replica.store.name) {
             return Err(Error::invalid("malformed request").into());
         }
         replica.check_session(&turn, client.id())?;
@@ -244,7 +247,7 @@ impl TopicServer {
             }
             self.check_settings(&declared)?;
             replica
-                .commit(Operation::Create {
+                .commit(Operation::Found {
                     declared: declared.clone(),
                     checked: settings.rules,
                 })

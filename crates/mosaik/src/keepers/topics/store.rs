@@ -19,6 +19,7 @@ use {
         sync::atomic::{AtomicBool, AtomicU8, Ordering},
         time::Duration,
     },
+    mosaik_state::parts,
     parking_lot::{Mutex, RwLock},
     std::{
         collections::BTreeMap,
@@ -36,6 +37,8 @@ const FORMAT_WITH_HOLES: u8 = 2;
 const EXTENDED_FORMAT: u8 = 3;
 /// The same encoding, for a state that counts missed items exactly.
 const EXACT_FORMAT: u8 = 4;
+/// The streamed encoding of a state whose ids stay for a time.
+const TIMED_FORMAT: u8 = 5;
 /// The amounts of unwritten records at which the server writes without delay, at which applying
 /// waits for the disk, and at which the log stops on this server.
 const FLUSH_BYTES: u64 = 1 << 20;
@@ -65,6 +68,7 @@ pub(super) struct Saved {
 
 fn format_of(state: &State) -> u8 {
     match state.holes().next() {
+        _ if state.keeps_ids() => TIMED_FORMAT,
         _ if state.counts_exactly => EXACT_FORMAT,
         _ if state.is_extended => EXTENDED_FORMAT,
         Some(_) => FORMAT_WITH_HOLES,
@@ -75,7 +79,9 @@ fn format_of(state: &State) -> u8 {
 impl Saved {
     /// Returns bytes for [`Self::read`] that depend only on the commands which the state has applied.
     pub(super) fn canonical(state: &State) -> Vec<u8> {
-        [vec![format_of(state)], state.encode()].concat()
+        let mut bytes = state.encode();
+        bytes.insert(0, format_of(state));
+        bytes
     }
 
     fn of(state: &State) -> Self {
@@ -91,12 +97,31 @@ impl Saved {
         self.state.write(out)
     }
 
+    /// Writes the state so that [`Self::read_framed`] finds its end. The ids can take hundreds of
+    /// megabytes, so a state that has them follows an empty part, instead of being copied into one.
+    pub(super) fn write_framed(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        if self.state.is_streamed() {
+            parts::write(out, &[])?;
+            return self.state.write(out);
+        }
+        let mut bytes = Vec::new();
+        self.write(&mut bytes)?;
+        parts::write(out, &bytes)
+    }
+
+    pub(super) fn read_framed(from: &mut dyn io::Read) -> io::Result<State> {
+        match &parts::read(from)?[..] {
+            [] => State::read(from),
+            bytes => Self::read(bytes),
+        }
+    }
+
     pub(super) fn read(bytes: &[u8]) -> io::Result<State> {
         match bytes {
             [
-                FORMAT | FORMAT_WITH_HOLES | EXTENDED_FORMAT | EXACT_FORMAT,
+                FORMAT | FORMAT_WITH_HOLES | EXTENDED_FORMAT | EXACT_FORMAT | TIMED_FORMAT,
                 state @ ..,
-            ] => State::decode(state).map_err(io::Error::other),
+            ] => State::decode(state),
             _ => Err(io::Error::other(
                 "the topic was saved by a later version of mosaik",
             )),

@@ -234,8 +234,9 @@ impl<O: Datum> Execute<O> {
     /// [`Error::Unknown`]. A repeat is not applied, and gets the first outcome. Another command with the
     /// same id fails with [`Error::IdInUse`].
     ///
-    /// The machine remembers its last 100,000 ids, with up to 16 MiB of outcomes. With credentials,
-    /// each service has ids of its own. An empty id is refused.
+    /// The machine remembers an id for two minutes, and after that while it is among the last
+    /// 100,000, with up to 16 MiB of outcomes. With credentials, each service
+    /// has ids of its own. An empty id is refused.
     pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
         self.id = match id.as_ref() {
             [] => Err(Error::Invalid("the id of a command is empty".to_owned())),

@@ -114,6 +114,7 @@ async fn publish(
         match publisher
             .batch(outputs.iter().map(item))
             .expect_end(end)
+            .of_machine()
             .await
         {
             Ok(offsets) => {

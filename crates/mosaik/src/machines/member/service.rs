@@ -365,7 +365,7 @@ impl Service {
                 command: command.as_ref().ok()?.clone(),
             })
         });
-        let entry = Entry::Execute(Batch {
+        let entry = Entry::Submit(Batch {
             types: active.id(),
             origin: Origin::Client { turn, sender },
             orders: orders.collect(),

@@ -6,7 +6,7 @@ use {
         problems::{error, list, warning},
     },
     crate::{groups::Overview, util::inspection::problem_kind},
-    mosaik_state::stored::is_delayed_items,
+    mosaik_state::stored::{is_delayed_items, is_no_group},
 };
 
 const MAX_NAMED: usize = 8;
@@ -55,6 +55,15 @@ fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     if topic.blocked_by.as_deref().is_some_and(is_delayed_items) {
         let detail = "it refuses items, because delayed ones fill it";
         let remedy = "Raise the topic's max_bytes, or cancel some of them.";
+        problems.push(error(
+            problem_kind::FULL_TOPIC,
+            subject,
+            detail.to_owned(),
+            remedy,
+        ));
+    } else if topic.blocked_by.as_deref().is_some_and(is_no_group) {
+        let detail = "it refuses items, because it has no consumer group to acknowledge older ones";
+        let remedy = "Start a worker, or raise the topic's max_bytes. If it has only readers, give it a max_age, or let it drop its oldest items.";
         problems.push(error(
             problem_kind::FULL_TOPIC,
             subject,

@@ -67,9 +67,17 @@ impl Outgoing {
     }
 }
 
+/// Who has made a batch.
+#[derive(Clone, Copy)]
+pub(super) enum Author {
+    Program,
+    /// See [`Operation::Outputs`].
+    Machine,
+}
+
 pub(super) enum Parcel {
     Item(Outgoing),
-    Batch(Vec<Outgoing>, Whole),
+    Batch(Vec<Outgoing>, Whole, Author),
     Cancel(u128),
 }
 
@@ -83,7 +91,7 @@ impl Parcel {
     fn items(&self) -> &[Outgoing] {
         match self {
             Self::Item(item) => core::slice::from_ref(item),
-            Self::Batch(items, _) => items,
+            Self::Batch(items, ..) => items,
             Self::Cancel(_) => &[],
         }
     }
@@ -91,7 +99,7 @@ impl Parcel {
     fn fit(&mut self, types: &Types) -> Result<(), Error> {
         match self {
             Self::Item(item) => item.fit(types),
-            Self::Batch(items, _) => items.iter_mut().try_for_each(|item| item.fit(types)),
+            Self::Batch(items, ..) => items.iter_mut().try_for_each(|item| item.fit(types)),
             Self::Cancel(_) => Ok(()),
         }
     }
@@ -106,8 +114,8 @@ impl Parcel {
 
 type Waiting = Queued<Parcel, Delivery>;
 pub(super) type Queue = mpsc::Sender<Waiting>;
-/// The receipts of the first parcels, and why the others have none.
-type Sent = (Vec<Delivery>, Option<Error>);
+/// The results of the first parcels, and why the others have none.
+type Sent = (Vec<Result<Delivery, Error>>, Option<Error>);
 
 #[mosaik_macros::precompiled]
 pub(super) async fn run(
@@ -126,15 +134,18 @@ pub(super) async fn run(
                 .await
                 .unwrap_or_else(|error| (Vec::new(), Some(error)));
             // Fail the later items too, because storing them would leave a hole in the publisher's
-            // order. A conflict is expected, and fails only its batch.
-            if !matches!(refusal, None | Some(Error::Conflict { .. })) {
+            // order. A conflict or a reused id is expected, and fails only its batch.
+            if !matches!(
+                refusal,
+                None | Some(Error::Conflict { .. } | Error::IdReused { .. })
+            ) {
                 parcels.append(&mut later);
                 parcels.extend(core::iter::from_fn(|| queue.try_recv().ok()));
             }
             let mut receipts = receipts.into_iter();
             for parcel in parcels {
-                let failure = || refusal.clone().unwrap_or_else(unexpected);
-                parcel.answer(receipts.next().ok_or_else(failure));
+                let failure = || Err(refusal.clone().unwrap_or_else(unexpected));
+                parcel.answer(receipts.next().unwrap_or_else(failure));
             }
         }
     }
@@ -143,12 +154,12 @@ pub(super) async fn run(
 /// Encodes the items, in the `nested` form of their type if there is one.
 fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, Error> {
     let items = parcels.iter().flat_map(|parcel| parcel.0.items());
-    let whole = match parcels {
-        [Queued(Parcel::Batch(_, whole), ..)] => Some(*whole),
+    let batch = match parcels {
+        [Queued(Parcel::Batch(_, whole, author), ..)] => Some((*whole, *author)),
         _ => None,
     };
     let is_plain = |item: &Outgoing| item.headers.is_empty() && item.due.is_none();
-    let are_plain = whole.is_none() && items.clone().all(is_plain);
+    let are_plain = batch.is_none() && items.clone().all(is_plain);
     let mut drafts = Vec::with_capacity(items.clone().map(|item| item.size() + 16).sum());
     for item in items {
         let value = nested
@@ -181,10 +192,11 @@ fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, 
         }
         .encode_due(item.due, &mut drafts);
     }
-    Ok(if are_plain {
-        Operation::Publish(drafts.into())
-    } else {
-        Operation::Append(drafts.into(), whole)
+    Ok(match batch {
+        None if are_plain => Operation::Publish(drafts.into()),
+        None => Operation::Append(drafts.into(), None),
+        Some((whole, Author::Program)) => Operation::Append(drafts.into(), Some(whole)),
+        Some((whole, Author::Machine)) => Operation::Outputs(drafts.into(), whole),
     })
 }
 
@@ -194,7 +206,7 @@ async fn cancel(session: &mut Session, ids: Vec<u128>) -> Result<Sent, Error> {
         return Err(unexpected());
     };
     let receipts = (0..count).map(|nth| Delivery::Cancelled(unknown.binary_search(&nth).is_err()));
-    Ok((receipts.collect(), None))
+    Ok((receipts.map(Ok).collect(), None))
 }
 
 async fn declare(session: &mut Session, ours: &Schema) -> Result<(), Error> {
@@ -247,34 +259,42 @@ async fn send(
         let Answer::Done(outcome, attached) = session.request(request).await? else {
             return Err(unexpected());
         };
-        match outcome {
-            Outcome::Published(runs, refusal) => {
-                let items = parcels.iter().flat_map(|parcel| parcel.0.items());
-                let runs = runs.into_iter();
-                let offsets = runs.flat_map(|(first, len)| first..first.saturating_add(len.into()));
-                let mut end = match attached {
-                    Attached::End(end) => Some(end),
-                    Attached::Nothing | Attached::Records(_) => None,
-                };
-                let stored = offsets
-                    .zip(items)
-                    .map(|(offset, item)| Receipt::new(offset, item.id.is_some(), &mut end));
-                let receipts = match (&parcels[..], &refusal) {
-                    ([Queued(Parcel::Batch(..), ..)], Some(_)) => Vec::new(),
-                    ([Queued(Parcel::Batch(..), ..)], None) => {
-                        vec![Delivery::Batch(stored.collect())]
-                    }
-                    _ => stored.map(Delivery::Item).collect(),
-                };
-                return Ok((receipts, refusal.map(Error::from)));
-            }
+        let (reused, runs, refusal) = match outcome {
+            Outcome::Published(runs, refusal) => (Vec::new(), runs, refusal),
+            Outcome::PublishedExcept(reused, runs, refusal) => (reused, runs, refusal),
             Outcome::Undeclared if ours.is_undeclared() => {
                 return Err(Error::WrongType(
                     "the topic has been created anew".to_owned(),
                 ));
             }
-            Outcome::Undeclared => declare(session, ours).await?,
+            Outcome::Undeclared => {
+                declare(session, ours).await?;
+                continue;
+            }
             _ => return Err(unexpected()),
-        }
+        };
+        let items = parcels.iter().flat_map(|parcel| parcel.0.items());
+        let runs = runs.into_iter();
+        let offsets = runs.flat_map(|(first, len)| first..first.saturating_add(len.into()));
+        let mut end = match attached {
+            Attached::End(end) => Some(end),
+            Attached::Nothing | Attached::Records(_) => None,
+        };
+        let receipts = offsets.zip(items).zip(0..).map(|((offset, item), index)| {
+            if reused.binary_search(&index).is_ok() {
+                return Err(Error::IdReused { offset });
+            }
+            Ok(Receipt::new(offset, item.id.is_some(), &mut end))
+        });
+        let results = match (&parcels[..], &refusal) {
+            ([Queued(Parcel::Batch(..), ..)], Some(_)) => Vec::new(),
+            ([Queued(Parcel::Batch(..), ..)], None) => {
+                vec![receipts.collect::<Result<_, _>>().map(Delivery::Batch)]
+            }
+            _ => receipts
+                .map(|receipt| receipt.map(Delivery::Item))
+                .collect(),
+        };
+        return Ok((results, refusal.map(Error::from)));
     }
 }

@@ -4,7 +4,7 @@ use {
     super::{
         batches,
         connection::unexpected,
-        outbox::{Delivery, Outgoing, Parcel, Queue},
+        outbox::{Author, Delivery, Outgoing, Parcel, Queue},
         receipt::Receipt,
     },
     crate::{
@@ -67,10 +67,13 @@ impl Publish {
         self
     }
 
-    /// Sets an id. If one of the topic's last 100,000 ids equals it, or that of an item which is
-    /// not due yet, nothing is stored, and the result is the earlier item's offset. Use ids to
-    /// publish again after a restart, or after [`Error::Unknown`]. The
-    /// [receipt](Self::send_with_receipt) tells whether the item was a repeat.
+    /// Sets an id, with which the item can be published again after a restart, or after
+    /// [`Error::Unknown`]. A repeat stores nothing, and returns the first item's offset, as its
+    /// [receipt](Self::send_with_receipt) tells. Another key or value under the same id fails with
+    /// [`Error::IdReused`]. Headers and delays may differ.
+    ///
+    /// The topic knows an id until two minutes after its item is due, and after that while the id
+    /// is among the last 100,000.
     pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
         if let Ok(item) = &mut self.item {
             item.id = Some(hash(id.as_ref()));
@@ -160,6 +163,7 @@ pub struct Batch {
     queue: Queue,
     items: Result<Vec<Outgoing>, Error>,
     expected_end: Option<u64>,
+    author: Author,
 }
 
 impl_debug! { Batch { expected_end, .. } }
@@ -182,6 +186,7 @@ impl Batch {
             queue: queue.clone(),
             items: items.collect(),
             expected_end: None,
+            author: Author::Program,
         }
     }
 
@@ -189,6 +194,12 @@ impl Batch {
     /// [`Error::Conflict`] otherwise, unless the topic already has the ids of all of its items.
     pub const fn expect_end(mut self, offset: u64) -> Self {
         self.expected_end = Some(offset);
+        self
+    }
+
+    /// Marks the items as a machine's outputs.
+    pub(crate) const fn of_machine(mut self) -> Self {
+        self.author = Author::Machine;
         self
     }
 
@@ -205,7 +216,9 @@ impl Batch {
         let whole = Whole {
             expected_end: self.expected_end,
         };
-        let parcel = self.items.map(|items| Parcel::Batch(items, whole));
+        let parcel = self
+            .items
+            .map(|items| Parcel::Batch(items, whole, self.author));
         batches::submit(&self.queue, parcel).map(|sent| match sent? {
             Delivery::Batch(receipts) => Ok(receipts),
             _ => Err(unexpected()),

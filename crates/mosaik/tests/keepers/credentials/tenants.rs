@@ -16,7 +16,7 @@ use {
         CollectionConfig, Datum, SecretKey,
         collections::{Guard, Lock, Locks},
         keepers::{Cluster, Grant, Right, Role, Selection, Server},
-        topics::{Config, Start, Topic},
+        topics::{Config, Start, Topic, WhenFull},
     },
 };
 
@@ -108,7 +108,11 @@ async fn two_tenants_can_neither_read_change_list_nor_starve_each_other() {
         }
         if is_topic_full {
             topic
-                .configure(Config::default().with_max_bytes(1 << 10))
+                .configure(
+                    Config::default()
+                        .with_max_bytes(1 << 10)
+                        .when_full(WhenFull::DropOldest),
+                )
                 .await
                 .unwrap();
             comes_to(None, async || map.insert(0, String::new()).await).await;

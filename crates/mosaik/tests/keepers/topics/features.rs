@@ -1,7 +1,10 @@
 //! Headers, filters and atomic batches, and the items that outlast the log.
 
 use {
-    super::{super::three, Running, Site, job, one_server, publish, read, until_status},
+    super::{
+        super::{problem, three},
+        Running, Site, job, one_server, publish, read, until_status,
+    },
     crate::support::succeeds,
     core::time::Duration,
     futures::{TryStreamExt, future::try_join_all},
@@ -58,6 +61,59 @@ async fn a_batch_is_stored_whole_or_not_at_all() {
     assert!(matches!(batch(200).await, Err(Error::TooLarge { .. })));
     assert!(matches!(batch(126).await, Err(Error::Full { .. })));
     assert_eq!(read(&topic, Start::First).await, [0, 1, 2, 7, 8]);
+}
+
+// Guarantees: L1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reused_id_fails_only_its_own_item_or_batch() {
+    let (_site, _server, client) = one_server().await;
+    let topic = Topic::<u32>::new(&client, "payments");
+    let publisher = topic.publisher();
+    let item = |value: u32, id: &str| publisher.publish(value).id(id);
+    let (first, other_value, other_key, batch, repeat, next) = tokio::join!(
+        item(1, "a").send(),
+        item(2, "a").send(),
+        item(1, "a").key("key").send(),
+        publisher.batch([item(3, "b"), item(2, "a")]).send(),
+        item(1, "a").header("attempt", "2").send(),
+        item(4, "b").send(),
+    );
+    assert_eq!([first, repeat, next], [Ok(0), Ok(0), Ok(1)]);
+    for error in [other_value.err(), other_key.err(), batch.err()] {
+        assert!(
+            matches!(error, Some(Error::IdReused { offset: 0, .. })),
+            "{error:?}"
+        );
+    }
+    assert_eq!(read(&topic, Start::First).await, [1, 4]);
+}
+
+// Guarantees: L3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_topic_and_its_dead_letters_keep_their_items_for_a_first_group() {
+    let (_site, server, client) = one_server().await;
+    let orders = Topic::<u32>::new(&client, "orders");
+    for topic in [orders.clone(), orders.dead_letters()] {
+        let small = Config::default().with_max_bytes(1 << 10);
+        succeeds("a limit", topic.configure(small)).await;
+        let (publisher, mut count) = (topic.publisher(), 0);
+        let refusal = loop {
+            match publisher.publish(count).await {
+                Ok(_) if count < 100 => count += 1,
+                other => break other.unwrap_err(),
+            }
+        };
+        assert!(refusal.to_string().contains("`DropOldest`"), "{refusal}");
+        let problem = problem(&server.node, "no consumer group").await;
+        assert_eq!(problem.kind, "full topic");
+        let mut worker = topic.worker("late");
+        for expected in 0..count {
+            let job = job(&mut worker).await;
+            assert_eq!(*job.value(), expected);
+            job.done().await.unwrap();
+        }
+        assert_eq!(publisher.publish(count).await, Ok(count.into()));
+    }
 }
 
 // Guarantees: L2, L3

@@ -11,7 +11,7 @@ use {
         Bytes,
         futures::future::join_all,
         keepers::Server,
-        topics::{Config, Error, Start, Topic},
+        topics::{Config, Error, Start, Topic, WhenFull},
     },
     std::{
         fs,
@@ -41,12 +41,18 @@ fn flip(file: &Path) {
     fs::write(file, bytes).unwrap();
 }
 
+fn dropping_at(max_bytes: u64) -> Config {
+    Config::default()
+        .with_max_bytes(max_bytes)
+        .when_full(WhenFull::DropOldest)
+}
+
 // Guarantees: L3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disk_use_stays_flat_over_fifty_cycles_of_retention_and_falls_while_idle() {
     const LIMIT: u64 = 8 << 20;
     let (site, _server, client) = one_server().await;
-    let topic = Topic::with_config(&client, "blobs", Config::default().with_max_bytes(LIMIT));
+    let topic = Topic::with_config(&client, "blobs", dropping_at(LIMIT));
     let size = |path| {
         files(&site.directory.file(path))
             .iter()
@@ -164,8 +170,7 @@ async fn unread_damage_is_repaired_in_each_of_many_small_topics() {
 async fn a_backup_under_load_and_retention_has_every_item_of_its_cut() {
     use {mosaik::network::control, mosaik_storage::segments};
     let (site, server, client) = one_server().await;
-    let open =
-        |client| Topic::with_config(client, "blobs", Config::default().with_max_bytes(12 << 20));
+    let open = |client| Topic::with_config(client, "blobs", dropping_at(12 << 20));
     let (topic, [data, backup, restored]) = (
         open(&client),
         ["a", "backup", "restored"].map(|it| site.directory.file(it)),

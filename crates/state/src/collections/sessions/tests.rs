@@ -136,7 +136,15 @@ fn a_repeat_completes_a_batch_only_in_its_order() {
 #[test]
 fn the_oldest_ids_and_sessions_are_evicted_at_the_stated_limits() {
     let mut map = empty();
-    for id in 0..=MAX_IDS {
+    // This is how stored logs have writes with an id.
+    let write = |map: &mut Content<Map>, id, delta| {
+        let tag = tag(map, id);
+        let mut command = tag.encode(&add(delta)).unwrap();
+        command[0] = TAGGED;
+        apply(map, &command);
+        map.recall(&tag)
+    };
+    for id in 0..=MAX_COUNTED_IDS {
         write(&mut map, id, 1);
     }
     let mut map = Content::restore(empty().state, &mut &saved(&map)[..]).unwrap();
@@ -147,6 +155,53 @@ fn the_oldest_ids_and_sessions_are_evicted_at_the_stated_limits() {
         write(&mut map, 0, 1),
         Recall::Known(map.version, Effect::Applied)
     );
+}
+
+fn write_at(map: &mut Content<Map>, id: usize, at: u64) -> Recall {
+    let (tag, index) = (tag(map, id), map.version + 1);
+    let cx = Cx {
+        index,
+        at,
+        ..Cx::default()
+    };
+    map.apply(&tag.encode(&add(1)).unwrap(), cx, &mut Notes::default());
+    map.recall(&tag)
+}
+
+#[test]
+fn an_id_stays_for_two_minutes_however_many_follow_even_if_a_stored_log_has_it() {
+    let mut map = empty();
+    let mut stored = tag(&map, 0).encode(&add(1)).unwrap();
+    stored[0] = TAGGED;
+    apply(&mut map, &stored);
+    for id in 1..=ids::MIN_COUNT {
+        write_at(&mut map, id, 0);
+    }
+    let digest = map.digest().unwrap();
+    let map = &mut Content::restore(empty().state, &mut &saved(&map)[..]).unwrap();
+    assert_eq!(map.digest().unwrap(), digest);
+    let applied = |version| Recall::Known(version, Effect::Applied);
+    assert_eq!(write_at(map, 0, ids::WINDOW_MS), applied(1));
+    assert_eq!(write_at(map, 1, ids::expiry(0)), applied(2));
+    assert_eq!(write_at(map, 0, ids::expiry(0)), applied(map.version));
+}
+
+#[test]
+fn a_new_id_is_refused_while_the_ids_fill_their_memory() {
+    let map = &mut empty();
+    write_at(map, 0, 0);
+    let sessions = Arc::make_mut(map.sessions.as_mut().unwrap());
+    let timed = sessions.timed.as_mut().unwrap();
+    let mut id = 1_u128 << 64;
+    while !timed.is_full() {
+        id += 1;
+        timed.insert(id, ([0; 8], 0, Effect::Sum(0, [].into())), 0);
+    }
+    assert_eq!(write_at(map, 1, 0), Recall::Known(2, Effect::TooManyIds));
+    assert_eq!(write_at(map, 0, 0), Recall::Known(1, Effect::Applied));
+    assert_eq!(map.state.table.get(&[1]).unwrap().value(), [1]);
+    let later = ids::expiry(0);
+    assert_eq!(write_at(map, 1, later), Recall::Known(4, Effect::Applied));
 }
 
 #[test]

@@ -534,7 +534,7 @@ impl Model {
 
     fn export_and_import(&mut self) {
         let old = core::mem::take(&mut self.topic);
-        let [head, tail] = old.state.export();
+        let (head, tail) = old.state.export();
         let files = old
             .state
             .files()

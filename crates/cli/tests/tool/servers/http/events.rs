@@ -233,7 +233,8 @@ fn a_reader_hears_how_many_items_retention_has_removed() {
     let (shell, _server, api) = single();
     TOPIC.write(&api, 0, 0);
     let id = TOPIC.follow(&api).id;
-    shell.output("topic configure -n shop --role client t --max-bytes 1MiB");
+    shell
+        .output("topic configure -n shop --role client t --max-bytes 1MiB --when-full drop-oldest");
     for number in 1..=12 {
         TOPIC.write(&api, number, 300_000);
     }

@@ -754,4 +754,7 @@ pub(super) fn a_publish_with_a_key_says_whether_it_is_a_repeat(shared: &Shared) 
             json!({ "offset": 0, "is_repeat": is_repeat })
         );
     }
+    api.with("Idempotency-Key: cart 17")
+        .send("POST /topics/t/items", 2)
+        .refused(409, "belongs to item 0");
 }

@@ -16,8 +16,11 @@ use {
     },
     crate::topics::state::State,
     core::sync::atomic::Ordering,
-    mosaik_state::cluster::Generation,
-    serde::{Deserialize, Serialize, de::DeserializeOwned},
+    mosaik_state::{
+        cluster::Generation,
+        parts::{read_value, write_value},
+    },
+    serde::{Deserialize, Serialize},
     std::io::{self, Read, Write},
 };
 
@@ -40,32 +43,6 @@ pub(super) enum Snapshot {
     Shared(Head, Vec<(Label, Pending)>),
 }
 
-fn write_record(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
-    out.write_all(&(bytes.len() as u64).to_le_bytes())?;
-    out.write_all(bytes)
-}
-
-fn write_value(out: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
-    write_record(
-        out,
-        &postcard::to_allocvec(value).map_err(io::Error::other)?,
-    )
-}
-
-fn read_record(from: &mut dyn Read) -> io::Result<Vec<u8>> {
-    let (mut len, mut bytes) = ([0; 8], Vec::new());
-    from.read_exact(&mut len)?;
-    let len = u64::from_le_bytes(len);
-    if from.take(len).read_to_end(&mut bytes)? as u64 != len {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(bytes)
-}
-
-fn read_value<T: DeserializeOwned>(from: &mut dyn Read) -> io::Result<T> {
-    postcard::from_bytes(&read_record(from)?).map_err(io::Error::other)
-}
-
 impl Snapshot {
     /// Syncs the files too, because the snapshot replaces the log entries that were the items' only
     /// durable copy.
@@ -86,13 +63,10 @@ impl Snapshot {
                 if is_split {
                     write_value(out, &head.leavers)?;
                 }
-                let mut state = Vec::new();
                 for (label, topic) in topics {
                     let saved = topic.saved();
                     write_value(out, &(label, topic.store.files.sync_or_return(saved.end)?))?;
-                    state.clear();
-                    saved.write(&mut state)?;
-                    write_record(out, &state)?;
+                    saved.write_framed(out)?;
                 }
                 Ok(())
             }
@@ -150,7 +124,7 @@ impl Table {
         }
         for _ in 0..head.topics {
             let (label, tail) = read_value(from)?;
-            topics.push((label, tail, Saved::read(&read_record(from)?)?));
+            topics.push((label, tail, Saved::read_framed(from)?));
         }
         self.replace_shared(head, topics);
         Ok(())
