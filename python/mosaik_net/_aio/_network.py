@@ -272,7 +272,7 @@ class Network:
         """Refers to a topic. Its operations wait up to `timeout` for a server.
 
         The first program that states a limit sets it. With `drop_oldest`, the limits also remove
-        items that a consumer group has not finished.
+        items that a consumer group has not finished, or that wait for a first group.
         """
         settings = topic_settings(
             named(name),

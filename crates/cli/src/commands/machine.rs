@@ -45,7 +45,7 @@ pub(crate) enum MachineCommand {
         /// The command, or `-` for all of standard input.
         #[arg(default_value = STANDARD_INPUT, allow_negative_numbers = true)]
         command: String,
-        /// The command's id. A repeat with an id that is among the machine's last 100,000 is not applied, and prints the first outcome.
+        /// The command's id. A repeat within two minutes or the machine's last 100,000 ids is not applied, and prints the first outcome.
         #[arg(long, value_parser = names::parse_id)]
         id: Option<String>,
         /// Choose the shard that owns this key. A machine with shards needs one.

@@ -95,7 +95,7 @@ pub(crate) enum MapCommand {
         /// If this creates the key, remove it after this time [default: never]
         #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
         ttl: Option<Duration>,
-        /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers, and a map of integers, as with --type i64.
+        /// The write's id. A repeat within two minutes or the map's last 100,000 ids succeeds without effect. Needs servers, and a map of integers, as with --type i64.
         #[arg(long, conflicts_with = "ttl", value_parser = crate::names::parse_id)]
         id: Option<String>,
     },
@@ -117,7 +117,7 @@ pub(crate) enum MapCommand {
             allow_hyphen_values = true
         )]
         if_value: Option<String>,
-        /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers.
+        /// The write's id. A repeat within two minutes or the map's last 100,000 ids succeeds without effect. Needs servers.
         #[arg(long, conflicts_with_all = ["prefix", "if_value"], value_parser = crate::names::parse_id)]
         id: Option<String>,
     },
@@ -205,7 +205,7 @@ pub(crate) struct SetArgs {
     /// Set the key only if it is absent. Otherwise exit with code 4.
     #[arg(long, conflicts_with = "if_value")]
     if_absent: bool,
-    /// The write's id. A repeat with an id that is among the map's last 100,000 succeeds without effect. Needs servers.
+    /// The write's id. A repeat within two minutes or the map's last 100,000 ids succeeds without effect. Needs servers.
     #[arg(long, conflicts_with_all = ["if_value", "if_absent"], value_parser = crate::names::parse_id)]
     id: Option<String>,
 }

@@ -46,7 +46,7 @@ pub(crate) struct PubArgs {
     /// Take each item's ordering key from this field, such as customer.name
     #[arg(long, value_name = "PATH")]
     key_field: Option<String>,
-    /// The id of the one ITEM. An item whose id is among the topic's last 100,000 is not stored again.
+    /// The id of the one ITEM. A repeat within two minutes or the topic's last 100,000 ids is not stored again, and fails if its key or value differs.
     #[arg(long, conflicts_with = "id_field", value_parser = crate::names::parse_id)]
     id: Option<String>,
     /// Take each item's id from this field, or with `.`, from the whole item.
@@ -215,15 +215,15 @@ impl PubArgs {
         tally: &Tally,
     ) -> Result<Vec<u64>, Failure> {
         let (mut items, mut outcome, mut offsets) = (Vec::new(), Ok(()), Vec::new());
+        let noun = if self.items.is_empty() {
+            "line"
+        } else {
+            "item"
+        };
         for (line, number) in lines {
             match self.item(line, publisher) {
                 Ok(item) => items.push(item),
                 Err(why) => {
-                    let noun = if self.items.is_empty() {
-                        "line"
-                    } else {
-                        "item"
-                    };
                     outcome = Err(Failure::usage(format!("{noun} {number}: {why}")));
                     break;
                 }
@@ -240,14 +240,18 @@ impl PubArgs {
             }
             return Ok(offsets);
         }
-        for sent in items
-            .into_iter()
-            .map(Publish::send_with_receipt)
-            .collect::<Vec<_>>()
-        {
-            offsets.push(tally.add(sent.await?));
+        let sent: Vec<_> = items.into_iter().map(Publish::send_with_receipt).collect();
+        let mut reused = None;
+        for (sent, (_, number)) in sent.into_iter().zip(lines) {
+            match sent.await {
+                // The later items have been sent already, and count if they are stored.
+                Err(error @ Error::IdReused { .. }) => {
+                    reused.get_or_insert_with(|| Failure::new(format!("{noun} {number}: {error}")));
+                }
+                receipt => offsets.push(tally.add(receipt?)),
+            }
         }
-        outcome.map(|()| offsets)
+        reused.map_or(outcome, Err).map(|()| offsets)
     }
 }
 

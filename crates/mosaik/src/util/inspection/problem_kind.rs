@@ -480,9 +480,9 @@ kinds! {
         }
         FULL_TOPIC = "full topic" {
             severity: "error",
-            meaning: "A [topic](topics.md#retention) refuses items because of a consumer group.",
-            remedy: "Start that group's workers, raise the topic's `max_bytes`, or reset or \
-                delete the group.",
+            meaning: "A [topic](topics.md#retention) refuses items, because a consumer group lags \
+                or there is none.",
+            remedy: "Start workers, change the topic's retention, or reset or delete the group.",
         }
         NO_ROOM_FOR_ITEMS = "no room for items" {
             severity: "error",
