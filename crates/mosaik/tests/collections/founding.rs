@@ -134,7 +134,7 @@ async fn a_script_waits_for_a_stopped_service_whatever_its_settings() {
 async fn a_directory_bars_nothing_once_it_is_gone_forgotten_or_another_networks() {
     let remove = async |_, directory: &TempDir| std::fs::remove_dir_all(directory.path()).unwrap();
     let forget = async |id, _: &TempDir| {
-        assert!(mosaik::groups::forget_notes(&|noted| noted == id).unwrap())
+        assert!(mosaik::groups::forget_notes(&|noted| noted == id).unwrap());
     };
     let reuse = async |_, directory: &TempDir| {
         std::fs::remove_dir_all(directory.path()).unwrap();
