@@ -168,7 +168,7 @@ impl Hidden {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::primitives::Datum};
+    use super::*;
 
     fn unreadable<K: Key>(key: &K) -> Unreadable {
         let key = key.encode().expect("the key encodes");
