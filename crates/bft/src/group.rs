@@ -70,6 +70,12 @@ pub enum JoinError {
     /// The node has a data directory, and a replica of this group already.
     #[error("this node has already joined the group")]
     AlreadyJoined,
+    /// The program was built with `panic = "abort"`, so a command that panics would end it, on
+    /// every replica and again after each restart.
+    #[error(
+        "this program aborts on a panic, so one command could stop the group. Build it with `panic = \"unwind\"`"
+    )]
+    PanicAborts,
     /// The replica could not start.
     #[error(transparent)]
     Halted(#[from] Halt),
@@ -98,12 +104,22 @@ pub async fn join_corrupt<M: Machine>(
     start(network, charter, machine, true).await
 }
 
+/// A replica skips a command that panics, which needs unwinding.
+const fn check_panic_strategy(unwinds: bool) -> Result<(), JoinError> {
+    if unwinds {
+        Ok(())
+    } else {
+        Err(JoinError::PanicAborts)
+    }
+}
+
 async fn start<M: Machine>(
     network: &Network,
     charter: &Charter,
     mut machine: M,
     is_corrupt: bool,
 ) -> Result<Group<M>, JoinError> {
+    check_panic_strategy(cfg!(panic = "unwind"))?;
     if machine.signature() != charter.signature() {
         return Err(JoinError::Signature);
     }
@@ -361,4 +377,12 @@ impl<M: Machine> fmt::Debug for Group<M> {
             .field("status", &self.status())
             .finish_non_exhaustive()
     }
+}
+
+#[test]
+fn a_build_that_aborts_on_a_panic_is_refused() {
+    assert!(matches!(
+        [true, false].map(check_panic_strategy),
+        [Ok(()), Err(JoinError::PanicAborts)]
+    ));
 }
