@@ -35,8 +35,7 @@ pub enum Outcome<R> {
 /// Every value of this type has been verified. Pass [`Receipt::to_bytes`] to anybody who has the
 /// [`ReceiptKey`]: they need no connection to the group to [verify](Receipt::verify) it.
 ///
-/// Anybody can get a receipt for a query, whose result has the same type as a command's. So check
-/// [`Receipt::commands`] before you take a result as proof that its sender has done something.
+/// A query's receipt proves no action of its sender, so only [`Receipt::verify_query`] accepts one.
 #[derive(Clone, Debug)]
 pub struct Receipt<R> {
     bytes: Bytes,
@@ -80,6 +79,12 @@ pub enum InvalidReceipt {
     /// The receipt is genuine, but this is not its opening key.
     #[error("the opening key does not belong to this receipt")]
     OpeningKey,
+    /// The receipt is genuine, but for a query. See [`Receipt::verify_query`].
+    #[error("the receipt is for a query, not for a command")]
+    Query,
+    /// The receipt is genuine, but for commands or a sealed envelope. See [`Receipt::verify`].
+    #[error("the receipt is for a command or a sealed envelope, not for a query")]
+    NotQuery,
 }
 
 /// Encodes an envelope's outcomes. An envelope that was invalid has none.
@@ -141,8 +146,25 @@ pub(crate) fn assemble(signed: &[u8], proof: &[u8]) -> Bytes {
 }
 
 impl<R: Datum> Receipt<R> {
-    /// Parses a receipt, and checks that the group with this key signed it.
+    /// Parses the receipt of commands, and checks that the group with this key signed it.
+    ///
+    /// A sealed envelope may hide a query, so its receipt has no [result](Receipt::result) until
+    /// it is [opened](Receipt::open).
     pub fn verify(bytes: &[u8], key: &ReceiptKey) -> Result<Self, InvalidReceipt> {
+        Self::verify_signature(bytes, key)?.unless_query()
+    }
+
+    /// Like [`Receipt::verify`], for the receipt of a [query](crate::Client::query).
+    pub fn verify_query(bytes: &[u8], key: &ReceiptKey) -> Result<Self, InvalidReceipt> {
+        let receipt = Self::verify_signature(bytes, key)?;
+        if receipt.is_query() == Some(true) {
+            Ok(receipt)
+        } else {
+            Err(InvalidReceipt::NotQuery)
+        }
+    }
+
+    fn verify_signature(bytes: &[u8], key: &ReceiptKey) -> Result<Self, InvalidReceipt> {
         let bytes = Bytes::copy_from_slice(bytes);
         Self::verify_with(bytes, key, |certificate| certificate.is_signed_by(key))
     }
@@ -197,13 +219,23 @@ impl<R> Receipt<R> {
         self.opening_key
     }
 
-    /// Decrypts a sealed envelope, and checks that the group has read the same content.
+    /// Decrypts a sealed envelope, and checks that the group has read the same content, and that
+    /// this is no query.
     pub fn open(self, opening_key: [u8; 32]) -> Result<Self, InvalidReceipt> {
         if self.opening_key == Some(opening_key) {
             return Ok(self);
         }
         let body = self.head.reopen(&self.body, &self.key, opening_key);
-        Ok(self.with_body(body.ok_or(InvalidReceipt::OpeningKey)?, opening_key))
+        self.with_body(body.ok_or(InvalidReceipt::OpeningKey)?, opening_key)
+            .unless_query()
+    }
+
+    fn unless_query(self) -> Result<Self, InvalidReceipt> {
+        if self.is_query() == Some(true) {
+            Err(InvalidReceipt::Query)
+        } else {
+            Ok(self)
+        }
     }
 
     /// Gives the receipt of a sealed envelope its plain body.
@@ -255,12 +287,18 @@ impl<R> Receipt<R> {
 
     /// Returns the outcome of each command. The list is empty if the envelope was invalid: it did
     /// not decrypt, or a command did not decode or failed [`Machine::check`](crate::Machine::check).
+    ///
+    /// Until a sealed receipt is [opened](Receipt::open), these may be the outcomes of queries.
     pub fn outcomes(&self) -> &[Outcome<R>] {
         &self.outcomes
     }
 
-    /// Returns the result of the first command, if it has one.
+    /// Returns the result of the first command, if it has one. Returns `None` for a sealed
+    /// receipt that has not been [opened](Receipt::open). The sender's own receipt is open.
     pub fn result(&self) -> Option<&R> {
+        if self.is_sealed() {
+            return None;
+        }
         match self.outcomes.first()? {
             Outcome::Applied(result) => result.as_ref(),
             Outcome::Panicked | Outcome::ResultDropped => None,

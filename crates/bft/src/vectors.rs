@@ -170,7 +170,9 @@ fn the_vectors_are_what_this_version_writes() {
 fn a_receipt_verifies_only_unchanged_and_with_its_key_and_type() {
     let sample = Sample::new();
     for (envelope, _, outcomes, bytes) in &sample.entries {
-        let receipt = Receipt::<u64>::verify(bytes, &sample.key).unwrap();
+        let receipt = Receipt::<u64>::verify(bytes, &sample.key)
+            .or_else(|_| Receipt::verify_query(bytes, &sample.key))
+            .unwrap();
         assert_eq!(
             (receipt.sender(), receipt.height()),
             (envelope.head.sender, 1_234)
@@ -195,6 +197,23 @@ fn a_receipt_verifies_only_unchanged_and_with_its_key_and_type() {
     );
     let mistyped = Receipt::<bool>::verify(bytes, &sample.key);
     assert!(matches!(mistyped, Err(InvalidReceipt::ResultType(_))));
+}
+
+#[test]
+fn a_query_never_passes_for_a_command() {
+    let sample = Sample::new();
+    let results = |at: usize| {
+        let (bytes, key) = (&sample.entries[at].3, &sample.key);
+        [
+            Receipt::<u64>::verify(bytes, key),
+            Receipt::<u64>::verify_query(bytes, key),
+        ]
+        .map(|verified| verified.map(|receipt| receipt.result().copied()))
+    };
+    assert_eq!(results(0), [Ok(Some(1)), Err(InvalidReceipt::NotQuery)]);
+    assert_eq!(results(1), [Err(InvalidReceipt::Query), Ok(Some(u64::MAX))]);
+    // This envelope is sealed, and could hold either.
+    assert_eq!(results(3), [Ok(None), Err(InvalidReceipt::NotQuery)]);
 }
 
 #[test]
@@ -251,6 +270,10 @@ fn a_receipt_shows_its_commands_and_a_sealed_one_only_with_its_opening_key() {
             if sealing != Sealing::Plain {
                 assert_eq!((shown.is_query(), shown.opening_key()), (None, None));
                 assert_eq!(shown.commands::<String>(), Err(CommandsError::Sealed));
+                if is_query {
+                    assert_eq!(shown.open([1; 32]).unwrap_err(), InvalidReceipt::Query);
+                    continue;
+                }
                 shown = shown.open([1; 32]).unwrap();
                 // The sender can encrypt anything under its own key, and have the group read another.
                 let mut other_capsule = envelope.body().to_vec();

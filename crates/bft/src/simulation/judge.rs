@@ -175,7 +175,8 @@ impl Judge {
         issued.is_reported_unapplied = answer.is_err();
         let is_true = match answer {
             Ok(receipt) => {
-                issued.position.is_some() && receipt.result() == issued.position.as_ref()
+                let applied = crate::Outcome::Applied(issued.position);
+                issued.position.is_some() && receipt.outcomes().first() == Some(&applied)
             }
             Err(ExecuteError::Invalid) => issued.is_premature && issued.position.is_none(),
             Err(error) => *error == ExecuteError::Expired && issued.position.is_none(),
