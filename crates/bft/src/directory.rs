@@ -3,7 +3,9 @@
 //! The folder is named after the group's name, not its id, so that a changed charter is noticed.
 
 use {
-    crate::{charter::Charter, group::JoinError, machine::Machine, status::Halt},
+    crate::{
+        charter::Charter, group::JoinError, machine::Machine, replica::variants, status::Halt,
+    },
     mosaik::{Digest, dynamic::Shape},
     std::{
         fs::{self, DirBuilder, File},
@@ -82,6 +84,12 @@ fn check_commands(path: &Path, shape: &Shape) -> Result<(), Halt> {
             }
             if let Some(why) = shape.positional_conflict(&stored) {
                 return Err(Halt::OtherTypes(format!("`Command`: {why}")));
+            }
+            if let Some(name) = variants::unnoticed(shape, &stored) {
+                return Err(Halt::OtherTypes(format!(
+                    "`Command`: the group would not notice the new variant `{name}`. Add it to the \
+                     top-level enum, with a name that no other enum has at that position"
+                )));
             }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -166,4 +174,57 @@ fn an_appended_field_is_refused_unless_the_folder_has_recorded_it() {
     // Release 0.8 records the new type.
     replace(&path, &new.to_marked_wire()).unwrap();
     check_commands(&path, &new).unwrap();
+}
+
+#[test]
+fn a_variant_that_the_group_would_miss_is_refused() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    enum Command<First, Similar> {
+        Deposit(u8, First),
+        Adjust(u8, Similar),
+    }
+    #[derive(serde::Serialize, serde::Deserialize)]
+    enum Old {
+        Buy,
+    }
+    #[derive(serde::Serialize, serde::Deserialize)]
+    enum New {
+        Buy,
+        Sell,
+    }
+
+    let is_refused = |old: &Shape, new: &Shape| {
+        let directory = testkit::TempDir::new("commands");
+        let path = directory.file(COMMANDS);
+        check_commands(&path, old).unwrap();
+        let refusal = check_commands(&path, new).err();
+        // The previous program still starts.
+        check_commands(&path, old).unwrap();
+        refusal
+            .inspect(|halt| assert!(halt.to_string().contains("`Sell`"), "{halt}"))
+            .is_some()
+    };
+    let cases = [
+        (Shape::of::<Old>(), Shape::of::<New>(), false),
+        (
+            Shape::of::<Command<Old, u8>>(),
+            Shape::of::<Command<New, u8>>(),
+            false,
+        ),
+        // The released shape knows only the length of a similar variant.
+        (
+            Shape::of::<Command<u8, Old>>(),
+            Shape::of::<Command<u8, New>>(),
+            true,
+        ),
+        // Another enum has a variant of that name and position.
+        (Shape::of::<(New, Old)>(), Shape::of::<(New, New)>(), true),
+    ];
+    for (at, (old, new, expected)) in cases.into_iter().enumerate() {
+        assert_eq!(
+            is_refused(&old.unwrap(), &new.unwrap()),
+            expected,
+            "case {at}"
+        );
+    }
 }

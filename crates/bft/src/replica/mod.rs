@@ -13,7 +13,7 @@ pub(crate) mod membership;
 pub(crate) mod rules;
 pub(crate) mod sequencer;
 mod types;
-mod variants;
+pub(crate) mod variants;
 
 use {
     crate::{

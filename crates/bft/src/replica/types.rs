@@ -78,8 +78,11 @@ fn extends(new: &Shape, old: &Shape) -> bool {
     counterparts(new, old).is_some()
 }
 
-/// If `new` [`extends`] `old`, returns its nodes that correspond to one of `old`.
-pub(super) fn counterparts<'s>(new: &'s Shape, old: &'s Shape) -> Option<Vec<&'s Node>> {
+/// If `new` [`extends`] `old`, returns the pairs of their corresponding nodes.
+pub(super) fn counterparts<'s>(
+    new: &'s Shape,
+    old: &'s Shape,
+) -> Option<Vec<(&'s Node, &'s Node)>> {
     let mut nodes = Vec::new();
     let (mut open, mut seen) = (vec![(0, 0)], HashSet::<(Id, Id)>::new());
     while let Some(ids) = open.pop() {
@@ -108,7 +111,7 @@ pub(super) fn counterparts<'s>(new: &'s Shape, old: &'s Shape) -> Option<Vec<&'s
         if !is_alike {
             return None;
         }
-        nodes.push(ours);
+        nodes.push((ours, theirs));
         let parts = ours.parts().zip(theirs.parts());
         open.extend(parts.filter(|ids| seen.insert(*ids)));
     }

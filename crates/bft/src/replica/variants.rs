@@ -22,14 +22,11 @@ impl Variants {
     /// Returns the variants that `new` has at the end of the enums of `old`, except those that cannot
     /// be told from a variant of `old`.
     pub(super) fn appended(new: &Shape, old: &Shape) -> Self {
-        let numbered = |node: &Node| match node {
-            Node::Enum(variants) => (0..)
-                .zip(variants.iter().map(|it| it.name.clone()))
-                .collect(),
-            _ => Vec::new(),
-        };
         let shared = counterparts(new, old).unwrap_or_default();
-        let ours: BTreeSet<_> = shared.into_iter().flat_map(numbered).collect();
+        let ours: BTreeSet<_> = shared
+            .into_iter()
+            .flat_map(|(node, _)| numbered(node))
+            .collect();
         Self(&ours - &old.nodes().iter().flat_map(numbered).collect())
     }
 
@@ -40,6 +37,26 @@ impl Variants {
     pub(super) fn occur_in(&self, value: &impl Datum) -> bool {
         matches!(value.inspect(Search(self)), Err(End::Found))
     }
+}
+
+fn numbered(node: &Node) -> Vec<(u32, Box<str>)> {
+    match node {
+        Node::Enum(variants) => (0..)
+            .zip(variants.iter().map(|it| it.name.clone()))
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns a variant that the exact shape `new` appends to an enum of `old`, and that the group
+/// would apply without adopting it, because the group compares only the released shapes.
+pub(crate) fn unnoticed(new: &Shape, old: &Shape) -> Option<Box<str>> {
+    let noticed = Variants::appended(new.released(), old.released());
+    counterparts(new, old)?
+        .into_iter()
+        .flat_map(|(ours, theirs)| numbered(ours).into_iter().skip(numbered(theirs).len()))
+        .find(|variant| !noticed.0.contains(variant))
+        .map(|(_, name)| name)
 }
 
 #[derive(Clone, Copy)]
