@@ -40,6 +40,8 @@ class Member:
     substitute: Convert | None = None
     overrides_none: bool = False
     """Whether the field is optional, and its class has another default than `None`."""
+    hint: Any = None
+    """The type of a field."""
 
 
 @dataclass
@@ -198,6 +200,7 @@ class _Table:
             is_required = is_required and not is_optional
             member = Member(part, name, sys.intern(attribute), is_required, None, substitute)
             member.overrides_none = is_optional and _classes.has_default(cls, attribute)
+            member.hint = hint
             members.append(member)
         return Part(
             "struct",
@@ -328,6 +331,16 @@ def _nested_forms(hint: object) -> abc.Iterator[list[Part]]:
                 yield _parts(hint, naming)
 
 
+def table(hint: object) -> list[Part]:
+    try:
+        return _parts(hint)
+    except TypeError:
+        # Members of different unions can have the same name, and must then stay nested.
+        if forms := list(_nested_forms(hint)):
+            return forms[0]
+        raise
+
+
 def codec(hint: object, is_key: bool = False) -> _native.Codec:
     def build(parts: list[Part], nested: list[_native.Codec]) -> _native.Codec:
         for member in (member for part in parts for member in part.members):
@@ -336,19 +349,12 @@ def codec(hint: object, is_key: bool = False) -> _native.Codec:
         unifying = _native.Codec([*map(_unifying, parts)], _simplify, [], None) if is_key else None
         return _native.Codec(parts, _simplify, nested, unifying)
 
-    forms, nested = list(_nested_forms(hint)), []
-    for form in forms:
+    nested = []
+    for form in _nested_forms(hint):
         # No peer can have a form that is too large.
         with contextlib.suppress(InvalidValueError):
             nested.append(build(form, []))
-    try:
-        parts = _parts(hint)
-    except TypeError:
-        # Members of different unions can have the same name, and must then stay nested.
-        if not forms:
-            raise
-        parts = forms[0]
-    return build(parts, nested)
+    return build(table(hint), nested)
 
 
 def shape(hint: object) -> str:

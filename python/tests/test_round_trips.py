@@ -217,6 +217,30 @@ def test_real_models_arrive_unchanged_without_their_excluded_fields(world: World
     assert net.caller("echo").call(Open(x=1)) == {"cents": 0, "x": 1}
 
 
+def test_no_write_resets_a_stored_field_that_its_class_excludes(world: World) -> None:
+    net = world.client()
+    full = pydantic.create_model("Login", token=(str, ""), share=(mosaik.f32, 0.1))
+    hiding = pydantic.create_model(
+        "Login", token=(SECRET, ""), share=(mosaik.f32, pydantic.Field(0.1, exclude=True))
+    )
+    theirs, ours = (net.map("logins", str, list[it]) for it in (full, hiding))
+    for write in [
+        lambda it: it.insert("k", [hiding()]),
+        lambda it: it.extend({"other": [], "k": [hiding()]}),
+        lambda it: it.update("k", lambda stored: stored),
+        lambda it: it.transaction().insert("k", [hiding()]).commit(),
+    ]:
+        theirs.insert("k", [full(token="secret")])
+        with pytest.raises(mosaik.WrongTypeError, match=r"token.*lossy") as refused:
+            write(ours)
+        assert "secret" not in str(refused.value)
+        assert theirs.get("k")[0].token == "secret"
+        write(ours.lossy())
+        assert theirs.get("k")[0].token == ""
+        # Only defaults are stored now.
+        write(ours)
+
+
 # The oldest version of Python, a definition of `X`, a value, and the shape.
 HINTS = [
     (

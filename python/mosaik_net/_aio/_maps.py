@@ -8,6 +8,7 @@ from typing import Any, Generic, TypeVar, overload
 from .. import _native
 from .._arguments import write_id
 from .._errors import UnreadableError
+from .._exclusions import Guard
 from .._hints import K, T
 from .._results import Changes, Token
 from .._shapes import codec
@@ -19,6 +20,13 @@ _D = TypeVar("_D")
 _NUMBERS = codec(Any)
 
 
+async def _check_stored(handle: _native.Map, keys: list[_native.Data], guard: Guard) -> None:
+    """Checks the values that a write to these keys would replace."""
+    for key, exists in zip(keys, await run(handle.contains_each(keys)), strict=True):
+        if exists and (stored := await run(handle.get(key))) is not None:
+            guard(stored)
+
+
 class Map(Generic[K, T]):
     """A map on the servers. Reads are linearizable, and a write returns once it is committed.
 
@@ -26,8 +34,10 @@ class Map(Generic[K, T]):
     applied again, and returns its first result. An `id` needs servers, and no `keep=True`.
     """
 
-    def __init__(self, handle: _native.Map, keys: _native.Codec, values: _native.Codec) -> None:
-        self._handle, self._keys, self._values = handle, keys, values
+    def __init__(
+        self, handle: _native.Map, keys: _native.Codec, values: _native.Codec, guard: Guard | None
+    ) -> None:
+        self._handle, self._keys, self._values, self._guard = handle, keys, values, guard
 
     def _writer(self, id: str | bytes | None) -> _native.Map:
         return self._handle if id is None else self._handle.with_write_id(write_id(id))
@@ -55,7 +65,7 @@ class Map(Generic[K, T]):
     async def insert(
         self, key: K, value: T, *, ttl: float | None = None, id: str | bytes | None = None
     ) -> None:
-        """Adds an entry, or replaces its whole value unless that has fields that `T` lacks."""
+        """Adds an entry, or replaces its whole value unless `T` lacks or excludes a field of it."""
         await self.extend([(key, value)], ttl=ttl, id=id)
 
     async def extend(
@@ -71,7 +81,10 @@ class Map(Generic[K, T]):
         for key, value in pairs:
             keys.append(self._keys.encode_key(key))
             values.append(self._values.encode(value))
-        data = list(zip(await stored_keys(self._handle, keys), values, strict=True))
+        places = await stored_keys(self._handle, keys)
+        if self._guard:
+            await _check_stored(self._handle, places, self._guard)
+        data = list(zip(places, values, strict=True))
         await run(self._writer(id).insert(data, ttl))
 
     async def insert_if_absent(self, key: K, value: T, *, ttl: float | None = None) -> bool:
@@ -91,9 +104,10 @@ class Map(Generic[K, T]):
         stored = await run(self._handle.get(place))
         while True:
             new = change(None if stored is None else self._values.decode(stored))
-            is_written, stored = await run(
-                self._handle.exchange(place, stored, self._values.encode(new), ttl)
-            )
+            data = self._values.encode(new)
+            if self._guard and stored is not None:
+                self._guard(stored)
+            is_written, stored = await run(self._handle.exchange(place, stored, data, ttl))
             if is_written:
                 return new
 
@@ -119,7 +133,7 @@ class Map(Generic[K, T]):
 
     def transaction(self) -> "Transaction[K, T]":
         """Starts changes to several entries that are made together, if its conditions hold."""
-        return Transaction(self._handle, self._keys, self._values)
+        return Transaction(self._handle, self._keys, self._values, self._guard)
 
     async def items(self, prefix: str = "") -> AsyncIterator[tuple[K, T]]:
         """Yields the entries of one snapshot whose keys begin with `prefix`, in any order."""
@@ -132,19 +146,21 @@ class Map(Generic[K, T]):
         return Watch(self._handle.changes(prefix), self._keys, self._values)
 
     def lossy(self) -> "Map[K, T]":
-        """Returns a handle whose writes ignore other versions of the program, and their fields."""
-        return Map(self._handle.lossy(), self._keys, self._values)
+        """Returns a handle whose writes ignore other versions, and unknown or excluded fields."""
+        return Map(self._handle.lossy(), self._keys, self._values, None)
 
     def fenced(self, token: Token) -> "Map[K, T]":
         """Returns a handle whose writes raise `LeaseLostError` once a later holder has written."""
-        return Map(self._handle.fenced(token._token), self._keys, self._values)
+        return Map(self._handle.fenced(token._token), self._keys, self._values, self._guard)
 
 
 class Transaction(Generic[K, T]):
     """Changes, and conditions on the map before them. Nothing happens until `commit`."""
 
-    def __init__(self, handle: _native.Map, keys: _native.Codec, values: _native.Codec) -> None:
-        self._handle, self._keys, self._values = handle, keys, values
+    def __init__(
+        self, handle: _native.Map, keys: _native.Codec, values: _native.Codec, guard: Guard | None
+    ) -> None:
+        self._handle, self._keys, self._values, self._guard = handle, keys, values, guard
         self._expected: list[tuple[Spellings, _native.Data | None]] = []
         self._changes: list[tuple[Spellings, _native.Data | None, float | None]] = []
 
@@ -174,6 +190,9 @@ class Transaction(Generic[K, T]):
             expected.append((key, stored if is_same else value))
         keys = await stored_keys(self._handle, [change[0] for change in self._changes])
         changes = [(key, *change[1:]) for key, change in zip(keys, self._changes, strict=True)]
+        if self._guard:
+            replaced = [key for key, value, _ in changes if value is not None]
+            await _check_stored(self._handle, replaced, self._guard)
         return await run(self._handle.transact(expected, changes))
 
     def _is_read_as(self, stored: _native.Data, value: _native.Data | None) -> bool:

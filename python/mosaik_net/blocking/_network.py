@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from .. import _native, _session
 from .._arguments import File, Several, at_least, named, not_empty, several
+from .._exclusions import guard
 from .._functions import Dispatcher, Function, Signature
 from .._hints import ANY, A, K, Q, R, T, TypeForm
 from .._predecessor import Predecessor
@@ -324,7 +325,7 @@ class Network:
         handle, form = opened(
             _native.Map.open, self._node, keys, values, settings, migrating_from
         )
-        return Map(handle, [keys, *keys.nested][form], values)
+        return Map(handle, [keys, *keys.nested][form], values, guard(value))
 
     def queue(
         self,
