@@ -207,18 +207,22 @@ fn a_variant_that_the_group_would_miss_is_refused() {
     let cases = [
         (Shape::of::<Old>(), Shape::of::<New>(), false),
         (
-            Shape::of::<Command<Old, u8>>(),
-            Shape::of::<Command<New, u8>>(),
+            Shape::of::<Command<Old, u32>>(),
+            Shape::of::<Command<New, u32>>(),
             false,
         ),
         // The released shape knows only the length of a similar variant.
         (
-            Shape::of::<Command<u8, Old>>(),
-            Shape::of::<Command<u8, New>>(),
+            Shape::of::<Command<u32, Old>>(),
+            Shape::of::<Command<u32, New>>(),
             true,
         ),
         // Another enum has a variant of that name and position.
-        (Shape::of::<(New, Old)>(), Shape::of::<(New, New)>(), true),
+        (
+            Shape::of::<(New, Old, u8)>(),
+            Shape::of::<(New, New, u8)>(),
+            true,
+        ),
     ];
     for (at, (old, new, expected)) in cases.into_iter().enumerate() {
         assert_eq!(
