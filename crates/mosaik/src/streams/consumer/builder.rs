@@ -149,6 +149,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     }
 
     /// Makes the consumer only report gaps, so that no producer can end it.
+    #[cfg(feature = "zones")]
     pub(crate) const fn stop_at_no_gaps(mut self) -> Self {
         self.config.stop_at = StopAt::Nothing;
         self

@@ -40,5 +40,6 @@ pub(super) enum StopAt {
     #[default]
     Lossless,
     Any,
+    #[cfg_attr(not(feature = "zones"), expect(dead_code))]
     Nothing,
 }
