@@ -356,6 +356,22 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "frozen-disk-counts",
         "a voter that stores nothing counts towards the fault tolerance",
     ),
+    (
+        "defaults-lock-needs-no-founder",
+        "a member founds a lock although another machine could do so too",
+    ),
+    (
+        "defaults-ignores-seeds",
+        "a member founds a group while its seeds are silent",
+    ),
+    (
+        "defaults-ignores-directories",
+        "a member founds a group that a stopped node on its machine has stored",
+    ),
+    (
+        "defaults-hellos-echo",
+        "members that wait for a founder answer each other's hellos without end",
+    ),
 ];
 
 #[cfg(feature = "mutants")]

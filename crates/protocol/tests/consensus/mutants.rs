@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 56] = [
+const SIMULATOR_ONLY: [&str; 60] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -65,6 +65,10 @@ const SIMULATOR_ONLY: [&str; 56] = [
     "newcomers-win",
     "lone-node-wins",
     "frozen-disk-counts",
+    "defaults-lock-needs-no-founder",
+    "defaults-ignores-seeds",
+    "defaults-hellos-echo",
+    "defaults-ignores-directories",
 ];
 
 /// Enables the mutant `name`, runs tests from cheapest to costliest, and names the first to fail.

@@ -505,6 +505,8 @@ impl Core {
         hello: &Hello,
         out: &mut Outputs,
     ) {
+        // A member that stands aside lists nobody, so two of them would answer each other forever.
+        let lists_others = !self.stands_aside() || mutant!("defaults-hellos-echo");
         let now = self.now;
         let Role::Fresh(fresh) = &mut self.role else {
             return;
@@ -545,7 +547,7 @@ impl Core {
             // The sender is new to us. Send our next hello at once, so that all peers learn that we
             // receive the sender's messages.
             fresh.hello_at = now;
-        } else if unseen && !hello.answer {
+        } else if unseen && !hello.answer && lists_others {
             self.say_hello(from, false, out);
         }
     }

@@ -39,7 +39,12 @@ impl Core {
         let is_recovering = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
         let is_held = self.holders().next().is_some() && !mutant!("found-beside-state")
             || self.silent_holder().is_some();
-        match self.lineages.bar {
+        let is_ignored = |bar: &Bar| match bar {
+            Bar::SilentSeeds => mutant!("defaults-ignores-seeds"),
+            Bar::StoredElsewhere => mutant!("defaults-ignores-directories"),
+            _ => false,
+        };
+        match self.lineages.bar.filter(|bar| !is_ignored(bar)) {
             None | Some(Bar::NoFounder) => is_held && !is_recovering,
             // An operator who recovers the group has given up the other copies.
             Some(Bar::StoredElsewhere) => !is_recovering,
@@ -49,7 +54,7 @@ impl Core {
 
     /// Returns whether this member leaves bootstrapping to others, and joins their group afterwards.
     pub(crate) fn stands_aside(&self) -> bool {
-        self.lineages.bar == Some(Bar::NoFounder)
+        self.lineages.bar == Some(Bar::NoFounder) && !mutant!("defaults-lock-needs-no-founder")
     }
 
     /// Returns whether a running peer is known to hold the group's state.
