@@ -53,8 +53,11 @@ impl Core {
     /// uncommitted entries. The leader uses a lower limit for its own proposals than for
     /// forwarded ones, because its own can wait in the local queue and be batched.
     pub(crate) fn has_capacity(&self, entries: usize) -> bool {
-        !self.lineages.is_suspended()
-            && self.log.last_index().distance(self.commit) < entries as u64
+        !self.lineages.is_suspended() && self.has_short_backlog(entries)
+    }
+
+    pub(crate) fn has_short_backlog(&self, entries: usize) -> bool {
+        self.log.last_index().distance(self.commit) < entries as u64
             && self.log.bytes_after(self.commit) < limits::BACKLOG_BYTES
     }
 

@@ -248,7 +248,7 @@ impl Core {
             && counted <= limits::ENTRY_COMMANDS as u64
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
         if leading && fits && !resubmit.commands.is_empty() {
-            if !self.has_capacity(self.backlog_entries()) {
+            if !self.takes_resubmitted() {
                 // The backlog is full, so drop the batch. Its sender will retry.
                 return;
             }
@@ -268,6 +268,16 @@ impl Core {
             committed: resubmit.runs.iter().all(in_commit),
         };
         self.send(from, body, out);
+    }
+
+    /// A continuation that still lacks `min_voters` takes these commands, although it takes no new
+    /// ones: their senders may be the voters that it waits for, and they join only afterwards.
+    fn takes_resubmitted(&self) -> bool {
+        let gathering = self.lineages.gathering.as_ref();
+        let lacks_voters = gathering.is_some_and(|gathering| self.now >= gathering.until)
+            && self.lineages.rival.is_none();
+        self.has_capacity(self.backlog_entries())
+            || lacks_voters && self.has_short_backlog(self.backlog_entries())
     }
 
     /// Appends the commands that are not in the log yet.
