@@ -5,6 +5,7 @@
 
 pub mod campaign;
 pub mod chronicle;
+pub mod defaults;
 pub mod disk;
 pub mod failure;
 pub mod finale;

@@ -3,6 +3,7 @@
 use {
     mosaik_sim::{
         campaign::{self, Outcome},
+        defaults,
         failure::Failure,
         guarded, kept,
         large::{Large, Situation},
@@ -26,6 +27,8 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --seeds N         run N seeds on all cores
   --lifecycle S     replay one lifecycle with default settings and print its trace
   --lifecycles N    run N lifecycles on all cores
+  --defaults S      replay one run of a map and a lock with a key, seeds or servers
+  --defaults-runs N run N such seeds on all cores
   --guarded S       replay one run of a guarded group and print its trace
   --guarded-runs N  run N guarded groups on all cores
   --kept S          replay one run of a group under keepers and print its trace
@@ -46,7 +49,8 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --mutants         plant every known fault and require that each is found
                     (needs the feature `mutants`)
   --ci              determinism, scenarios, 2,000 seeds, 2,000 lifecycles,
-                    150 guarded groups, 120 under keepers and 500 seeds with damage
+                    300 seeds with defaults, 150 guarded groups, 120 under keepers
+                    and 500 seeds with damage
 
   --first S         first seed of --seeds (default 0)
   --members N       members a run starts with (default 5)
@@ -57,6 +61,7 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
 ";
 
 const CI_SEEDS: u64 = 2_000;
+const CI_DEFAULTS: u64 = 300;
 const CI_GUARDED: u64 = 150;
 const CI_KEPT: u64 = 120;
 const CI_DAMAGE: u64 = 500;
@@ -73,6 +78,11 @@ const LIFECYCLES: Family = Family {
     flag: "lifecycle",
     plural: "lifecycles",
     run: lifecycle::run,
+};
+const DEFAULTS: Family = Family {
+    flag: "defaults",
+    plural: "seeds with defaults",
+    run: defaults::run,
 };
 const GUARDED: Family = Family {
     flag: "guarded",
@@ -112,6 +122,8 @@ struct Arguments {
     seeds: Option<u64>,
     lifecycle: Option<u64>,
     lifecycles: Option<u64>,
+    defaults: Option<u64>,
+    defaults_runs: Option<u64>,
     guarded: Option<u64>,
     guarded_runs: Option<u64>,
     kept: Option<u64>,
@@ -151,6 +163,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--seeds" => arguments.seeds = Some(number(value()?)?),
             "--lifecycle" => arguments.lifecycle = Some(number(value()?)?),
             "--lifecycles" => arguments.lifecycles = Some(number(value()?)?),
+            "--defaults" => arguments.defaults = Some(number(value()?)?),
+            "--defaults-runs" => arguments.defaults_runs = Some(number(value()?)?),
             "--guarded" => arguments.guarded = Some(number(value()?)?),
             "--guarded-runs" => arguments.guarded_runs = Some(number(value()?)?),
             "--kept" => arguments.kept = Some(number(value()?)?),
@@ -209,6 +223,7 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     }
     for (Family { flag, run, .. }, seed) in [
         (LIFECYCLES, arguments.lifecycle),
+        (DEFAULTS, arguments.defaults),
         (GUARDED, arguments.guarded),
         (KEPT, arguments.kept),
         (REPAIR, arguments.repair),
@@ -238,6 +253,12 @@ fn execute(arguments: &Arguments) -> Vec<bool> {
     }
     if let Some(count) = arguments.lifecycles.or(arguments.ci.then_some(CI_SEEDS)) {
         ran.push(runs(&LIFECYCLES, count, arguments));
+    }
+    if let Some(count) = arguments
+        .defaults_runs
+        .or(arguments.ci.then_some(CI_DEFAULTS))
+    {
+        ran.push(runs_with_defaults(count, arguments));
     }
     if let Some(count) = arguments
         .guarded_runs
@@ -363,6 +384,39 @@ fn runs(family: &Family, count: u64, arguments: &Arguments) -> bool {
         format!(
             "--{} {seed}{}",
             family.flag,
+            options_text(&arguments.options)
+        )
+    })
+}
+
+fn runs_with_defaults(count: u64, arguments: &Arguments) -> bool {
+    let started = Instant::now();
+    let totals = [const { AtomicU64::new(0) }; 5];
+    let outcome = campaign::run_all(arguments.first, count, arguments.jobs, 10, |seed| {
+        let report = defaults::report(seed, &arguments.options, Trace::hashed())?;
+        let forgotten = usize::from(report.has_forgotten_holder);
+        let counts = [
+            report.writes,
+            report.displaced,
+            report.acquisitions,
+            forgotten,
+            usize::from(report.is_recovered),
+        ];
+        for (total, count) in totals.iter().zip(counts) {
+            total.fetch_add(count as u64, Ordering::Relaxed);
+        }
+        Ok(())
+    });
+    let [writes, displaced, acquisitions, forgotten, recovered] = totals.map(AtomicU64::into_inner);
+    println!("  {writes} writes were acknowledged, and merges displaced {displaced}");
+    println!("  locks were acquired {acquisitions} times");
+    println!(
+        "  after voters without a data directory forgot a lock, {forgotten} had two holders, and {recovered} needed `recover`"
+    );
+    summary(DEFAULTS.plural, &outcome, started.elapsed(), |seed| {
+        format!(
+            "--{} {seed}{}",
+            DEFAULTS.flag,
             options_text(&arguments.options)
         )
     })

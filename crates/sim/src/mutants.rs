@@ -4,7 +4,7 @@
 
 use {
     crate::{
-        campaign,
+        campaign, defaults,
         failure::Failure,
         guarded, kept, repair, requests,
         run::{self, Options},
@@ -28,6 +28,7 @@ pub fn names() -> Vec<&'static str> {
             .map(|(name, _)| *name)
             .chain(repair::planted_faults().filter(|name| !is_in_core(name)))
             .chain(requests::PLANTED)
+            .chain(defaults::PLANTED)
             .collect()
     } else {
         Vec::new()
@@ -108,11 +109,11 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
             .find_map(|seed| family_notices(flag, family, seed))
             .ok_or_else(survived);
     }
-    if let Some((flag @ ("guarded" | "kept"), _)) = name.split_once('-') {
-        let family = if flag == "kept" {
-            kept::run
-        } else {
-            guarded::run
+    if let Some((flag @ ("defaults" | "guarded" | "kept"), _)) = name.split_once('-') {
+        let family = match flag {
+            "defaults" => defaults::run,
+            "guarded" => guarded::run,
+            _ => kept::run,
         };
         return (0..SEEDS)
             .find_map(|seed| family_notices(flag, family, seed))

@@ -4,7 +4,7 @@
 
 mod oracle;
 mod plots;
-mod registry;
+pub(crate) mod registry;
 
 use {
     crate::{

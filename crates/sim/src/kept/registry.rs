@@ -6,7 +6,7 @@ use {
     std::collections::BTreeMap,
 };
 
-pub(super) struct Registry {
+pub(crate) struct Registry {
     pub(super) keepers: Vec<usize>,
     pub(super) record: Option<Founding>,
     pub(super) is_adopting: bool,
@@ -17,7 +17,7 @@ pub(super) struct Registry {
 }
 
 impl Registry {
-    pub(super) fn new(seed: u64, keepers: Vec<usize>) -> Self {
+    pub(crate) fn new(seed: u64, keepers: Vec<usize>) -> Self {
         Self {
             keepers,
             record: None,
@@ -36,7 +36,7 @@ impl Registry {
         self.is_always_reached || 2 * reached.count() > self.keepers.len()
     }
 
-    pub(super) fn serve(&mut self, world: &mut World) -> Result<(), Failure> {
+    pub(crate) fn serve(&mut self, world: &mut World) -> Result<(), Failure> {
         for (node, genesis) in core::mem::take(&mut world.geneses) {
             if self.is_reached_by(node, world) && self.rng.chance(800) {
                 self.record.get_or_insert(Founding::Recorded(genesis));

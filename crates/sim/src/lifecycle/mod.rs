@@ -6,6 +6,8 @@
 
 mod oracle;
 
+pub(crate) use oracle::{is_stalled, writes};
+
 use {
     crate::{
         failure::Failure,

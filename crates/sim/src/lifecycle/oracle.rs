@@ -47,11 +47,11 @@ pub(super) struct Oracle {
     apart_at: Option<Nanos>,
 }
 
-pub(super) fn writes(node: &Node) -> bool {
+pub(crate) fn writes(node: &Node) -> bool {
     node.config.preference != Preference::Observer
 }
 
-pub(super) fn is_stalled(node: &Node) -> bool {
+pub(crate) fn is_stalled(node: &Node) -> bool {
     node.core
         .as_ref()
         .is_some_and(|core| core.stall().is_some())

@@ -1,0 +1,356 @@
+//! The machines and settings of a run, and the simulator's version of the driver's review of founding.
+
+use {
+    crate::{
+        chronicle::{Line, membership_of},
+        failure::Failure,
+        invariants::node_name,
+        node::Node,
+        queue::{MILLI, Nanos, SECOND},
+        rng::Rng,
+        setup::GROUP,
+        world::World,
+    },
+    core::ops::Range,
+    mosaik_protocol::{
+        consensus::{
+            CommittedEntry, Config, EntryBody, Horizon, Input, Keeping, Lineage, LogIndex,
+            Preference, RoleName,
+        },
+        founding::{Bar, Subject, are_seeds_silent},
+    },
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Collection {
+    Map,
+    Lock,
+}
+
+/// What the nodes are configured with, besides the network's key.
+#[derive(Debug)]
+enum Setting {
+    Key,
+    /// A seed that is no member runs without opening the collection.
+    Seeds(Vec<usize>),
+    /// The first nodes are keepers, and the others their clients.
+    Servers(usize),
+}
+
+/// What a process has told its core.
+#[derive(Clone, Default)]
+struct Driver {
+    life: u32,
+    bar: Option<Bar>,
+    /// When each seed last answered.
+    heard: BTreeMap<usize, Nanos>,
+}
+
+/// How a lineage began that continues another.
+struct Continuation {
+    /// Whether at least half of the parent's voters had forgotten the group.
+    is_forgetful: bool,
+    /// How far the parent had committed.
+    parent_commit: LogIndex,
+}
+
+pub(super) struct Site {
+    collection: Collection,
+    setting: Setting,
+    members: usize,
+    /// The only node that may found the lock. Without one or servers, `min_voters` is a majority.
+    founder: Option<usize>,
+    /// How long the catalog lists a seed that has stopped answering.
+    catalog_lag: Nanos,
+    drivers: Vec<Driver>,
+    /// Whether each node has run without a data directory in an earlier process, and so may have forgotten the group.
+    has_forgotten: Vec<bool>,
+    /// Whether each node's machine has a note that the node's data directory holds the group.
+    is_noted: Vec<bool>,
+    /// The lineages that began with an empty log, and whether a node that had forgotten the group was among their founders.
+    foundings: BTreeMap<Lineage, bool>,
+    continuations: BTreeMap<Lineage, Continuation>,
+}
+
+impl Site {
+    pub(super) fn new(seed: u64, collection: Collection) -> (Self, Vec<Node>) {
+        let mut rng = Rng::split(seed, "site");
+        let mut members = rng.between(2, 5) as usize;
+        let mut count = members;
+        let setting = match seed % 3 {
+            0 => Setting::Key,
+            1 => {
+                let listed = rng.between(1, 3) as usize;
+                count += if rng.chance(300) { listed } else { 0 };
+                Setting::Seeds((0..count).rev().take(listed).collect())
+            }
+            _ => {
+                let keepers = [1, 2, 3, 3, 3, 5][rng.below(6) as usize];
+                members = keepers + rng.between(2, 3) as usize;
+                count = members;
+                Setting::Servers(keepers)
+            }
+        };
+        let keepers = match setting {
+            Setting::Servers(keepers) => keepers,
+            _ => 0,
+        };
+        let first = rng.below(members as u64) as usize;
+        let needs_voters = collection == Collection::Lock && keepers == 0;
+        let founder = (rng.chance(500) && needs_voters).then_some(first);
+        // A writer without a vote is a reader to the group.
+        let reader =
+            (rng.chance(400) && keepers == 0 && members > 2).then_some((first + 1) % members);
+        let voters = members - usize::from(reader.is_some());
+        let disks = 500 * rng.below(3) as u32;
+        let nodes = (0..count).map(|id| {
+            let mut config = Config::new(GROUP, Node::key(id), 0, 0);
+            config.merge_fails_proposals = collection == Collection::Lock;
+            config.exclusive = collection == Collection::Lock;
+            if needs_voters && founder.is_none() {
+                config.min_voters = voters as u32 / 2 + 1;
+            }
+            if id >= members || reader == Some(id) {
+                config.preference = Preference::Observer;
+            }
+            let mut node = Node::new(id, config, rng.below(1 << 40));
+            node.durable = id < keepers || rng.chance(disks);
+            let shares_host = id >= keepers.max(2) && id < members && rng.chance(400);
+            node.host = if shares_host { id % 2 } else { id };
+            node.sync_time = Some(rng.between(MILLI, 10 * MILLI));
+            node.clock.set_rate(0, rng.between(950, 1_050) as u32);
+            node
+        });
+        let nodes = nodes.collect();
+        let site = Self {
+            collection,
+            setting,
+            members,
+            founder,
+            catalog_lag: rng.below(30 * SECOND),
+            drivers: vec![Driver::default(); members],
+            has_forgotten: vec![false; members],
+            is_noted: vec![false; count],
+            foundings: BTreeMap::new(),
+            continuations: BTreeMap::new(),
+        };
+        (site, nodes)
+    }
+
+    /// Returns the nodes that open the collection.
+    pub(super) const fn members(&self) -> Range<usize> {
+        0..self.members
+    }
+
+    pub(super) fn keepers(&self) -> Option<Vec<usize>> {
+        match self.setting {
+            Setting::Servers(keepers) => Some((0..keepers).collect()),
+            _ => None,
+        }
+    }
+
+    /// Returns the nodes on which a program uses the collection.
+    pub(super) const fn users(&self) -> Range<usize> {
+        match self.setting {
+            Setting::Servers(keepers) => keepers..self.members,
+            _ => self.members(),
+        }
+    }
+
+    pub(super) fn prepare(&self, world: &mut World) {
+        let description = self.describe(world);
+        world.tell(0, || description);
+        if let Setting::Servers(keepers) = self.setting {
+            for node in self.members() {
+                let mut role = Keeping::default();
+                role.is_client = node >= keepers;
+                world.roles.insert(node, role);
+            }
+        }
+    }
+
+    fn describe(&self, world: &World) -> String {
+        let describe = |node: &Node| {
+            let store = if node.durable { "disk" } else { "memory" };
+            let (name, preference) = (node_name(node.id), node.config.preference);
+            format!("{name} on {} ({store}, {preference:?})", node.host)
+        };
+        let nodes: Vec<_> = world.nodes[self.members()].iter().map(describe).collect();
+        format!(
+            "{:?} with {:?}, min_voters {}, founder {}: {}",
+            self.collection,
+            self.setting,
+            world.nodes[0].config.min_voters,
+            self.founder.map_or('-', node_name),
+            nodes.join(", ")
+        )
+    }
+
+    pub(super) fn failure(&self, world: &World, what: &'static str, facts: &str) -> Failure {
+        world.failure(what, format!("{facts}; {}", self.describe(world)))
+    }
+
+    fn subject(&self, node: usize) -> Subject {
+        match self.setting {
+            Setting::Servers(_) => Subject::Object,
+            _ if self.founder.is_some_and(|founder| founder != node) => Subject::Lock,
+            _ => Subject::Group,
+        }
+    }
+
+    fn seeds(&self) -> &[usize] {
+        match &self.setting {
+            Setting::Seeds(seeds) => seeds,
+            _ => &[],
+        }
+    }
+
+    fn finds(&self, bar: Bar, node: usize, world: &World) -> bool {
+        match bar {
+            // All nodes have one release, key and type, and either all or none use servers.
+            Bar::Refused | Bar::Namesake | Bar::Incompatible | Bar::KeptByServers => false,
+            Bar::StoredElsewhere => world.nodes.iter().any(|other| {
+                other.id != node && other.host == world.nodes[node].host && self.is_noted[other.id]
+            }),
+            Bar::NoFounder => true,
+            Bar::SilentSeeds => {
+                let heard = self.drivers[node].heard.values();
+                let answers = heard.filter(|at| world.now() - **at <= self.catalog_lag);
+                are_seeds_silent(self.seeds().len(), answers.count())
+            }
+        }
+    }
+
+    /// Tells each running member what bars it from founding.
+    pub(super) fn review(&mut self, world: &mut World) -> Result<(), Failure> {
+        for node in self.members() {
+            let state = &world.nodes[node];
+            let Some(core) = &state.core else {
+                continue;
+            };
+            let (life, is_fresh) = (state.life, core.role() == RoleName::Fresh);
+            self.is_noted[node] |=
+                state.durable && !state.view.commit.is_zero() && world.roles.is_empty();
+            if self.drivers[node].life != life {
+                self.has_forgotten[node] = life > 1 && !state.durable;
+                self.drivers[node] = Driver {
+                    life,
+                    ..Driver::default()
+                };
+                world.input(node, Input::Horizon(Horizon::Network))?;
+            }
+            for seed in self.seeds().to_vec() {
+                let runs = seed >= self.members || world.nodes[seed].is_up();
+                if seed == node || runs && world.network.connected(node, seed) {
+                    self.drivers[node].heard.insert(seed, world.now());
+                }
+            }
+            let mut bars = self.subject(node).bars().iter().copied();
+            let bar = bars.find(|bar| is_fresh && self.finds(*bar, node, world));
+            if core::mem::replace(&mut self.drivers[node].bar, bar) != bar {
+                world.tell(0, || format!("{} is barred by {bar:?}", node_name(node)));
+                world.input(node, Input::Barred(bar))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn note_continuations(&mut self, world: &World) {
+        for (lineage, parent) in &world.chronicle.parents {
+            let entries = &world.chronicle.lineages[lineage].entries;
+            let is_first = |committed: &CommittedEntry| matches!(committed.entry.decode(), Ok(EntryBody::Recovery(it)) if it.lineage == *lineage);
+            if !self.continuations.contains_key(lineage)
+                && let Some(first) = entries.iter().position(is_first)
+            {
+                let mut inherited = entries[..first].iter().rev();
+                let before = inherited.find_map(|committed| membership_of(&committed.entry));
+                let before = before.expect("a log begins with a membership");
+                let forgetful = before.counted().filter(|voter| {
+                    !world.nodes[Node::of_key(voter.peer)].durable && world.wiped.contains(voter)
+                });
+                let continuation = Continuation {
+                    is_forgetful: 2 * forgetful.count() >= before.counted().count(),
+                    parent_commit: commit(world, *parent),
+                };
+                self.continuations.insert(*lineage, continuation);
+            }
+        }
+    }
+
+    /// Checks each new founding.
+    pub(super) fn check(&mut self, world: &World) -> Result<(), Failure> {
+        self.note_continuations(world);
+        for (lineage, line) in &world.chronicle.lineages {
+            if self.foundings.contains_key(lineage) || world.chronicle.parents.contains_key(lineage)
+            {
+                continue;
+            }
+            let first = line.entry(LogIndex(1)).map(|first| first.entry.decode());
+            let Some(Ok(EntryBody::Genesis(genesis))) = first else {
+                continue;
+            };
+            let founder = Node::of_key(genesis.founder.peer);
+            let mut voters = genesis.membership.voters().iter();
+            let is_forgetful = match self.founder {
+                Some(declared) => founder == declared && self.has_forgotten[founder],
+                None => voters.any(|voter| self.has_forgotten[Node::of_key(voter.peer)]),
+            };
+            let beside = world.nodes.iter().find(|other| {
+                other.host == world.nodes[founder].host && !other.is_up() && self.is_noted[other.id]
+            });
+            let facts = format!("{} founds {lineage}", node_name(founder));
+            if !self.foundings.is_empty() {
+                if self.keepers().is_some() {
+                    return Err(self.failure(world, "servers found a collection once", &facts));
+                }
+                if self.collection == Collection::Lock && !is_forgetful {
+                    let promise = "only voters that have forgotten a lock found it again";
+                    return Err(self.failure(world, promise, &facts));
+                }
+                if beside.is_some_and(|other| other.view.lineage != *lineage) {
+                    let promise = "nothing is founded beside a stopped node's data";
+                    return Err(self.failure(world, promise, &facts));
+                }
+            }
+            self.foundings.insert(*lineage, is_forgetful);
+        }
+        Ok(())
+    }
+
+    /// Checks that seeds have prevented a fork in a partition that has lasted since the start.
+    pub(super) fn check_opening(&self, world: &World) -> Result<(), Failure> {
+        if !self.seeds().is_empty() && self.foundings.len() > 1 {
+            let facts = format!("{:?} were founded", self.foundings.keys());
+            let promise = "a node that is cut off from its seeds founds nothing";
+            return Err(self.failure(world, promise, &facts));
+        }
+        Ok(())
+    }
+
+    /// Returns whether two lineages have parted because voters without a data directory forgot the group.
+    ///
+    /// Such voters cannot tell a restart in a partition from a first start, and their survivors cannot tell who else goes on.
+    pub(super) fn are_split_by_forgetting(&self, world: &World, lineages: [Lineage; 2]) -> bool {
+        let parent = |lineage: &Lineage| world.chronicle.parents.get(lineage).copied();
+        let [one, other] = lineages
+            .map(|lineage| core::iter::successors(Some(lineage), parent).collect::<BTreeSet<_>>());
+        one.symmetric_difference(&other).any(|lineage| {
+            let Some(continuation) = self.continuations.get(lineage) else {
+                return self.foundings.get(lineage) == Some(&true);
+            };
+            // A continuation must wait out the leases of a parent that has come to an end.
+            let is_in_line = one.is_subset(&other) || other.is_subset(&one);
+            let has_rival = !is_in_line
+                || parent(lineage).is_some_and(|it| commit(world, it) > continuation.parent_commit);
+            continuation.is_forgetful && has_rival
+        })
+    }
+}
+
+fn commit(world: &World, lineage: Lineage) -> LogIndex {
+    world
+        .chronicle
+        .line(lineage)
+        .map_or(LogIndex::ZERO, Line::commit)
+}
