@@ -148,8 +148,7 @@ pub(crate) fn assemble(signed: &[u8], proof: &[u8]) -> Bytes {
 impl<R: Datum> Receipt<R> {
     /// Parses the receipt of commands, and checks that the group with this key signed it.
     ///
-    /// A sealed envelope may hide a query, so its receipt has no [result](Receipt::result) until
-    /// it is [opened](Receipt::open).
+    /// A sealed envelope may hide a query, which only [opening](Receipt::open) its receipt can show.
     pub fn verify(bytes: &[u8], key: &ReceiptKey) -> Result<Self, InvalidReceipt> {
         Self::verify_signature(bytes, key)?.unless_query()
     }
@@ -293,12 +292,8 @@ impl<R> Receipt<R> {
         &self.outcomes
     }
 
-    /// Returns the result of the first command, if it has one. Returns `None` for a sealed
-    /// receipt that has not been [opened](Receipt::open). The sender's own receipt is open.
+    /// Returns the result of the first command, if it has one.
     pub fn result(&self) -> Option<&R> {
-        if self.is_sealed() {
-            return None;
-        }
         match self.outcomes.first()? {
             Outcome::Applied(result) => result.as_ref(),
             Outcome::Panicked | Outcome::ResultDropped => None,

@@ -213,7 +213,7 @@ fn a_query_never_passes_for_a_command() {
     assert_eq!(results(0), [Ok(Some(1)), Err(InvalidReceipt::NotQuery)]);
     assert_eq!(results(1), [Err(InvalidReceipt::Query), Ok(Some(u64::MAX))]);
     // This envelope is sealed, and could hold either.
-    assert_eq!(results(3), [Ok(None), Err(InvalidReceipt::NotQuery)]);
+    assert!(matches!(results(3), [Ok(_), Err(InvalidReceipt::NotQuery)]));
 }
 
 #[test]

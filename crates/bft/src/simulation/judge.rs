@@ -175,8 +175,7 @@ impl Judge {
         issued.is_reported_unapplied = answer.is_err();
         let is_true = match answer {
             Ok(receipt) => {
-                let applied = crate::Outcome::Applied(issued.position);
-                issued.position.is_some() && receipt.outcomes().first() == Some(&applied)
+                issued.position.is_some() && receipt.result() == issued.position.as_ref()
             }
             Err(ExecuteError::Invalid) => issued.is_premature && issued.position.is_none(),
             Err(error) => *error == ExecuteError::Expired && issued.position.is_none(),

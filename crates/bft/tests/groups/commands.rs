@@ -24,11 +24,7 @@ async fn commands_see_their_sender_and_the_clock_and_a_late_observer_gets_them_a
         for seal in [Seal::None, Seal::UntilOrdered] {
             let receipt = client.execute_sealed(note("a note"), seal).await.unwrap();
             let copy = Receipt::<Option<Note>>::verify(&receipt.to_bytes(), client.group_key());
-            let mut copy = copy.unwrap();
-            if let Some(key) = receipt.opening_key() {
-                copy = copy.open(key).unwrap();
-            }
-            let applied = copy.result().cloned().flatten().unwrap();
+            let applied = copy.unwrap().result().cloned().flatten().unwrap();
             assert_eq!(
                 (applied.sender, applied.validators),
                 (Some(node.local().id()), 4)

@@ -71,15 +71,9 @@ fn assert_rules_and_ledger_are_kept(tool: &Tool) {
         );
     }
     let charter = Charter::read(tool.directory.file("charter")).unwrap();
-    let receipt = |name: &str| {
+    let receipt = |name| {
         let bytes = fs::read(tool.directory.file(name)).unwrap();
-        let verified = Receipt::<(u64, Digest)>::verify(&bytes, &charter.key().unwrap()).unwrap();
-        if verified.is_query().is_some() {
-            return verified;
-        }
-        let path = tool.directory.file(name).with_added_extension("key");
-        let key = Digest::from_hex(fs::read_to_string(path).unwrap().trim()).unwrap();
-        verified.open(*key.as_bytes()).unwrap()
+        Receipt::<(u64, Digest)>::verify(&bytes, &charter.key().unwrap()).unwrap()
     };
     // Each of three validators is needed for a quorum. They could adopt no rules before the next checkpoint.
     for (folders, previous, text) in [([0, 1, 2], "three", "four"), ([1, 2, 3], "four", "five")] {

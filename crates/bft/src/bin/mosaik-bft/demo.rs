@@ -111,11 +111,8 @@ fn replay(
 ) -> Result<(u64, Digest), Failure> {
     let mut by_position = BTreeMap::new();
     for (command, receipt) in entries {
-        let mut copy = Receipt::<(u64, Digest)>::verify(&receipt.to_bytes(), client.group_key())?;
-        if let Some(key) = receipt.opening_key() {
-            copy = copy.open(key)?;
-        }
-        let (position, hash) = *copy.result().ok_or("a receipt has no result")?;
+        let receipt = Receipt::<(u64, Digest)>::verify(&receipt.to_bytes(), client.group_key())?;
+        let (position, hash) = *receipt.result().ok_or("a receipt has no result")?;
         if by_position.insert(position, (command, hash)).is_some() {
             return Err(format!("two commands have position {position}").into());
         }

@@ -6,7 +6,7 @@ use {
         output::{at, say},
     },
     mosaik::{Bytes, Digest, network::environment::check_private},
-    mosaik_bft::{Charter, CommandsError, Outcome},
+    mosaik_bft::{Charter, CommandsError},
     mosaik_toolkit::files,
     std::{
         fs::{self, File},
@@ -44,10 +44,7 @@ pub(crate) fn save(receipt: &Receipt, path: &Path) -> Result<(), Failure> {
 }
 
 pub(crate) fn describe(receipt: &Receipt) -> Result<String, Failure> {
-    // A sealed receipt has no `result`.
-    let Some(Outcome::Applied(Some((position, _)))) = receipt.outcomes().first() else {
-        return Err("the receipt has no ledger entry".into());
-    };
+    let (position, _) = receipt.result().ok_or("the receipt has no ledger entry")?;
     let (sender, height) = (receipt.sender(), receipt.height());
     let time = receipt.time().duration_since(UNIX_EPOCH)?.as_millis();
     Ok(format!(

@@ -117,7 +117,8 @@ impl Opening {
         let announces_type = role == Role::Writer && !self.is_internal && schema.can_evolve();
         Naming {
             key: Some(self.store.derive(S::KIND)),
-            lacks_founder: S::IS_LOCK && !self.config.has_stated_voters(),
+            is_lock: S::IS_LOCK,
+            has_stated_voters: self.config.has_stated_voters(),
             is_new_cluster: false,
             is_unlisted: false,
             // Servers compare their collections by content, and a lock has none to leave behind.

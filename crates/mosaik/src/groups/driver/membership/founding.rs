@@ -72,7 +72,7 @@ impl Member {
             _ if naming.is_unlisted => Subject::Unlisted,
             _ if io.warden.is_some() => Subject::Guarded,
             _ if self.shared.kept.is_some() => Subject::Object,
-            _ if naming.lacks_founder => Subject::Lock,
+            _ if naming.is_lock && !naming.has_stated_voters => Subject::Lock,
             _ => Subject::Group,
         }
     }
