@@ -18,7 +18,7 @@ use {
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::Lineage,
     mosaik_state::collections::{
-        Lease, LeaseOperation, Raw, planted::planted, snapshot::Command, timers,
+        Lease, LeaseOperation, Raw, Timers, planted::planted, snapshot::Command, timers,
     },
     std::collections::BTreeMap,
 };
@@ -160,10 +160,7 @@ impl Holders {
         let Some(side) = self.replay.sides.get(&state.lineage) else {
             return Ok(());
         };
-        let wait = side
-            .content()
-            .running_timers()
-            .and_then(|it| it.until_tick());
+        let wait = side.content().running_timers().and_then(Timers::until_tick);
         let idle = Duration::from_nanos(world.now() - side.changed_at);
         if state.leads() && wait.is_some_and(|wait| idle >= wait) && !self.ticks.contains_key(&node)
         {

@@ -10,6 +10,7 @@ use {
         failure::Failure,
         history::OperationId,
         invariants::node_name,
+        lifecycle,
         queue::Nanos,
         rng::Rng,
         world::{Ended, World},
@@ -61,14 +62,14 @@ struct Writer {
 struct Write {
     node: usize,
     life: u32,
-    /// When a merge first discarded the write, or else when it was acknowledged.
+    /// When the write was acknowledged, or last at risk in a merge. Earlier errors say nothing about it.
     since: Nanos,
     is_displaced: bool,
 }
 
 pub(super) struct Writers {
     replay: Replay<Keyed<MapKind>>,
-    writers: BTreeMap<usize, Writer>,
+    processes: BTreeMap<usize, Writer>,
     acknowledged: BTreeMap<u64, Write>,
 }
 
@@ -76,7 +77,7 @@ impl Default for Writers {
     fn default() -> Self {
         Self {
             replay: Replay::new(Keyed::new(KeyHasher::of::<u8>(&Digest::zero()))),
-            writers: BTreeMap::new(),
+            processes: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
         }
     }
@@ -87,15 +88,13 @@ impl Programs for Writers {
 
     fn step(&mut self, world: &mut World, site: &Site, rng: &mut Rng) -> Result<(), Failure> {
         for tag in self.replay.catch_up(world) {
-            if let Some(write) = self.acknowledged.get_mut(&tag)
-                && !core::mem::replace(&mut write.is_displaced, true)
-            {
-                write.since = world.now();
+            if let Some(write) = self.acknowledged.get_mut(&tag) {
+                write.is_displaced = true;
             }
         }
         self.hear(world);
         for node in site.users() {
-            let (state, writer) = (&world.nodes[node], self.writers.entry(node).or_default());
+            let (state, writer) = (&world.nodes[node], self.processes.entry(node).or_default());
             if writer.life != state.life {
                 *writer = Writer {
                     life: state.life,
@@ -110,7 +109,7 @@ impl Programs for Writers {
     }
 
     fn progress(&self, _: &World, since: Nanos) -> Result<(), String> {
-        let mut writers = self.writers.iter();
+        let mut writers = self.processes.iter();
         match writers.find(|(_, writer)| writer.succeeded_at <= since) {
             Some((node, _)) => Err(format!("{} cannot write", node_name(*node))),
             None => Ok(()),
@@ -131,7 +130,7 @@ impl Writers {
     fn hear(&mut self, world: &mut World) {
         for (operation, node, ended) in core::mem::take(&mut world.ended) {
             let node = node.expect("every write names its node");
-            let writer = self.writers.get_mut(&node).expect("it has written");
+            let writer = self.processes.get_mut(&node).expect("it has written");
             if let Some((_, tag)) = writer.pending.take_if(|(of, _)| *of == operation)
                 && let Ended::Answered(_) = ended
             {
@@ -155,10 +154,16 @@ impl Writers {
                 && commands.0 > 0
                 && !planted("defaults-displaces-silently")
             {
+                let own = self.acknowledged.values_mut().filter(|it| it.node == node);
+                for write in own.filter(|write| !write.is_displaced) {
+                    write.since = world.now();
+                }
+                // A member without a vote resubmits nothing, and cannot tell whether the voters will.
+                let has_dropped = dropped > 0 || !lifecycle::writes(&world.nodes[node]);
                 let known = self.mark(from, commands.0);
-                let writer = self.writers.entry(node).or_default();
+                let writer = self.processes.entry(node).or_default();
                 writer.notice = Some(match writer.notice {
-                    _ if dropped > 0 => Notice::Certain,
+                    _ if has_dropped => Notice::Certain,
                     Some(Notice::Possible(earlier)) if known.exceeds(earlier) => Notice::Certain,
                     Some(notice) => notice,
                     None => Notice::Possible(known),
@@ -170,7 +175,7 @@ impl Writers {
     fn write(&mut self, world: &mut World, node: usize, key: u8) -> Result<(), Failure> {
         let state = &world.nodes[node];
         let mark = self.mark(state.lineage, state.machine.commands);
-        let writer = self.writers.get_mut(&node).expect("it runs");
+        let writer = self.processes.get_mut(&node).expect("it runs");
         let is_due = |notice: &mut Notice| match *notice {
             Notice::Possible(known) => mark.exceeds(known),
             Notice::Certain => true,
@@ -206,7 +211,7 @@ impl Writers {
         let acknowledged = self.acknowledged.iter();
         for (tag, write) in acknowledged.filter(|(tag, _)| !side.had_effect(**tag)) {
             report.displaced += usize::from(write.is_displaced);
-            let writer = &self.writers[&write.node];
+            let writer = &self.processes[&write.node];
             let facts = format!("#{tag} of {} is lost", node_name(write.node));
             if site.keepers().is_some() {
                 return Err(site.failure(world, "servers keep every acknowledged write", &facts));
