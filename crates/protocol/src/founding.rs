@@ -9,7 +9,7 @@
 pub enum Subject {
     /// A group, collection or machine without servers.
     Group,
-    /// A lock without servers, whose program has not stated how many voters found it.
+    /// A lock without servers, on a node that has no data directory or has not stated how many voters found it.
     Lock,
     /// The servers' registry.
     Cluster,

@@ -391,28 +391,18 @@ fn runs(family: &Family, count: u64, arguments: &Arguments) -> bool {
 
 fn runs_with_defaults(count: u64, arguments: &Arguments) -> bool {
     let started = Instant::now();
-    let totals = [const { AtomicU64::new(0) }; 5];
+    let totals = [const { AtomicU64::new(0) }; 3];
     let outcome = campaign::run_all(arguments.first, count, arguments.jobs, 10, |seed| {
         let report = defaults::report(seed, &arguments.options, Trace::hashed())?;
-        let forgotten = usize::from(report.has_forgotten_holder);
-        let counts = [
-            report.writes,
-            report.displaced,
-            report.acquisitions,
-            forgotten,
-            usize::from(report.is_recovered),
-        ];
+        let counts = [report.writes, report.displaced, report.acquisitions];
         for (total, count) in totals.iter().zip(counts) {
             total.fetch_add(count as u64, Ordering::Relaxed);
         }
         Ok(())
     });
-    let [writes, displaced, acquisitions, forgotten, recovered] = totals.map(AtomicU64::into_inner);
+    let [writes, displaced, acquisitions] = totals.map(AtomicU64::into_inner);
     println!("  {writes} writes were acknowledged, and merges displaced {displaced}");
     println!("  locks were acquired {acquisitions} times");
-    println!(
-        "  after voters without a data directory forgot a lock, {forgotten} had two holders, and {recovered} needed `recover`"
-    );
     summary(DEFAULTS.plural, &outcome, started.elapsed(), |seed| {
         format!(
             "--{} {seed}{}",

@@ -366,8 +366,8 @@ class Network:
     ) -> Lock:
         """Opens a lock without acquiring it. A dead holder loses it after `lease`. See `map`.
 
-        Without servers, a network that reaches other machines needs `min_voters` beside `keep`:
-        more than half of all voters on each of them, or 1 on the only one that may create the lock.
+        Without servers, a network that reaches other machines needs `keep`, a `data_dir` and
+        `min_voters`: more than half of all voters on each of them, or 1 on the only founder.
         """
         at_least(1, lease=lease)
         settings = collection(

@@ -102,6 +102,17 @@ pub(crate) async fn keep<C: Collection>(
     const GRACE: Duration = Duration::from_secs(1);
     let directory = keep.data_dir();
     let node = Node::start(args, types, Role::Keeper(directory.as_deref())).await?;
+    if C::KIND == Kind::Lock
+        && directory.is_none()
+        && !node.has_role()
+        && node.reaches_other_machines()?
+    {
+        node.network.close().await;
+        return Err(Failure::usage(
+            "across machines, a lock's keeper needs --data-dir, because one that forgot the lock could give it a second holder. \
+             For this machine alone, pass --preset local",
+        ));
+    }
     let may_fork = args.min_voters.is_none() && args.role.role()?.is_none();
     if C::KIND == Kind::Queue && may_fork && node.reaches_other_machines()? {
         say!(

@@ -139,11 +139,14 @@ fn across_machines_only_a_declared_founder_founds_a_lock() {
         let tool = shells[machine].command(&line.replace("LOCK", "-n shop backup --preset lan"));
         launch(&mut machines[machine].enter(), &tool)
     };
-    let keepers = [0, 1].map(|machine| start(machine, "lock keep LOCK"));
+    let keepers = [0, 1].map(|machine| start(machine, "lock keep LOCK --data-dir joiner"));
     for keeper in &keepers {
         assert_waits(keeper, "another machine could do so too");
     }
-    let _founder = start(0, "lock keep LOCK --min-voters 1");
+    let mut forgetful = start(0, "lock keep LOCK --min-voters 1");
+    assert_eq!(forgetful.wait(seconds(60)).code(), Some(2));
+    says(&forgetful, "needs --data-dir");
+    let _founder = start(0, "lock keep LOCK --min-voters 1 --data-dir founder");
     for keeper in &keepers {
         says(keeper, "the lock can be used");
     }

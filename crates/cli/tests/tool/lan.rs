@@ -67,7 +67,11 @@ fn newcomers_with_a_wrong_key_found_nothing_and_block_nothing() {
     shells[1].output("key create key");
     let newcomer = |line: &str| start(1, &format!("{line} --network-key-file key"));
     let second = newcomer("server --data-dir data");
-    for line in ["map keep prices", "queue keep jobs", "lock keep backup"] {
+    for line in [
+        "map keep prices",
+        "queue keep jobs",
+        "lock keep backup --data-dir lock",
+    ] {
         let mut keeper = newcomer(line);
         assert!(!keeper.wait(seconds(60)).success());
         says(&keeper, WHY);

@@ -66,8 +66,8 @@ impl CollectionConfig {
     /// Sets the [`min_voters`](ConsensusConfig::min_voters) and
     /// [`max_voters`](ConsensusConfig::max_voters) of the consensus settings.
     ///
-    /// On a network that reaches other machines, a node founds a [`Lock`](super::Lock) without servers only with this
-    /// setting, or with a `min_voters` above 1. A value of 1 declares this node the only founder; with a
+    /// On a network that reaches other machines, a node founds a [`Lock`](super::Lock) without servers only with a data
+    /// directory and this setting, or a `min_voters` above 1. A value of 1 declares this node the only founder; with a
     /// `max_voters` of 5, it keeps the default's id, so the other nodes need no setting.
     #[must_use]
     pub const fn with_voters(mut self, min_voters: u32, max_voters: u32) -> Self {

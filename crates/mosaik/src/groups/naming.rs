@@ -43,9 +43,8 @@ pub(crate) use mosaik_state::cluster::registry::TOPIC_PREFIX;
 pub(crate) struct Naming {
     /// Stands for a collection's name and kind, but not its types or settings.
     pub(crate) key: Option<Digest>,
-    pub(crate) is_lock: bool,
-    /// Whether the program has stated a `min_voters`.
-    pub(crate) has_stated_voters: bool,
+    /// Whether the group is a lock that this node would vote in, but may not found across machines.
+    pub(crate) lacks_founder: bool,
     /// Whether the group is the registry, and the operator has asked for a new cluster.
     pub(crate) is_new_cluster: bool,
     /// The `key`, if the node's data directory records it.

@@ -450,6 +450,10 @@ impl Groups {
         self.0.notes.upgrade()
     }
 
+    pub(crate) fn is_durable(&self) -> bool {
+        self.0.durable
+    }
+
     pub(crate) fn has_role(&self) -> bool {
         self.0.role.get().is_some()
     }

@@ -14,7 +14,8 @@ use {
         groups::ConsensusConfig,
         network::{NetworkBuilder, Preset},
     },
-    testkit::TempDir,
+    std::collections::BTreeSet,
+    testkit::{Namespace, Process, TempDir, or_skip, piped, seconds, test_command},
 };
 
 struct All {
@@ -242,4 +243,70 @@ async fn a_stored_lock_migrates_to_more_voters() {
             .number()
             > before.number()
     );
+}
+
+// Guarantees: H5
+#[test]
+fn across_machines_a_lock_needs_a_declared_founder_that_cannot_forget() {
+    const IS_INSIDE: &str = "MOSAIK_TEST_IS_IN_NAMESPACE";
+    const NAME: &str =
+        "collections::founding::across_machines_a_lock_needs_a_declared_founder_that_cannot_forget";
+    if std::env::var_os(IS_INSIDE).is_some() {
+        return tokio::runtime::Runtime::new()
+            .unwrap()
+            .block_on(found_locks());
+    }
+    let machines = Namespace::hub().and_then(|hub| hub.lan("10.78.0"));
+    if let Some(machines) = or_skip("network namespaces", machines) {
+        let mut test = test_command(Some(machines[0].enter()), NAME);
+        Process::start(piped(&mut test).env(IS_INSIDE, "1")).succeed(seconds(120));
+    }
+}
+
+async fn found_locks() {
+    let (id, [first, second]) = (network_id(), support::data_dirs());
+    let lan = || Network::builder(id).with_preset(Preset::Lan);
+    let (unstated, stated) = (|| config(quick()), || config(quick()).with_voters(1, 5));
+    let open = |node: &Network, config: &dyn Fn() -> CollectionConfig| {
+        (
+            Lock::new_with_config(node, "one", config()),
+            Locks::new_with_config(node, "many", config()),
+        )
+    };
+    let forgetful = start_node(lan()).await;
+    let joiner = start_node(lan().with_data_dir(first.path())).await;
+    let waiting = [open(&forgetful, &stated), open(&joiner, &unstated)];
+    for (one, many) in &waiting {
+        for refusal in [
+            one.acquire().await.unwrap_err(),
+            many.acquire("a").await.unwrap_err(),
+        ] {
+            assert!(
+                matches!(&refusal, Error::NotKept((), why) if why.contains("min_voters")),
+                "{refusal}"
+            );
+        }
+    }
+
+    let founder = start_node(lan().with_data_dir(second.path())).await;
+    let (founded, _many) = open(&founder, &stated);
+    for (one, many) in &waiting {
+        within("the locks", async {
+            tokio::join!(one.when().online(), many.when().online())
+        })
+        .await;
+        succeeds(
+            "a release",
+            succeeds("the lock", one.acquire()).await.release(),
+        )
+        .await;
+        succeeds(
+            "a release",
+            succeeds("the lock", many.acquire("a")).await.release(),
+        )
+        .await;
+    }
+    let voters = || BTreeSet::from_iter(founded.status().voters().map(|voter| voter.peer));
+    let durable = BTreeSet::from([founder.local().id(), joiner.local().id()]);
+    until("only the durable nodes vote", || voters() == durable).await;
 }

@@ -112,9 +112,6 @@ pub struct Config {
     /// Whether to fail this member's pending proposals when its lineage loses a merge. Set it if
     /// commands refer to state that the merge replaces, such as leases. Default: `false`.
     pub merge_fails_proposals: bool,
-    /// Whether no merge can repair a fork, as for a lock. The group then does not continue from its
-    /// readers, because a voter that is out of reach may still be running.
-    pub exclusive: bool,
     /// Whether hosts may roll back or copy disks. Every process must then have a new `peer` key,
     /// and starts a lineage only with a [`Permit`](super::Permit), by order or as a tie-breaker.
     /// All members of a group must agree on this. Default: `false`.
@@ -162,7 +159,6 @@ impl Config {
             max_voters: 5,
             merge: MergePolicy::Resubmit,
             merge_fails_proposals: false,
-            exclusive: false,
             guarded: false,
             quiesce: true,
             batch_bytes: 256 << 10,

@@ -372,10 +372,6 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "defaults-hellos-echo",
         "members that wait for a founder answer each other's hellos without end",
     ),
-    (
-        "lock-continues-from-readers",
-        "a lock continues from its readers while a voter is only cut off",
-    ),
 ];
 
 #[cfg(feature = "mutants")]

@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 61] = [
+const SIMULATOR_ONLY: [&str; 60] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -68,7 +68,6 @@ const SIMULATOR_ONLY: [&str; 61] = [
     "defaults-lock-needs-no-founder",
     "defaults-ignores-seeds",
     "defaults-hellos-echo",
-    "lock-continues-from-readers",
     "defaults-ignores-directories",
 ];
 

@@ -62,7 +62,6 @@ pub(super) struct Holders {
     acquisitions: usize,
     /// When the latest successful request for the lock was made.
     acquired_at: Nanos,
-    has_forgotten_holder: bool,
 }
 
 impl Default for Holders {
@@ -73,7 +72,6 @@ impl Default for Holders {
             ticks: BTreeMap::new(),
             acquisitions: 0,
             acquired_at: 0,
-            has_forgotten_holder: false,
         }
     }
 }
@@ -134,7 +132,7 @@ impl Holders {
         }
     }
 
-    fn check(&mut self, world: &World, site: &Site) -> Result<(), Failure> {
+    fn check(&self, world: &World, site: &Site) -> Result<(), Failure> {
         let holders = self.attempts.iter().filter_map(|(node, attempt)| {
             let (state, guard) = (&world.nodes[*node], attempt.guard.as_ref()?);
             let runs = state.is_up() && state.life == attempt.life;
@@ -142,14 +140,9 @@ impl Holders {
             believes.then_some((node_name(*node), guard.lineage))
         });
         let holders: Vec<_> = holders.collect();
-        for (at, (one, first)) in holders.iter().enumerate() {
-            for (other, second) in &holders[..at] {
-                if !site.are_split_by_forgetting(world, [*first, *second]) {
-                    let facts = format!("{one} holds it in {first}, and {other} in {second}");
-                    return Err(site.failure(world, "a lock has one holder", &facts));
-                }
-                self.has_forgotten_holder = true;
-            }
+        if let [(one, first), (other, second), ..] = holders[..] {
+            let facts = format!("{one} holds it in {first}, and {other} in {second}");
+            return Err(site.failure(world, "a lock has one holder", &facts));
         }
         Ok(())
     }
@@ -216,6 +209,5 @@ impl Holders {
 
     pub(super) const fn finish(&self, report: &mut Report) {
         report.acquisitions = self.acquisitions;
-        report.has_forgotten_holder = self.has_forgotten_holder;
     }
 }

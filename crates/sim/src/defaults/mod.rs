@@ -13,7 +13,7 @@ use {
         failure::Failure,
         finale,
         kept::registry::Registry,
-        lifecycle, mutants,
+        mutants,
         nemesis::Unsynced,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
@@ -22,13 +22,16 @@ use {
         world::{Habits, World},
     },
     holders::Holders,
-    mosaik_protocol::consensus::Input,
     site::{Collection, Site},
     writers::Writers,
 };
 
 /// The faults that can be planted in the simulator's version of the handles.
-pub(crate) const PLANTED: [&str; 2] = ["defaults-displaces-silently", "defaults-outlives-lease"];
+pub(crate) const PLANTED: [&str; 3] = [
+    "defaults-displaces-silently",
+    "defaults-outlives-lease",
+    "defaults-lock-voters-in-memory",
+];
 
 const EVENTS: usize = 16;
 /// More events than this in 100 ms mean that members answer each other without end.
@@ -45,10 +48,6 @@ pub struct Report {
     pub displaced: usize,
     /// How often the lock was acquired.
     pub acquisitions: usize,
-    /// Whether the lock had two holders, because voters without a data directory had forgotten it.
-    pub has_forgotten_holder: bool,
-    /// Whether the lock then needed an operator, because no side had `min_voters` nodes.
-    pub is_recovered: bool,
 }
 
 /// The programs that use one collection, and the checks of what they are told.
@@ -67,7 +66,6 @@ struct Run<P> {
     site: Site,
     registry: Option<Registry>,
     programs: P,
-    is_recovered: bool,
     rng: Rng,
 }
 
@@ -84,7 +82,6 @@ pub fn report(seed: u64, options: &Options, trace: Trace) -> Result<Report, Fail
         map.programs.finish(&map.world, &map.site, &mut report)?;
         let lock = Run::<Holders>::play(seed, map.world.trace)?;
         lock.programs.finish(&mut report);
-        report.is_recovered = lock.is_recovered;
         Ok(report)
     })
 }
@@ -101,7 +98,6 @@ impl<P: Programs + Default> Run<P> {
             registry: site.keepers().map(|keepers| Registry::new(seed, keepers)),
             site,
             programs: P::default(),
-            is_recovered: false,
             rng: Rng::split(seed, "defaults"),
         };
         run.site.prepare(&mut run.world);
@@ -228,32 +224,12 @@ impl<P: Programs + Default> Run<P> {
             .iter()
             .try_for_each(|node| self.world.start(*node))?;
         let agrees = |run: &Self| run.world.agreement(&members, false);
-        let until = self.world.now() + finale::RECOVERY;
-        while agrees(self).is_err() && self.world.now() < until {
-            self.pass(0)?;
-        }
-        if let Some(node) = self.find_deadlock() {
-            self.is_recovered = true;
-            self.world.input(node, Input::Recover)?;
-        }
         self.expect("the members agree after the faults", agrees)?;
         let since = self.world.now();
         self.expect("the programs make progress after the faults", |run| {
             run.programs.progress(&run.world, since)?;
             agrees(run)
         })
-    }
-
-    /// Returns a voter to recover, if forgetting has split the lock into sides that all have fewer than `min_voters` nodes.
-    fn find_deadlock(&self) -> Option<usize> {
-        let members = &self.world.nodes[self.site.members()];
-        let voter = members.iter().find(|node| lifecycle::writes(node))?;
-        let is_split = members.iter().any(|other| {
-            let lineages = [voter.lineage, other.lineage];
-            self.site.are_split_by_forgetting(&self.world, lineages)
-        });
-        let is_stuck = voter.config.min_voters > 1 && members.iter().all(lifecycle::is_stalled);
-        (is_split && is_stuck).then_some(voter.id)
     }
 
     fn expect(
@@ -272,13 +248,18 @@ impl<P: Programs + Default> Run<P> {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "mutants"))]
 mod tests {
     use super::*;
 
     /// In this seed, the voters that a continued lock lacks have commands to resubmit before they can join it.
+    /// That takes voters in memory and a `min_voters`, which any other collection may have.
     #[test]
     fn a_continuation_takes_the_commands_of_the_voters_that_it_waits_for() {
-        run(3_999, &Options::default(), Trace::hashed()).unwrap();
+        let options = Options {
+            mutant: Some("defaults-lock-voters-in-memory"),
+            ..Options::default()
+        };
+        run(3_999, &options, Trace::hashed()).unwrap();
     }
 }

@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        chronicle::{Line, membership_of},
         failure::Failure,
         invariants::node_name,
+        lifecycle,
         node::Node,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
@@ -14,11 +14,11 @@ use {
     core::ops::Range,
     mosaik_protocol::{
         consensus::{
-            CommittedEntry, Config, EntryBody, Horizon, Input, Keeping, Lineage, LogIndex,
-            Preference, RoleName,
+            Config, EntryBody, Horizon, Input, Keeping, Lineage, LogIndex, Preference, RoleName,
         },
         founding::{Bar, Subject, are_seeds_silent},
     },
+    mosaik_state::collections::planted::planted,
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -47,14 +47,6 @@ struct Driver {
     heard: BTreeMap<usize, Nanos>,
 }
 
-/// How a lineage began that continues another.
-struct Continuation {
-    /// Whether at least half of the parent's voters had forgotten the group.
-    is_forgetful: bool,
-    /// How far the parent had committed.
-    parent_commit: LogIndex,
-}
-
 pub(super) struct Site {
     collection: Collection,
     setting: Setting,
@@ -64,13 +56,10 @@ pub(super) struct Site {
     /// How long the catalog lists a seed that has stopped answering.
     catalog_lag: Nanos,
     drivers: Vec<Driver>,
-    /// Whether each node has run without a data directory in an earlier process, and so may have forgotten the group.
-    has_forgotten: Vec<bool>,
     /// Whether each node's machine has a note that the node's data directory holds the group.
     is_noted: Vec<bool>,
-    /// The lineages that began with an empty log, and whether a node that had forgotten the group was among their founders.
-    foundings: BTreeMap<Lineage, bool>,
-    continuations: BTreeMap<Lineage, Continuation>,
+    /// The lineages that began with an empty log.
+    foundings: BTreeSet<Lineage>,
 }
 
 impl Site {
@@ -102,15 +91,10 @@ impl Site {
         // A writer without a vote is a reader to the group.
         let reader =
             (rng.chance(400) && keepers == 0 && members > 2).then_some((first + 1) % members);
-        let voters = members - usize::from(reader.is_some());
         let disks = 500 * rng.below(3) as u32;
         let nodes = (0..count).map(|id| {
             let mut config = Config::new(GROUP, Node::key(id), 0, 0);
             config.merge_fails_proposals = collection == Collection::Lock;
-            config.exclusive = collection == Collection::Lock;
-            if needs_voters && founder.is_none() {
-                config.min_voters = voters as u32 / 2 + 1;
-            }
             if id >= members || reader == Some(id) {
                 config.preference = Preference::Observer;
             }
@@ -122,7 +106,10 @@ impl Site {
             node.clock.set_rate(0, rng.between(950, 1_050) as u32);
             node
         });
-        let nodes = nodes.collect();
+        let mut nodes: Vec<_> = nodes.collect();
+        if needs_voters {
+            Self::choose_voters(&mut nodes[..members], first, founder.is_some());
+        }
         let site = Self {
             collection,
             setting,
@@ -130,12 +117,24 @@ impl Site {
             founder,
             catalog_lag: rng.below(30 * SECOND),
             drivers: vec![Driver::default(); members],
-            has_forgotten: vec![false; members],
             is_noted: vec![false; count],
-            foundings: BTreeMap::new(),
-            continuations: BTreeMap::new(),
+            foundings: BTreeSet::new(),
         };
         (site, nodes)
+    }
+
+    /// Leaves the votes in a lock to the nodes with a data directory, of which `first` is one.
+    fn choose_voters(nodes: &mut [Node], first: usize, has_founder: bool) {
+        if !planted("defaults-lock-voters-in-memory") {
+            nodes[first].durable = true;
+            for node in nodes.iter_mut().filter(|node| !node.durable) {
+                node.config.preference = Preference::Observer;
+            }
+        }
+        let voters = nodes.iter().filter(|node| lifecycle::writes(node)).count();
+        for node in nodes.iter_mut().filter(|_| !has_founder) {
+            node.config.min_voters = voters as u32 / 2 + 1;
+        }
     }
 
     /// Returns the nodes that open the collection.
@@ -230,10 +229,11 @@ impl Site {
                 continue;
             };
             let (life, is_fresh) = (state.life, core.role() == RoleName::Fresh);
-            self.is_noted[node] |=
-                state.durable && !state.view.commit.is_zero() && world.roles.is_empty();
+            self.is_noted[node] |= state.durable
+                && lifecycle::writes(state)
+                && !state.view.commit.is_zero()
+                && world.roles.is_empty();
             if self.drivers[node].life != life {
-                self.has_forgotten[node] = life > 1 && !state.durable;
                 self.drivers[node] = Driver {
                     life,
                     ..Driver::default()
@@ -256,34 +256,10 @@ impl Site {
         Ok(())
     }
 
-    fn note_continuations(&mut self, world: &World) {
-        for (lineage, parent) in &world.chronicle.parents {
-            let entries = &world.chronicle.lineages[lineage].entries;
-            let is_first = |committed: &CommittedEntry| matches!(committed.entry.decode(), Ok(EntryBody::Recovery(it)) if it.lineage == *lineage);
-            if !self.continuations.contains_key(lineage)
-                && let Some(first) = entries.iter().position(is_first)
-            {
-                let mut inherited = entries[..first].iter().rev();
-                let before = inherited.find_map(|committed| membership_of(&committed.entry));
-                let before = before.expect("a log begins with a membership");
-                let forgetful = before.counted().filter(|voter| {
-                    !world.nodes[Node::of_key(voter.peer)].durable && world.wiped.contains(voter)
-                });
-                let continuation = Continuation {
-                    is_forgetful: 2 * forgetful.count() >= before.counted().count(),
-                    parent_commit: commit(world, *parent),
-                };
-                self.continuations.insert(*lineage, continuation);
-            }
-        }
-    }
-
     /// Checks each new founding.
     pub(super) fn check(&mut self, world: &World) -> Result<(), Failure> {
-        self.note_continuations(world);
         for (lineage, line) in &world.chronicle.lineages {
-            if self.foundings.contains_key(lineage) || world.chronicle.parents.contains_key(lineage)
-            {
+            if self.foundings.contains(lineage) || world.chronicle.parents.contains_key(lineage) {
                 continue;
             }
             let first = line.entry(LogIndex(1)).map(|first| first.entry.decode());
@@ -291,11 +267,6 @@ impl Site {
                 continue;
             };
             let founder = Node::of_key(genesis.founder.peer);
-            let mut voters = genesis.membership.voters().iter();
-            let is_forgetful = match self.founder {
-                Some(declared) => founder == declared && self.has_forgotten[founder],
-                None => voters.any(|voter| self.has_forgotten[Node::of_key(voter.peer)]),
-            };
             let beside = world.nodes.iter().find(|other| {
                 other.host == world.nodes[founder].host && !other.is_up() && self.is_noted[other.id]
             });
@@ -304,16 +275,15 @@ impl Site {
                 if self.keepers().is_some() {
                     return Err(self.failure(world, "servers found a collection once", &facts));
                 }
-                if self.collection == Collection::Lock && !is_forgetful {
-                    let promise = "only voters that have forgotten a lock found it again";
-                    return Err(self.failure(world, promise, &facts));
+                if self.collection == Collection::Lock {
+                    return Err(self.failure(world, "a lock is founded once", &facts));
                 }
                 if beside.is_some_and(|other| other.view.lineage != *lineage) {
                     let promise = "nothing is founded beside a stopped node's data";
                     return Err(self.failure(world, promise, &facts));
                 }
             }
-            self.foundings.insert(*lineage, is_forgetful);
+            self.foundings.insert(*lineage);
         }
         Ok(())
     }
@@ -321,36 +291,10 @@ impl Site {
     /// Checks that seeds have prevented a fork in a partition that has lasted since the start.
     pub(super) fn check_opening(&self, world: &World) -> Result<(), Failure> {
         if !self.seeds().is_empty() && self.foundings.len() > 1 {
-            let facts = format!("{:?} were founded", self.foundings.keys());
+            let facts = format!("{:?} were founded", self.foundings);
             let promise = "a node that is cut off from its seeds founds nothing";
             return Err(self.failure(world, promise, &facts));
         }
         Ok(())
     }
-
-    /// Returns whether two lineages have parted because voters without a data directory forgot the group.
-    ///
-    /// Such voters cannot tell a restart in a partition from a first start, and their survivors cannot tell who else goes on.
-    pub(super) fn are_split_by_forgetting(&self, world: &World, lineages: [Lineage; 2]) -> bool {
-        let parent = |lineage: &Lineage| world.chronicle.parents.get(lineage).copied();
-        let [one, other] = lineages
-            .map(|lineage| core::iter::successors(Some(lineage), parent).collect::<BTreeSet<_>>());
-        one.symmetric_difference(&other).any(|lineage| {
-            let Some(continuation) = self.continuations.get(lineage) else {
-                return self.foundings.get(lineage) == Some(&true);
-            };
-            // A continuation must wait out the leases of a parent that has come to an end.
-            let is_in_line = one.is_subset(&other) || other.is_subset(&one);
-            let has_rival = !is_in_line
-                || parent(lineage).is_some_and(|it| commit(world, it) > continuation.parent_commit);
-            continuation.is_forgetful && has_rival
-        })
-    }
-}
-
-fn commit(world: &World, lineage: Lineage) -> LogIndex {
-    world
-        .chronicle
-        .line(lineage)
-        .map_or(LogIndex::ZERO, Line::commit)
 }

@@ -62,16 +62,6 @@ const PREMISES: &[Premise] = &[
             .iter_mut()
             .for_each(|node| node.config.min_voters = holes.numbers[0] as u32);
     }),
-    ("the group is a lock", |world, _| {
-        for node in &mut world.nodes {
-            node.config.exclusive = true;
-        }
-    }),
-    ("each node has its own machine", |world, _| {
-        for node in &mut world.nodes {
-            node.host = node.id;
-        }
-    }),
     ("{nodes} only read|reads", |world, holes| {
         for node in &holes.nodes[0] {
             world.nodes[*node].config.preference = Preference::Observer;

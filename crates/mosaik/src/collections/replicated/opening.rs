@@ -117,8 +117,7 @@ impl Opening {
         let announces_type = role == Role::Writer && !self.is_internal && schema.can_evolve();
         Naming {
             key: Some(self.store.derive(S::KIND)),
-            is_lock: S::IS_LOCK,
-            has_stated_voters: self.config.has_stated_voters(),
+            lacks_founder: false,
             is_new_cluster: false,
             is_unlisted: false,
             // Servers compare their collections by content, and a lock has none to leave behind.
@@ -223,7 +222,7 @@ impl<S: Served> Blueprint<S> {
             .as_ref()
             .filter(|_| !opening.config.is_without_keepers)
             .map(|_| site.locator.is_verified.subscribe());
-        let naming = opening.naming::<S>(&description, &schema, role);
+        let mut naming = opening.naming::<S>(&description, &schema, role);
         let Opening {
             config,
             secret,
@@ -234,7 +233,15 @@ impl<S: Served> Blueprint<S> {
         config.warn_if_open_to_internet(site);
         let store = Arc::new(Store::new(empty));
         let permit = Permit::new(&site.discovery, &config.writer_tickets);
-        let votes = role == Role::Writer && !config.is_without_vote;
+        let would_vote = role == Role::Writer && !config.is_without_vote;
+        // After a restart in a partition, a voter that has forgotten a lock could give it a second holder.
+        let could_forget = S::IS_LOCK
+            && !site.groups.is_durable()
+            && !config.is_founded_once(&site.groups)
+            && site.discovery.reaches_other_machines();
+        let votes = would_vote && !could_forget;
+        naming.lacks_founder =
+            S::IS_LOCK && would_vote && (could_forget || !config.has_stated_voters());
         let is_voter = votes && permit.may_vote();
         if votes && !is_voter {
             tracing::warn!(

@@ -50,7 +50,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 ///
 /// # async fn bill_customers(_: &Map<String, u64>) {}
 /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// // Require two of the three nodes, so that a partition cannot create two holders.
+/// // Require two of the three nodes with data directories, so that a partition cannot create two holders.
 /// let consensus = ConsensusConfig::builder().with_min_voters(2).build()?;
 /// let config = CollectionConfig::default().with_consensus(consensus);
 /// let lock = Lock::new_with_config(network, "billing", config);
@@ -78,8 +78,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// gives up its place at once. If the next waiter leaves the lock free for one to two seconds, as
 /// when its node has died, it is passed over. Up to 16,384 waiters have a place; others wait for one.
 ///
-/// On a network that reaches other machines, founding a lock takes [servers](crate::keepers) or a stated
-/// [`min_voters`](CollectionConfig::with_voters). Other nodes only join it, and their calls fail with
+/// On a network that reaches other machines, founding a lock takes [servers](crate::keepers), or a data directory and a stated
+/// [`min_voters`](CollectionConfig::with_voters). Other nodes only join it, and vote only with a data directory. Their calls fail with
 /// [`Error::NotKept`] if nobody has founded it within 15 s. A group
 /// restored from a backup may reissue tokens that it issued after the backup.
 ///

@@ -87,7 +87,6 @@ impl Member {
         }
         let carrier = join.machine.carrier();
         join.core.merge_fails_proposals = carrier.is_some_and(|carrier| carrier.has_leases());
-        join.core.exclusive = join.config.naming.is_lock && io.discovery.reaches_other_machines();
         let mut outputs = Outputs::new();
         let new_core = match &store {
             Store::Disk(log) if log.is_suspect => Core::after_damage,

@@ -231,7 +231,7 @@ kinds! {
         NO_FOUNDER = "no founder" {
             severity: "error",
             meaning: "A lock has not appeared for 15 s, and this node does not found it, because it reaches other machines.",
-            remedy: "Use servers, or [state `min_voters`](locks.md#across-machines).",
+            remedy: "Use servers, or [data directories and `min_voters`](locks.md#across-machines).",
         }
         NO_RELAY = "no relay" {
             severity: "warning",

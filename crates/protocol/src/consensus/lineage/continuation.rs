@@ -57,7 +57,6 @@ impl Core {
         let may_be_gone = |voter: &Member| {
             self.has_ended(voter)
                 || self.fate(voter).is_some()
-                    && (!self.config.exclusive || mutant!("lock-continues-from-readers"))
                     && !self.lineages.survey.running.contains(voter)
                     && !self.links.contains(&voter.peer)
                 || mutant!("continue-without-disk")

@@ -128,7 +128,9 @@ impl Member {
     ) {
         self.log.carrying.current = None;
         if let Some(carrier) = self.machine.carrier() {
-            carrier.note_lost_merge(dropped > 0);
+            // A member without a vote carries nothing over, and its voters may die before they do.
+            let depends_on_others = self.membership.observes() && self.requests.has_written;
+            carrier.note_lost_merge(dropped > 0 || depends_on_others);
         }
         let group = self.config.group_id();
         if dropped == 0 && self.machine.carrier().is_some() {

@@ -72,7 +72,7 @@ impl Member {
             _ if naming.is_unlisted => Subject::Unlisted,
             _ if io.warden.is_some() => Subject::Guarded,
             _ if self.shared.kept.is_some() => Subject::Object,
-            _ if naming.is_lock && !naming.has_stated_voters => Subject::Lock,
+            _ if naming.lacks_founder => Subject::Lock,
             _ => Subject::Group,
         }
     }
@@ -119,9 +119,9 @@ impl Member {
             Bar::Refused => None,
             Bar::Namesake => self.find_namesake(io),
             Bar::Incompatible => Some(Reservation::Incompatible(io.discovery.incompatible_peer()?).into()),
+            Bar::NoFounder => io.discovery.reaches_other_machines().then(no_founder),
             // A member without a vote only ever waits.
             _ if self.membership.observes => None,
-            Bar::NoFounder => io.discovery.reaches_other_machines().then(no_founder),
             Bar::KeptByServers => {
                 let keys = [self.config.naming.on_servers.unwrap_or(group), group];
                 let reservation = (!self.is_exempt()).then(|| io.known_servers().reservation(&keys));
@@ -267,7 +267,7 @@ fn no_founder() -> Reason {
     Reason {
         kind: problem_kind::NO_FOUNDER,
         detail: "no node has this lock, and this node does not create it, because another machine could do so too".to_owned(),
-        remedy: "Run `mosaik server`, and give this node the role `client`. Or state `min_voters` (`CollectionConfig::with_voters`, \
+        remedy: "Run `mosaik server`, and give this node the role `client`. Or give the voters data directories, and state `min_voters` (`CollectionConfig::with_voters`, \
                  --min-voters): more than half of all voters on each of them, or 1 on the only node that may create the lock."
             .to_owned(),
     }

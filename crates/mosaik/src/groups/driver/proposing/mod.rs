@@ -53,6 +53,8 @@ pub(super) struct Requests {
     /// Proposals to submit at the end of the round (one iteration of the driver's loop).
     batch: Vec<Proposal>,
     linger: Linger,
+    /// Whether a proposal of this member has ever been committed.
+    pub(super) has_written: bool,
 }
 
 impl Requests {
@@ -165,6 +167,7 @@ impl Member {
             return;
         };
         if matches!(outcome, Outcome::Committed { .. }) {
+            self.requests.has_written = true;
             self.requests.linger.note_answered(io.now);
             let took = io.now.since(waiting.since);
             self.shared.metrics.commit_latency.record(took);
