@@ -140,7 +140,9 @@ impl Holders {
             believes.then_some((node_name(*node), guard.lineage))
         });
         let holders: Vec<_> = holders.collect();
-        if let [(one, first), (other, second), ..] = holders[..] {
+        if let [(one, first), (other, second), ..] = holders[..]
+            && site.is_exclusive
+        {
             let facts = format!("{one} holds it in {first}, and {other} in {second}");
             return Err(site.failure(world, "a lock has one holder", &facts));
         }

@@ -15,6 +15,7 @@ use {
         kept::registry::Registry,
         mutants,
         nemesis::Unsynced,
+        node::Node,
         queue::{MILLI, Nanos, SECOND},
         rng::Rng,
         run::Options,
@@ -88,7 +89,10 @@ pub fn report(seed: u64, options: &Options, trace: Trace) -> Result<Report, Fail
 
 impl<P: Programs + Default> Run<P> {
     fn play(seed: u64, trace: Trace) -> Result<Self, Failure> {
-        let (site, nodes) = Site::new(seed, P::COLLECTION);
+        Self::play_at(Site::new(seed, P::COLLECTION), seed, trace)
+    }
+
+    fn play_at((site, nodes): (Site, Vec<Node>), seed: u64, trace: Trace) -> Result<Self, Failure> {
         let habits = Habits {
             stalled_reads: 0,
             ..Habits::default()
@@ -256,10 +260,12 @@ mod tests {
     /// That takes voters in memory and a `min_voters`, which any other collection may have.
     #[test]
     fn a_continuation_takes_the_commands_of_the_voters_that_it_waits_for() {
-        let options = Options {
-            mutant: Some("defaults-lock-voters-in-memory"),
-            ..Options::default()
-        };
-        run(3_999, &options, Trace::hashed()).unwrap();
+        const SEED: u64 = 3_999;
+        let in_memory = Some("defaults-lock-voters-in-memory");
+        let (mut site, nodes) = mutants::with(in_memory, || Site::new(SEED, Collection::Lock));
+        site.is_exclusive = false;
+        Run::<Holders>::play_at((site, nodes), SEED, Trace::hashed())
+            .map(drop)
+            .unwrap();
     }
 }

@@ -49,6 +49,8 @@ struct Driver {
 
 pub(super) struct Site {
     collection: Collection,
+    /// Whether a second founding or holder fails the run.
+    pub(super) is_exclusive: bool,
     setting: Setting,
     members: usize,
     /// The only node that may found the lock. Without one or servers, `min_voters` is a majority.
@@ -112,6 +114,7 @@ impl Site {
         }
         let site = Self {
             collection,
+            is_exclusive: collection == Collection::Lock,
             setting,
             members,
             founder,
@@ -275,7 +278,7 @@ impl Site {
                 if self.keepers().is_some() {
                     return Err(self.failure(world, "servers found a collection once", &facts));
                 }
-                if self.collection == Collection::Lock {
+                if self.is_exclusive {
                     return Err(self.failure(world, "a lock is founded once", &facts));
                 }
                 if beside.is_some_and(|other| other.view.lineage != *lineage) {
