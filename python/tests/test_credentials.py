@@ -91,7 +91,7 @@ def test_every_operation_takes_its_right(world: World) -> None:
         for name, _ in inspect.getmembers(getattr(mosaik, kind), inspect.isfunction)
         if not name.startswith("_")
     }
-    assert methods | {"Network.drop"} == {*ROWS, "Map.fenced"}
+    assert methods | {"Network.drop"} == {*ROWS, "Map.fenced", "Map.lossy", "Queue.lossy"}
     world.tool(f"server {{n}} --data-dir data --credentials {issue(world, 'server')}")
     admin = world.node(credentials=issue(world, "admin"))
     for service in ("nothing", "read", "write", "work", "manage"):

@@ -368,10 +368,6 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "defaults-ignores-directories",
         "a member founds a group that a stopped node on its machine has stored",
     ),
-    (
-        "defaults-hellos-echo",
-        "members that wait for a founder answer each other's hellos without end",
-    ),
 ];
 
 #[cfg(feature = "mutants")]

@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 60] = [
+const SIMULATOR_ONLY: [&str; 59] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -67,7 +67,6 @@ const SIMULATOR_ONLY: [&str; 60] = [
     "frozen-disk-counts",
     "defaults-lock-needs-no-founder",
     "defaults-ignores-seeds",
-    "defaults-hellos-echo",
     "defaults-ignores-directories",
 ];
 

@@ -4,7 +4,10 @@ use {
     crate::cluster::{Cluster, Id, config, peer},
     core::time::Duration,
     mosaik_primitives::time::Instant,
-    mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, ProcessId, Restored, Token},
+    mosaik_protocol::{
+        consensus::{Config, Core, GroupKeyId, Input, ProcessId, Restored, Token},
+        founding::Bar,
+    },
 };
 
 /// Returns after how many seconds a lone node bootstraps a group. The node receives
@@ -53,6 +56,23 @@ pub(crate) fn a_newcomer_waits_for_a_silent_holder_on_its_machine() {
         }
         cluster.lead();
     }
+}
+
+// Guarantees: H5
+#[test]
+fn members_that_wait_for_a_founder_do_not_flood_each_other() {
+    let mut cluster = Cluster::new([1, 2]);
+    for id in [1, 2] {
+        cluster.input(id, Input::Barred(Some(Bar::NoFounder)));
+    }
+    let mut messages = 0;
+    cluster.filter = Some(Box::new(move |_| {
+        messages += 1;
+        assert!(messages < 500, "each hello is answered with another");
+        true
+    }));
+    cluster.run(Duration::from_secs(10));
+    assert_eq!(cluster.leader(), None);
 }
 
 /// An admitted member must stay in the lineage even while its log is empty. The leader may

@@ -3,14 +3,14 @@
 
 use {
     super::ReportsMark,
-    mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };
 
 /// Where in a collection's history a replica is.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Position {
-    pub(crate) lineage: Digest,
+    /// The start of the lineage's id, because every reply carries this.
+    pub(crate) lineage: [u8; 8],
     pub(crate) version: u64,
     pub(crate) reports: ReportsMark,
 }
@@ -44,7 +44,7 @@ impl Witness {
         }
     }
 
-    pub(crate) const fn lineage(&self) -> Digest {
+    pub(crate) const fn lineage(&self) -> [u8; 8] {
         self.seen.lineage
     }
 

@@ -134,6 +134,7 @@ impl<S: Served> Backend for Replicated<S> {
 impl<S: Served> Replicated<S> {
     fn position(&self) -> Option<Position> {
         let lineage = self.group.shared().status.lock().lineage?;
+        let lineage = *lineage.as_bytes().first_chunk()?;
         let content = self.store.read();
         (!S::IS_LOCK).then(|| Position {
             lineage,

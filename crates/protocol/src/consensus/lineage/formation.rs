@@ -506,7 +506,7 @@ impl Core {
         out: &mut Outputs,
     ) {
         // A member that stands aside lists nobody, so two of them would answer each other forever.
-        let lists_others = !self.stands_aside() || mutant!("defaults-hellos-echo");
+        let lists_others = !self.stands_aside();
         let now = self.now;
         let Role::Fresh(fresh) = &mut self.role else {
             return;
