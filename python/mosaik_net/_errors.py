@@ -35,7 +35,10 @@ class InvalidValueError(Error, ValueError):
 
 
 class IdReusedError(InvalidValueError):
-    """An earlier item of the topic has this id, and another key or value."""
+    """An earlier item of the topic has this id, and another key or value.
+
+    The order of a dictionary's entries is part of the value, because readers get that order.
+    """
 
     offset: int
     """The earlier item's offset."""
