@@ -101,7 +101,9 @@ fn after_the_resume_window_the_other_subscriber_goes_on_and_both_sides_fail() {
     for lines in [1_000, MANY] {
         let mut pipe = Suspended::start(2, lines, &["--resume-window", "500ms"]);
         pipe.assert_complete(1);
-        let is_warning = |line: &str| line.contains("a consumer missed items").then_some(());
+        let is_warning = |line: &str| {
+            (line.contains("a consumer missed items") && line.contains("lines")).then_some(())
+        };
         pipe.publisher.wait_said("a warning", is_warning);
         assert_eq!(pipe.publisher.wait(seconds(60)).code(), Some(3));
         if lines == MANY {

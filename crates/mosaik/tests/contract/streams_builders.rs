@@ -128,7 +128,7 @@ async fn defaults_of_builders_are_the_documented_ones() {
         .expect("the first");
     let config = producer.config();
     assert_eq!(config.buffer_size, 1024);
-    assert!(config.disconnect_lagging);
+    assert!(!config.disconnect_lagging);
     assert_eq!(config.max_consumers, usize::MAX);
     assert!(config.ticket_validators.is_empty());
     let consumer = network.streams().consume::<u64>();

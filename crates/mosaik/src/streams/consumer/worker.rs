@@ -38,7 +38,7 @@ use {
     core::future::poll_fn,
     iroh::endpoint::{ApplicationClose, ConnectionError, ReadError, VarInt, WriteError},
     mosaik_primitives::{
-        Digest, ShortFmtExt,
+        Digest,
         codec::Versioned,
         shape::{Mismatch, Shape},
     },
@@ -467,7 +467,7 @@ impl<'s> Attempt<'s> {
         );
         if !self.differs {
             let producer = self.producer.fmt_short();
-            let stream = self.shared.config.stream_id.short();
+            let stream = self.shared.subject.label();
             tracing::warn!(%producer, %stream, "this consumer's type cannot read the producer's: {mismatch}");
             let mut reason = ApplicationClose::from(DifferentType);
             reason.reason = mismatch.to_string().into();

@@ -341,7 +341,7 @@ impl<D: Datum> Sink<D> for Producer<D> {
         let config = self.config();
         if !is_delivered && !config.disconnect_lagging {
             // The error cannot say why.
-            tracing::warn!(stream = %config.stream_id, "closed, but a consumer is missing items");
+            tracing::warn!(stream = %self.core.shared.subject.label(), "closed, but a consumer is missing items");
             return Poll::Ready(Err(Error::Closed(None)));
         }
         Poll::Ready(Ok(()))

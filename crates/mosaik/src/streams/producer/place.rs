@@ -61,8 +61,8 @@ pub(super) fn warn_lost(subscription: &Subscription) {
     } = subscription;
     let items = shared.outstanding(*id);
     if items > 0 && !shared.is_closed() {
-        let (stream, consumer) = (shared.config.stream_id, peer.fmt_short());
-        tracing::warn!(%stream, %consumer, items, "a consumer missed items: its resume window has ended");
+        let (stream, consumer) = (shared.subject.label(), peer.fmt_short());
+        tracing::warn!(%stream, %consumer, "a consumer missed items: its resume window has ended; it lacks {items} so far, and all that are sent until it returns");
     }
 }
 

@@ -29,7 +29,7 @@ use {
     },
     core::{convert::Infallible, future::pending},
     mosaik_primitives::{
-        Digest, ShortFmtExt,
+        Digest,
         codec::Versioned,
         shape::{Mismatch, Shape},
     },
@@ -179,7 +179,7 @@ async fn reject_mismatch(
     );
     if admitted.offered.should_log(incoming.peer) {
         let consumer = incoming.peer.fmt_short();
-        let stream = shared.config.stream_id.short();
+        let stream = shared.subject.label();
         tracing::warn!(%consumer, %stream, "the consumer's type cannot read this producer's: {mismatch}");
     }
     let reply = Reply {

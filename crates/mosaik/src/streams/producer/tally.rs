@@ -26,8 +26,9 @@ pub struct Delivered {
 pub struct Undelivered {
     /// The number of consumers that are missing items.
     pub consumers: usize,
-    /// The total number of items that these consumers missed or did not confirm. Gaps of unknown
-    /// size are not included.
+    /// The total number of items that these consumers missed or did not confirm. More may be
+    /// lost: neither gaps of unknown size are included, nor the items sent after the producer gave
+    /// up on a consumer that never came back.
     pub items: u64,
     /// The consumers that are not missing any items.
     pub delivered: Delivered,
@@ -41,8 +42,8 @@ impl fmt::Display for Undelivered {
         };
         match self.items {
             0 => write!(f, "{consumers} may not have got everything"),
-            1 => write!(f, "{consumers} did not get 1 item"),
-            items => write!(f, "{consumers} did not get {items} items"),
+            1 => write!(f, "{consumers} did not get at least 1 item"),
+            items => write!(f, "{consumers} did not get at least {items} items"),
         }
     }
 }
@@ -158,7 +159,10 @@ mod tests {
         let lacking = tally.outcome().unwrap_err();
         assert_eq!((lacking.consumers, lacking.items), (1, 7));
         assert_eq!(lacking.delivered, delivered);
-        assert_eq!(lacking.to_string(), "1 consumer did not get 7 items");
+        assert_eq!(
+            lacking.to_string(),
+            "1 consumer did not get at least 7 items"
+        );
         tally.returned(3);
         assert_eq!(tally.outcome(), Ok(delivered));
     }

@@ -438,7 +438,7 @@ impl Shared {
         );
         if lost > 0 {
             self.meter.dropped.increment(lost);
-            tracing::warn!(stream = %self.config.stream_id, items = lost, ?ended, "consumers that share the stream missed items");
+            tracing::warn!(stream = %self.subject.label(), items = lost, ?ended, "consumers that share the stream missed items");
         }
     }
 }

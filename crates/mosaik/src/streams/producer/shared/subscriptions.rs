@@ -285,7 +285,7 @@ impl Shared {
             // The producer has given up on this consumer, so add its items to the `dropped` metric
             // now. For a consumer that resumes, the missed items are added when it resumes.
             self.meter.dropped.increment(items);
-            let (stream, consumer) = (self.config.stream_id, consumer.fmt_short());
+            let (stream, consumer) = (self.subject.label(), consumer.fmt_short());
             tracing::warn!(%stream, %consumer, items, ?ended, "a consumer missed items");
         }
     }
