@@ -332,6 +332,8 @@ fn unresolved_settings_are_refused_unless_data_or_tickets_may_depend_on_them() {
         refused(start(command, "MOSAIK_DATA_DIR", "'data'"), "has quotes");
     }
     assert!(!shell.0.file("new").exists() && !shell.0.file("'data'").exists());
-    runs(start(server, "--data-dir", "'data'"), "");
+    // The directory `old` bars a second cluster.
+    let beside_old = format!("{server} --new-cluster");
+    runs(start(&beside_old, "--data-dir", "'data'"), "");
     runs(start(server, "MOSAIK_DATA_DIR", "'data'"), "has quotes");
 }

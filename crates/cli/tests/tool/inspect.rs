@@ -324,17 +324,18 @@ fn every_view_says_that_it_has_not_seen_the_servers() {
     let options = format!("-n shop --peer {}", invitation.rsplit(' ').next().unwrap());
     let _client = container.start(&format!("gateway {options} --http 127.0.0.1:0"));
     let watch = watch(&container.0, &[]);
-    let warns = |text| {
-        wait_for(&watch, |overview| {
-            let detail = &row(overview, "problems", "kind", "uninspected servers")["detail"];
-            detail.as_str().is_some_and(|detail| detail.contains(text))
-        })
-    };
-    warns("their state is unknown");
+    wait_for(&watch, |overview| {
+        row(overview, "problems", "kind", "uninspected servers")["severity"] == "warning"
+    });
     let diagnosis = container.output(&format!("doctor {options}")).concat();
     assert!(diagnosis.contains("their state is unknown"), "{diagnosis}");
     stop(server);
-    warns("no server has been seen");
+    wait_for(&watch, |overview| {
+        row(overview, "problems", "kind", "no server")["severity"] == "error"
+    });
+    let (code, output) = check(&container.0, "shop");
+    assert!(code == Some(1) && output.contains("no server"), "{output}");
+    container.fails("doctor -n shop", 1, "no server has been seen");
 }
 
 #[test]

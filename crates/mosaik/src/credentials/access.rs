@@ -142,7 +142,7 @@ impl Access {
         !own.is_report_only() && !own.reports_streams_and_functions()
     }
 
-    pub(super) fn expects_servers(&self) -> bool {
+    pub(crate) fn expects_servers(&self) -> bool {
         !self.own.read().has_no_servers()
     }
 

@@ -176,6 +176,7 @@ async fn unseen(network: &str) -> Vec<Problem> {
     let kinds = [
         problem_kind::UNSERVED_DATA,
         problem_kind::UNINSPECTED_SERVERS,
+        problem_kind::NO_SERVER,
     ];
     overview
         .problems

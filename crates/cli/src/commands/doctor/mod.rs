@@ -34,8 +34,8 @@ pub(crate) const HELP: &str = "\
 Joins the network as a separate node. Run it on both machines while your programs are running.
 Give it your programs' key or credentials. Unlike most commands, it then defaults to their preset.
 
-Exits with 0 if at least one peer was reached, including every peer given with --peer, and no data
-directory of the network on this machine is unserved.";
+Exits with 0 if at least one peer was reached, including every peer given with --peer, unless a data
+directory of the network on this machine is unserved, or its clients here reach no server.";
 
 /// Advice for a peer whose address is unknown.
 const LOCATE: &str = "If the peer is running, give its address: --peer ID@HOST:PORT";

@@ -80,7 +80,11 @@ impl Inspector {
                 .take(MAX_SERVERS)
                 .map(|peer| node(peer.id()))
                 .collect(),
-            is_client: Role::advertised_by(&me) == Some(Role::Client),
+            is_client: Role::advertised_by(&me) == Some(Role::Client)
+                && self
+                    .discovery
+                    .access()
+                    .is_none_or(|access| access.expects_servers()),
             tickets: self.tickets(),
             ..Report::default()
         };

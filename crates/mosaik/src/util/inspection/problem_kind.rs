@@ -261,8 +261,8 @@ kinds! {
         }
         UNINSPECTED_SERVERS = "uninspected servers" {
             severity: "warning",
-            meaning: "The network has servers or clients, but no server has answered the tool.",
-            remedy: "Start the servers. If they run, inspect on a server's machine, or with `--remote` and the right to inspect them.",
+            meaning: "The network has servers, but none of them has answered the tool.",
+            remedy: "Inspect on a server's machine, or with `--remote` and the right to inspect them.",
         }
         MISSING_NODE = "missing node" {
             severity: "error",
@@ -567,7 +567,7 @@ kinds! {
         NO_SERVER = "no server" {
             severity: "error",
             meaning: "A [handle without a replica](clients.md), or one of a topic, has for 4 s \
-                found no server that can do its work; has the servers' reasons.",
+                found no server that can do its work; has the servers' reasons. The tool also reports a network whose clients know of no server; that is a warning in their first 4 s.",
             remedy: "Start or reconnect a majority of the servers.",
         }
     }

@@ -68,7 +68,7 @@ reports! {
         pub location: String,
         /// Up to 64 servers that the node has discovered.
         pub servers: Vec<Digest>,
-        /// Whether the node has the role `client`, and so depends on servers.
+        /// Whether the node depends on servers: it has the role `client`, and no credentials that say `no-servers`.
         pub is_client: bool,
         /// What the servers are doing to repair their cluster, if this node has the role `server:N`.
         pub plan: Option<Plan>,
