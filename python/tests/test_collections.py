@@ -111,6 +111,17 @@ async def test_a_changed_type_is_converted_or_refused(world: World) -> None:
     assert await new.get("k") == []
 
 
+async def test_a_handle_that_has_not_heard_of_a_newer_type_erases_nothing(world: World) -> None:
+    net = world.client()
+    old, new = [await net.map("m", str, it) for it in (Reading, NewReading)]
+    await old.insert("other", OSLO)
+    windy = NewReading("oslo", 4.5, 1.5)
+    await new.insert("k", windy)
+    with pytest.raises(mosaik.WrongTypeError, match="wind"):
+        await old.insert("k", OSLO)
+    assert await new.get("k") == windy
+
+
 async def test_a_kept_map_survives_a_crash_and_is_not_replaced_by_an_empty_one(
     world: World,
 ) -> None:

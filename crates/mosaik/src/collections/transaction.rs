@@ -141,13 +141,23 @@ impl<K: Key, V: Value> Transaction<K, V> {
             .iter()
             .filter(|(_, value, _)| value.is_some())
             .try_fold(Encoded::default(), |all, (key, ..)| all.key(key))?;
-        let inserted: Vec<_> = inserted.iter().collect();
+        let conditional: BTreeSet<_> = keys.iter().collect();
+        let inserted: Vec<&[u8]> = inserted
+            .iter()
+            .filter(|key| !conditional.contains(key))
+            .collect();
+        let described = remote
+            .describe_replacing(&inserted, |remote, item| {
+                Ok(remote.check_replaceable::<V>(Place::key::<K>(), item)?)
+            })
+            .map(|replacing| remote.with_replacing(replacing));
         let replaced = remote.replaced::<V>(&inserted).await?;
         let replaced: BTreeMap<_, _> = replaced.iter().map(|item| (item.key(), item)).collect();
         let encoded = self.encode(remote, stored.into_iter(), |key| {
             replaced.get(key).copied().cloned()
         })?;
-        remote.write(operation(&encoded)).await
+        let writer = described.as_ref().unwrap_or(remote);
+        writer.write(operation(&encoded)).await
     }
 
     fn keys(&self) -> Keys<'_, Keyed<MapKind>, K> {

@@ -472,6 +472,38 @@ async fn no_replacing_write_erases_unknown_fields() {
     would_erase(client.insert(0, 1, Old::default()).await);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_has_not_heard_of_a_newer_type_erases_nothing() {
+    let node = node(network_id()).await;
+    let new = Map::<u8, New>::writer_with_config(&node, "map", alone());
+    within("online", new.when().online()).await;
+    let clients = [(); 3].map(|()| Map::<u8, Old>::client_with_config(&node, "map", alone()));
+    for client in &clients {
+        succeeds("a write", client.insert(0, Old::default())).await;
+    }
+    succeeds("a write", new.insert(1, extended(0))).await;
+
+    let [pipelining, extending, transacting] = clients;
+    // Only the first write fails, and the others keep their order.
+    let (refused, inserted, removed) = futures::future::join3(
+        pipelining.insert(1, Old::default()),
+        pipelining.insert(2, Old::default()),
+        pipelining.remove(&2),
+    )
+    .await;
+    would_erase(refused);
+    assert!(inserted.is_ok() && removed.is_ok_and(|version| version.applied()));
+    would_erase(extending.extend([(1, Old::default())]).await);
+    would_erase(
+        transacting
+            .transaction()
+            .insert(1, Old::default())
+            .commit()
+            .await,
+    );
+    assert_eq!((new.get(&1), new.len()), (Some(extended(0)), 2));
+}
+
 #[track_caller]
 fn is_held_back<I>(result: Result<Version, Error<I>>) {
     let Err(Error::UnreadableByMember(_, why)) = result else {

@@ -3,12 +3,16 @@
 //! One batch of writes is in flight at a time, which keeps their order, and one of reads.
 
 use {
-    super::connection::{Connection, TIMEOUT},
+    super::{
+        Replacing,
+        connection::{Connection, TIMEOUT},
+    },
     crate::collections::{
         Error,
         service::wire::{Answer, BATCH_BYTES, Fault, MAX_BATCH, Read, Request, Write},
     },
     core::time::Duration,
+    futures::future::{OptionFuture, join_all},
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::{collections::VecDeque, sync::Arc},
@@ -75,6 +79,12 @@ pub(super) trait Operation: Clone + Send + Sync + 'static {
     fn is_about_claim(&self) -> bool {
         false
     }
+
+    /// Removes what makes a server refuse the operation with [`Fault::OutdatedTypes`], and returns
+    /// the check that must take its place.
+    fn take_replacing(&mut self) -> Option<Arc<Replacing>> {
+        None
+    }
 }
 
 impl Operation for Read {
@@ -105,6 +115,11 @@ impl Operation for Write {
 
     fn is_about_claim(&self) -> bool {
         self.claim.is_some()
+    }
+
+    fn take_replacing(&mut self) -> Option<Arc<Replacing>> {
+        self.known_types = None;
+        self.replacing.take()
     }
 
     fn bytes(&self) -> usize {
@@ -235,6 +250,27 @@ impl<T: Operation> Sender<T> {
         }
     }
 
+    /// Checks the replacing writes of a batch that has not run, and fails those that would erase
+    /// something. Returns whether there were any to check.
+    async fn recheck(batch: &mut Vec<Waiting<T>>) -> bool {
+        let mut checks = Vec::with_capacity(batch.len());
+        for waiting in batch.iter_mut() {
+            let check = waiting.operation.take_replacing().map(Replacing::recheck);
+            checks.push(OptionFuture::from(check));
+        }
+        let verdicts = join_all(checks).await;
+        let has_checked = verdicts.iter().any(Option::is_some);
+        for (waiting, verdict) in core::mem::take(batch).into_iter().zip(verdicts) {
+            if verdict == Some(false) {
+                // The caller finds the reason in its `Replacing`, unless it has been cancelled.
+                let _ = waiting.answer.send(Err(Fault::OutdatedTypes));
+            } else {
+                batch.push(waiting);
+            }
+        }
+        has_checked
+    }
+
     async fn run(mut self) {
         let mut expected = 0;
         loop {
@@ -264,6 +300,9 @@ impl<T: Operation> Sender<T> {
                     .await;
                 if matches!(answers, Err(Fault::Displaced)) {
                     self.fail_first(&mut batch);
+                    continue;
+                }
+                if matches!(answers, Err(Fault::OutdatedTypes)) && Self::recheck(&mut batch).await {
                     continue;
                 }
                 let mut answers = answers.unwrap_or_else(|fault| vec![Err(fault); batch.len()]);

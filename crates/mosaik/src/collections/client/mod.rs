@@ -48,6 +48,7 @@ use {
     crate::network::Network,
 };
 
+pub(crate) use replacing::Replacing;
 pub use {
     cell::CellClient,
     lock::{LockClient, LocksClient},

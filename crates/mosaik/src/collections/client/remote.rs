@@ -344,6 +344,8 @@ impl Remote {
                 } else {
                     self.write_id
                 },
+                known_types: self.replacing.as_ref().map(|replacing| replacing.stamp),
+                replacing: self.replacing.clone(),
                 tag: None,
                 claimed_in: claim.as_ref().and_then(|(.., history)| *history),
                 claim: claim.map(|(number, key, _)| (number, key)),
@@ -351,8 +353,13 @@ impl Remote {
             })),
             Err(error) => Err(Error::Encoding((), error)),
         };
+        let replacing = self.replacing.clone();
         async move {
-            match sent?.await? {
+            let answer = sent?.await;
+            if let Some(failure) = replacing.and_then(|replacing| replacing.failure.lock().take()) {
+                return Err(failure);
+            }
+            match answer? {
                 answer if answer.is_fenced_out => Err(Error::Fenced(())),
                 answer => Ok(answer),
             }

@@ -6,7 +6,7 @@ use {
         codec::{Codec, invalid},
         edits::{Edits, MapChange, Writer, entry},
         queue::{self, encode_priority, pushed},
-        replacing::replaced,
+        replacing::{describe_replacing, replaced},
     },
     crate::{
         collections::{
@@ -332,6 +332,12 @@ impl Edits for DynamicMapClient {
         self.remote.get(key).await
     }
 
+    fn describe_replacing(&self, writer: Writer, keys: &[&[u8]]) -> Writer {
+        describe_replacing(&self.remote, &self.codec, writer, keys, |item| {
+            Some(item.clone())
+        })
+    }
+
     async fn replaced(&self, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>> {
         replaced(&self.remote, keys).await
     }
@@ -416,6 +422,9 @@ impl DynamicCellClient {
     pub async fn set(&self, value: &Value) -> Result<Version, Error<()>> {
         self.remote.connected().await?;
         let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
+        let writer = describe_replacing(&self.remote, &self.codec, writer, &[&[]], |item| {
+            Some(item.clone())
+        });
         let stored = replaced(&self.remote, &[&[]]).await?;
         self.codec.check_replaceable(&self.remote, &stored)?;
         self.remote
@@ -457,6 +466,7 @@ impl DynamicQueueClient {
         self.remote.connected().await?;
         let (writer, jobs) = self.codec.encode_entries(&self.remote, jobs)?;
         let keys: Vec<_> = jobs.iter().map(|[key, _]| &key[..]).collect();
+        let writer = describe_replacing(&self.remote, &self.codec, writer, &keys, without_priority);
         let stored = replaced(&self.remote, &keys).await?;
         let stored: Vec<_> = stored.iter().filter_map(without_priority).collect();
         self.codec.check_replaceable(&self.remote, &stored)?;

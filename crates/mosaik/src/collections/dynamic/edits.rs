@@ -60,9 +60,17 @@ pub(super) trait Edits {
     /// Returns the items with these keys, or none if a write can erase nothing.
     async fn replaced(&self, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>>;
 
-    async fn check_replaced(&self, keys: &[&[u8]]) -> Result<(), Error<()>> {
+    /// Prepares `writer` for a write that replaces the values of `keys`.
+    fn describe_replacing(&self, writer: Writer, _keys: &[&[u8]]) -> Writer {
+        writer
+    }
+
+    /// Fails if replacing the values of `keys` would erase something. Returns the handle to write with.
+    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>> {
+        let writer = self.describe_replacing(writer, keys);
         let items = self.replaced(keys).await?;
-        self.codec().check_replaceable(self.access(), &items)
+        self.codec().check_replaceable(self.access(), &items)?;
+        Ok(writer)
     }
 
     async fn commit(
@@ -86,7 +94,7 @@ pub(super) trait Edits {
     ) -> Result<Version, Error<()>> {
         let key = self.codec().encode_key(self.access(), key)?;
         let (writer, value) = self.codec().encode_values(self.access(), &[value])?;
-        self.check_replaced(&[&key]).await?;
+        let writer = self.check_replaced(writer, &[&key]).await?;
         let operation = KeyedOperation::Insert(entry(&key, &value[0], ttl));
         self.commit(writer, operation).await
     }
@@ -98,7 +106,7 @@ pub(super) trait Edits {
     ) -> Result<Version, Error<()>> {
         let (writer, entries) = self.codec().encode_entries(self.access(), entries)?;
         let keys: Vec<_> = entries.iter().map(|[key, _]| &key[..]).collect();
-        self.check_replaced(&keys).await?;
+        let writer = self.check_replaced(writer, &keys).await?;
         let entries = entries
             .iter()
             .map(|[key, value]| entry(key, value, ttl))
@@ -200,7 +208,7 @@ pub(super) trait Edits {
             })
             .map(|(_, key)| &key[..])
             .collect();
-        self.check_replaced(&unconditional).await?;
+        let writer = self.check_replaced(writer, &unconditional).await?;
         let mut values = values.iter();
         let changes = changes
             .iter()

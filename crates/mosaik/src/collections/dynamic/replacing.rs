@@ -3,7 +3,10 @@
 //! A handle without a type sees every field, so its writes replace a value as they are told to.
 
 use {
-    super::codec::{Codec, undeclared},
+    super::{
+        codec::{Codec, undeclared},
+        edits::Writer,
+    },
     crate::{
         collections::{
             Error,
@@ -14,6 +17,7 @@ use {
         dynamic::Value,
     },
     core::sync::atomic::Ordering,
+    std::sync::Arc,
 };
 
 /// Returns whether a write must examine the values that it replaces.
@@ -31,6 +35,25 @@ pub(super) async fn replaced(remote: &Remote, keys: &[&[u8]]) -> Result<Vec<Item
         remote.get_all(keys).await
     } else {
         Ok(Vec::new())
+    }
+}
+
+/// Makes `writer` check the values of `keys` if the server finds its types out of date. `value_of`
+/// returns an item in the form that a map stores.
+pub(super) fn describe_replacing(
+    remote: &Remote,
+    codec: &Arc<Codec>,
+    writer: Writer,
+    keys: &[&[u8]],
+    value_of: fn(&Item) -> Option<Item>,
+) -> Writer {
+    let codec = Arc::clone(codec);
+    let replacing = remote.describe_replacing(keys, move |remote, item| {
+        codec.check_replaceable(&remote.access, value_of(item).as_slice())
+    });
+    Writer {
+        replacing,
+        ..writer
     }
 }
 

@@ -8,6 +8,7 @@ use {
     super::{
         Key, Mismatch, Token, Unreadable, Value,
         claims::Cancelled,
+        client::Replacing,
         machine::Store,
         recovery_notice::RecoveryNotice,
         replicated::versions::OlderTypes,
@@ -98,6 +99,8 @@ pub(crate) struct ContentAccess<S> {
     pub(super) is_lossy: bool,
     /// The encoded remark that follows this handle's operations.
     pub(super) remark: Option<bytes::Bytes>,
+    /// Set in a client's handle for one write that replaces values.
+    pub(super) replacing: Option<Arc<Replacing>>,
 }
 
 impl<S: State> ContentAccess<S> {
@@ -108,6 +111,7 @@ impl<S: State> ContentAccess<S> {
             token: None,
             is_lossy: false,
             remark: None,
+            replacing: None,
         }
     }
 

@@ -19,7 +19,7 @@ use {
             state::{
                 Remark, Schema,
                 planted::planted,
-                sessions::{MAX_SUM_BYTES, Tag},
+                sessions::{MAX_SUM_BYTES, Recall, Tag},
             },
         },
         groups::{GroupConfig, Role, Shared},
@@ -89,6 +89,7 @@ impl<S: Served> Backend for Replicated<S> {
                 Request::Hello => vec![Ok(self.answer_handshake().await?)],
                 Request::Read(reads) => self.answer_reads(&reads).await?,
                 Request::Write(writes) => {
+                    self.check_known_types(&writes).await?;
                     let mut answers = self.answer_writes(&writes).await?;
                     self.recall(&writes, &mut answers);
                     answers
@@ -154,6 +155,38 @@ impl<S: Served> Replicated<S> {
             return Err(Fault::Displaced);
         }
         Ok(())
+    }
+
+    /// Refuses a whole batch, which keeps its order, if a write would replace values of a type that
+    /// its client has not heard of.
+    async fn check_known_types(&self, writes: &[Write]) -> Result<(), Refusal> {
+        if writes.iter().all(|write| write.known_types.is_none()) {
+            return Ok(());
+        }
+        // A follower may not have heard of the type either.
+        if self.group.leader() != Some(self.group.local_id()) {
+            self.refreshed().await.map_err(Fault::from)?;
+        }
+        let content = self.store.read();
+        let stamp = content.schemas.stamp();
+        let is_outdated = |write: &Write| {
+            write.known_types.is_some_and(|known| known != stamp)
+                && content.schemas.iter().any(|schema| schema.fingerprint != write.author.schema)
+                // A write that has already run is skipped.
+                && write.tag.as_ref().is_none_or(|tag| content.recall(tag) == Recall::New && !content.knows_id(tag))
+        };
+        if !writes.iter().any(is_outdated) {
+            return Ok(());
+        }
+        // An earlier attempt may still be committed, so a repeat must not be said not to have run.
+        let is_repeat = writes
+            .iter()
+            .any(|write| write.tag.is_some_and(|tag| tag.is_repeat));
+        Err(Refusal::object(if is_repeat {
+            Fault::Unknown
+        } else {
+            Fault::OutdatedTypes
+        }))
     }
 
     async fn answer_handshake(&self) -> Result<Answer, Refusal> {

@@ -4,6 +4,7 @@ use {
     crate::{
         collections::{
             Error, Mismatch, Token, Version,
+            client::Replacing,
             displaced::{Position, Witness},
             locks::turns::View,
             state::{
@@ -45,6 +46,8 @@ pub(crate) enum Fault {
     Invalid(String),
     UnreadableByMember(String),
     Displaced,
+    /// No write of the batch has run, because one has an outdated [`Write::known_types`].
+    OutdatedTypes,
 }
 
 impl ObjectError for Fault {}
@@ -215,6 +218,12 @@ pub(crate) struct Write {
     pub(crate) claimed_in: Option<Stamp>,
     /// The caller's id for the write. It is ignored in a call without a sequence number.
     pub(crate) id: Option<WriteId>,
+    /// For a write that replaces values, the stamp of the types from which the client has concluded
+    /// that it erases nothing.
+    pub(crate) known_types: Option<u64>,
+    /// Stays with the client, for the case that `known_types` is out of date.
+    #[serde(skip)]
+    pub(crate) replacing: Option<Arc<Replacing>>,
     /// The server derives this from the call's sequence number.
     #[serde(skip)]
     pub(crate) tag: Option<Tag>,
@@ -492,7 +501,7 @@ impl From<Error<()>> for Fault {
 impl From<Fault> for Error<()> {
     fn from(fault: Fault) -> Self {
         match fault {
-            Fault::Offline => Self::Offline(()),
+            Fault::Offline | Fault::OutdatedTypes => Self::Offline(()),
             Fault::Unknown => Self::Unknown(()),
             Fault::Overloaded => Self::Overloaded(()),
             Fault::NotAllowed => Self::NotAllowed(()),
