@@ -80,7 +80,8 @@ async fn serve<V: Version>(settings: Settings) {
     let events = network.streams().producer::<V::Event>();
     let events = events.with_stream_id("events").disconnect_lagging(false);
     let mut events = events.build().expect("the only producer");
-    let queue = jobs.clone();
+    // The new version queues jobs that the old workers cannot read, and leave to it.
+    let queue = jobs.lossy();
     let deposit = move |deposit: u64, _| {
         let (accounts, jobs) = (accounts.clone(), queue.clone());
         async move {
