@@ -35,7 +35,10 @@ class InvalidValueError(Error, ValueError):
 
 
 class IdReusedError(InvalidValueError):
-    """An earlier item of the topic has this id, and another key or value."""
+    """An earlier item of the topic has this id, and another key or value.
+
+    If this was a retry of that item, it is already stored. Only a different item needs a new id.
+    """
 
     offset: int
     """The earlier item's offset."""

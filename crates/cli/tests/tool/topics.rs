@@ -66,7 +66,7 @@ fn scripts_publish_work_and_manage() {
     shell.fails(
         "topic pub -n shop t --id 7 --key k 9",
         1,
-        "item 1: the id belongs to item 3",
+        "item 1: the id belongs to item 3, which has another key or value. If this is a retry",
     );
     shell.fails(
         "topic pub -n shop t --id-field id {\"id\":null}",

@@ -133,7 +133,13 @@ pub enum Error {
     OtherFilter(String),
     /// An earlier item with another key or value has this [id](super::Publish::id). The item, or its
     /// whole batch, was not stored. The publisher's other items are not affected.
-    #[error("the id belongs to item {offset}, which has another key or value; use a new id")]
+    ///
+    /// Values are compared by their bytes, so a retry gets this error too if its timestamp or the
+    /// order of a `HashMap` differs. The first attempt is then stored, and a new id would double it.
+    #[error(
+        "the id belongs to item {offset}, which has another key or value. If this is a retry of \
+         that item, it is already stored; only a different item needs a new id"
+    )]
     #[non_exhaustive]
     IdReused {
         /// The earlier item's offset.
