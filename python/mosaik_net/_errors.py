@@ -37,6 +37,7 @@ class InvalidValueError(Error, ValueError):
 class IdReusedError(InvalidValueError):
     """An earlier item of the topic has this id, and another key or value.
 
+    If this was a retry of that item, it is already stored. Only a different item needs a new id.
     The order of a dictionary's entries is part of the value, because readers get that order.
     """
 
