@@ -2,46 +2,20 @@
 //!
 //! The losing side's programs learn of such writes from [`Error::Displaced`](super::Error::Displaced):
 //! through a [`Notice`] if they have a replica, and otherwise through a [`Witness`]. Reports do not
-//! say whose write was discarded, so both count every report that is new to the losing side.
+//! say whose write was discarded, and those of two forks cannot be compared, so any report of the winner counts.
 
 mod notice;
 mod witness;
 
-use {
-    super::{
-        Unreadable, Version,
-        replicated::Replicated,
-        state::{Item, State, merge::Reports},
-    },
-    serde::{Deserialize, Serialize},
+use super::{
+    Unreadable, Version,
+    replicated::Replicated,
+    state::{Item, State},
 };
 pub(crate) use {
     notice::Notice,
     witness::{Position, Witness},
 };
-
-/// How far a replica's reports of discarded writes reach.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReportsMark {
-    total: u64,
-    /// The version of the latest report.
-    latest: u64,
-}
-
-impl ReportsMark {
-    pub(crate) fn of(reports: &Reports) -> Self {
-        Self {
-            total: reports.total,
-            latest: reports.latest.back().map_or(0, |report| report.version),
-        }
-    }
-
-    /// Returns whether there is a report that `earlier` lacks. A replica that replays the log passes
-    /// through smaller marks, which do not count.
-    const fn exceeds(self, earlier: Self) -> bool {
-        self.total > earlier.total || self.latest > earlier.latest
-    }
-}
 
 /// A write that was discarded when two diverged copies of a collection merged, because it conflicts
 /// with the winning copy. No part of it was applied. Repeat the write if you still need it.

@@ -210,6 +210,8 @@ fn hello_with(group: &Digest, nonce: u64, heard: u64, proof: &Digest) -> Vec<u8>
     body.extend_from_slice(&nonce.to_be_bytes());
     body.extend_from_slice(&heard.to_be_bytes());
     body.extend_from_slice(proof.as_bytes());
+    // A plain group has no value type.
+    body.extend_from_slice(&0u32.to_be_bytes());
     frame(HELLO, &body)
 }
 

@@ -13,7 +13,7 @@ use {
         failure::Failure,
         finale,
         kept::registry::Registry,
-        mutants,
+        lifecycle, mutants,
         nemesis::Unsynced,
         node::Node,
         queue::{MILLI, Nanos, SECOND},
@@ -23,6 +23,7 @@ use {
         world::{Habits, World},
     },
     holders::Holders,
+    mosaik_protocol::consensus::Input,
     site::{Collection, Site},
     writers::Writers,
 };
@@ -228,12 +229,43 @@ impl<P: Programs + Default> Run<P> {
             .iter()
             .try_for_each(|node| self.world.start(*node))?;
         let agrees = |run: &Self| run.world.agreement(&members, false);
+        if P::COLLECTION == Collection::Map {
+            let until = self.world.now() + finale::RECOVERY;
+            while agrees(self).is_err() && self.world.now() < until {
+                self.pass(0)?;
+            }
+            self.recover_if_stalled()?;
+        }
         self.expect("the members agree after the faults", agrees)?;
         let since = self.world.now();
         self.expect("the programs make progress after the faults", |run| {
             run.programs.progress(&run.world, since)?;
             agrees(run)
         })
+    }
+
+    /// Plays the operator, whom a map needs if every side of a fork has lost a majority of voters in memory.
+    fn recover_if_stalled(&mut self) -> Result<(), Failure> {
+        let members = &self.world.nodes[self.site.members()];
+        let in_memory = members
+            .iter()
+            .find(|node| lifecycle::writes(node) && !node.durable);
+        let is_forked = members
+            .iter()
+            .any(|node| node.lineage != members[0].lineage);
+        if in_memory.is_some()
+            && is_forked
+            && self.registry.is_none()
+            && members.iter().all(lifecycle::is_stalled)
+        {
+            let voter = members
+                .iter()
+                .filter(|node| lifecycle::writes(node))
+                .max_by_key(|node| node.view.commit);
+            let voter = voter.expect("a member writes").id;
+            self.world.input(voter, Input::Recover)?;
+        }
+        Ok(())
     }
 
     fn expect(
@@ -255,6 +287,12 @@ impl<P: Programs + Default> Run<P> {
 #[cfg(all(test, feature = "mutants"))]
 mod tests {
     use super::*;
+
+    /// The losing side has more reports of displaced writes, from an earlier merge, than the winner comes to have.
+    #[test]
+    fn a_side_that_has_won_an_earlier_merge_is_told_of_its_own_loss() {
+        run(7_266, &Options::default(), Trace::hashed()).unwrap();
+    }
 
     /// In this seed, the voters that a continued lock lacks have commands to resubmit before they can join it.
     /// That takes voters in memory and a `min_voters`, which any other collection may have.

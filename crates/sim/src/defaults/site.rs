@@ -19,7 +19,7 @@ use {
         founding::{Bar, Subject, are_seeds_silent},
     },
     mosaik_state::collections::planted::planted,
-    std::collections::{BTreeMap, BTreeSet},
+    std::collections::BTreeMap,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +60,8 @@ pub(super) struct Site {
     drivers: Vec<Driver>,
     /// Whether each node's machine has a note that the node's data directory holds the group.
     is_noted: Vec<bool>,
-    /// The lineages that began with an empty log.
-    foundings: BTreeSet<Lineage>,
+    /// The lineages that began with an empty log, and their founders.
+    foundings: BTreeMap<Lineage, usize>,
 }
 
 impl Site {
@@ -121,7 +121,7 @@ impl Site {
             catalog_lag: rng.below(30 * SECOND),
             drivers: vec![Driver::default(); members],
             is_noted: vec![false; count],
-            foundings: BTreeSet::new(),
+            foundings: BTreeMap::new(),
         };
         (site, nodes)
     }
@@ -262,7 +262,8 @@ impl Site {
     /// Checks each new founding.
     pub(super) fn check(&mut self, world: &World) -> Result<(), Failure> {
         for (lineage, line) in &world.chronicle.lineages {
-            if self.foundings.contains(lineage) || world.chronicle.parents.contains_key(lineage) {
+            if self.foundings.contains_key(lineage) || world.chronicle.parents.contains_key(lineage)
+            {
                 continue;
             }
             let first = line.entry(LogIndex(1)).map(|first| first.entry.decode());
@@ -286,14 +287,20 @@ impl Site {
                     return Err(self.failure(world, promise, &facts));
                 }
             }
-            self.foundings.insert(*lineage);
+            self.foundings.insert(*lineage, founder);
         }
         Ok(())
     }
 
     /// Checks that seeds have prevented a fork in a partition that has lasted since the start.
     pub(super) fn check_opening(&self, world: &World) -> Result<(), Failure> {
-        if !self.seeds().is_empty() && self.foundings.len() > 1 {
+        // Newcomers on one side can also found twice, if one arrives just as the others decide. They merge at once.
+        let is_apart = |one: &usize| {
+            self.foundings
+                .values()
+                .any(|other| one != other && !world.network.connected(*one, *other))
+        };
+        if !self.seeds().is_empty() && self.foundings.values().any(is_apart) {
             let facts = format!("{:?} were founded", self.foundings);
             let promise = "a node that is cut off from its seeds founds nothing";
             return Err(self.failure(world, promise, &facts));

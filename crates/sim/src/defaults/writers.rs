@@ -26,21 +26,11 @@ use {
 /// So few that the sides of a fork conflict, and so many that some writes do not.
 const KEYS: u64 = 12;
 
-/// How far a replica's reports of discarded writes reach: their number, and the version of the latest.
-#[derive(Clone, Copy, Default)]
-struct Mark(u64, u64);
-
-impl Mark {
-    const fn exceeds(self, earlier: Self) -> bool {
-        self.0 > earlier.0 || self.1 > earlier.1
-    }
-}
-
 /// The simulator's version of the library's `Notice`, which makes a write fail with `Error::Displaced`.
 #[derive(Clone, Copy)]
 enum Notice {
-    /// Writes are lost if the reports come to exceed this mark.
-    Possible(Mark),
+    /// Writes are lost if the winning side has a report.
+    Possible,
     Certain,
 }
 
@@ -118,13 +108,10 @@ impl Programs for Writers {
 }
 
 impl Writers {
-    fn mark(&self, lineage: Lineage, version: u64) -> Mark {
+    fn has_reports(&self, lineage: Lineage, version: u64) -> bool {
         let side = self.replay.sides.get(&lineage).into_iter();
-        let reports = side.flat_map(|side| &side.content().reports.latest);
-        let applied = reports.take_while(|report| report.version <= version);
-        applied.fold(Mark::default(), |mark, report| {
-            Mark(mark.0 + 1, report.version)
-        })
+        let mut reports = side.flat_map(|side| &side.content().reports.latest);
+        reports.any(|report| report.version <= version)
     }
 
     fn hear(&mut self, world: &mut World) {
@@ -160,13 +147,13 @@ impl Writers {
                 }
                 // A member without a vote resubmits nothing, and cannot tell whether the voters will.
                 let has_dropped = dropped > 0 || !lifecycle::writes(&world.nodes[node]);
-                let known = self.mark(from, commands.0);
+                let has_reports = self.has_reports(from, commands.0);
                 let writer = self.processes.entry(node).or_default();
                 writer.notice = Some(match writer.notice {
                     _ if has_dropped => Notice::Certain,
-                    Some(Notice::Possible(earlier)) if known.exceeds(earlier) => Notice::Certain,
+                    Some(Notice::Possible) if has_reports => Notice::Certain,
                     Some(notice) => notice,
-                    None => Notice::Possible(known),
+                    None => Notice::Possible,
                 });
             }
         }
@@ -174,10 +161,10 @@ impl Writers {
 
     fn write(&mut self, world: &mut World, node: usize, key: u8) -> Result<(), Failure> {
         let state = &world.nodes[node];
-        let mark = self.mark(state.lineage, state.machine.commands);
+        let has_reports = self.has_reports(state.lineage, state.machine.commands);
         let writer = self.processes.get_mut(&node).expect("it runs");
         let is_due = |notice: &mut Notice| match *notice {
-            Notice::Possible(known) => mark.exceeds(known),
+            Notice::Possible => has_reports,
             Notice::Certain => true,
         };
         if writer.notice.take_if(is_due).is_some() {

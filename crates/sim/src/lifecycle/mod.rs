@@ -6,7 +6,7 @@
 
 mod oracle;
 
-pub(crate) use oracle::writes;
+pub(crate) use oracle::{is_stalled, writes};
 
 use {
     crate::{

@@ -51,7 +51,7 @@ pub(crate) fn writes(node: &Node) -> bool {
     node.config.preference != Preference::Observer
 }
 
-pub(super) fn is_stalled(node: &Node) -> bool {
+pub(crate) fn is_stalled(node: &Node) -> bool {
     node.core
         .as_ref()
         .is_some_and(|core| core.stall().is_some())

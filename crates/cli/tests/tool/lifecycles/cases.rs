@@ -327,9 +327,11 @@ fn old_keepers_return_after_a_restore(world: &World) {
 }
 
 fn a_lock_is_taken_over_from_a_dead_holder(world: &World) {
-    let mut holder = Client::start(world, 0, &Kind::Lock, None);
+    // Across machines, only nodes with a data directory vote in a lock.
+    let directory = |name| world.is_lan().then_some(name);
+    let mut holder = Client::start(world, 0, &Kind::Lock, directory("holder"));
     let token: u64 = holder.get(&Request::Take);
-    let mut standby = Client::online(world, 1, &Kind::Lock, None);
+    let mut standby = Client::online(world, 1, &Kind::Lock, directory("standby"));
     standby.wait_voters(2);
     standby.send(&Request::Take);
     holder.end(Exit::Kill);
@@ -423,12 +425,16 @@ fn merged<'w>(world: &'w World, kind: &Kind, work: fn(&mut Client<'_>, u64)) -> 
         Some(first)
     } else {
         first.end(Exit::Close);
+        // The machine would know of the stopped node's data.
+        std::fs::rename(world.path("first"), world.path("away")).unwrap();
         None
     };
     let mut second = Client::online(world, 1, kind, Some("second"));
     work(&mut second, 2);
     if world.is_lan() {
         world.move_to(0, 0);
+    } else {
+        std::fs::rename(world.path("away"), world.path("first")).unwrap();
     }
     let first = first.unwrap_or_else(|| Client::start(world, 0, kind, Some("first")));
     let mut sides = [first, second];

@@ -129,7 +129,10 @@ impl Handle {
             Kind::Ticketless(jwk) => guarded(jwk),
             Kind::CellWriter => Self::CellWriter(Cell::writer(network, STORE)),
             Kind::CellReader => Self::CellReader(CellReader::reader(network, STORE)),
-            Kind::Lock => Self::Lock(Lock::new(network, STORE), None),
+            Kind::Lock => {
+                let config = CollectionConfig::default().with_voters(1, 5);
+                Self::Lock(Lock::new_with_config(network, STORE, config), None)
+            }
             Kind::Queue => Self::Queue(PriorityQueue::writer(network, STORE), None),
         }
     }

@@ -52,7 +52,7 @@ fn cut_off(world: &World) {
     servers[2] = server(2, "blank");
     let mut cut_off = lock(2, "echo held");
     until("the client says why it waits", || {
-        has_said(&cut_off, "1 of 3 keepers are present")
+        has_said(&cut_off, "so the server waits for that cluster")
     });
     lock(0, "true").succeed(seconds(60));
     assert!(cut_off.lines().is_empty());

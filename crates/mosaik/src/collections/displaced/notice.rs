@@ -1,16 +1,15 @@
 //! [`Notice`]: whether a node with a replica has yet to be told that a merge has discarded writes.
 
 use {
-    super::ReportsMark,
     core::sync::atomic::{AtomicBool, Ordering},
     parking_lot::Mutex,
 };
 
 #[derive(Clone, Copy, Debug)]
 enum Loss {
-    /// Writes are lost if the reports come to exceed this mark. The node cannot tell when the last
-    /// report has arrived, because other members may still be sending their commands.
-    Possible(ReportsMark),
+    /// Writes are lost if the winning side has a report. The node cannot tell when the last
+    /// one has arrived, because other members may still be sending their commands.
+    Possible,
     Certain,
 }
 
@@ -22,13 +21,13 @@ pub(crate) struct Notice {
 }
 
 impl Notice {
-    /// Starts to watch for reports beyond `known`, those of the side that has lost a merge.
-    pub(crate) fn watch(&self, known: ReportsMark) {
+    /// Starts to watch for reports, because this node's side has lost a merge. `has_reports` refers to that side.
+    pub(crate) fn watch(&self, has_reports: bool) {
         let mut loss = self.loss.lock();
         *loss = Some(match *loss {
-            Some(Loss::Possible(earlier)) if known.exceeds(earlier) => Loss::Certain,
+            Some(Loss::Possible) if has_reports => Loss::Certain,
             Some(loss) => loss,
-            None => Loss::Possible(known),
+            None => Loss::Possible,
         });
         self.has_lost_merge.store(true, Ordering::Release);
     }
@@ -39,16 +38,13 @@ impl Notice {
         self.has_lost_merge.store(true, Ordering::Release);
     }
 
-    /// Returns `true` once if writes were lost. `reports` returns the replica's current mark.
-    pub(crate) fn take(&self, reports: impl FnOnce() -> ReportsMark) -> bool {
+    /// Returns `true` once if writes were lost. `has_reports` refers to the replica's current content.
+    pub(crate) fn take(&self, has_reports: impl FnOnce() -> bool) -> bool {
         if !self.has_lost_merge.load(Ordering::Acquire) {
             return false;
         }
-        let now = reports();
-        let is_due = |loss: &mut Loss| match *loss {
-            Loss::Possible(known) => now.exceeds(known),
-            Loss::Certain => true,
-        };
+        let has_reports = has_reports();
+        let is_due = |loss: &mut Loss| has_reports || matches!(loss, Loss::Certain);
         self.loss.lock().take_if(is_due).is_some()
     }
 }

@@ -1,10 +1,7 @@
 //! [`Witness`]: what a client remembers of its writes, from which any server can tell whether a merge
 //! may have discarded them. The server that acknowledged them may be gone by then.
 
-use {
-    super::ReportsMark,
-    serde::{Deserialize, Serialize},
-};
+use serde::{Deserialize, Serialize};
 
 /// Where in a collection's history a replica is.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -12,13 +9,13 @@ pub(crate) struct Position {
     /// The start of the lineage's id, because every reply carries this.
     pub(crate) lineage: [u8; 8],
     pub(crate) version: u64,
-    pub(crate) reports: ReportsMark,
+    /// Whether a merge has discarded any write.
+    pub(crate) has_reports: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Witness {
-    /// The lineage of the latest reply, the version of the latest write, and the reports that were
-    /// known before the lineage first changed.
+    /// The lineage of the latest reply, and the version of the latest write.
     seen: Position,
     /// Whether the lineage has changed since the first write. The old one may merge at any later time.
     has_moved: bool,
@@ -39,9 +36,6 @@ impl Witness {
         if has_written {
             seen.version = now.version;
         }
-        if !*has_moved {
-            seen.reports = now.reports;
-        }
     }
 
     pub(crate) const fn lineage(&self) -> [u8; 8] {
@@ -53,6 +47,6 @@ impl Witness {
         let is_other_lineage = self.seen.lineage != now.lineage;
         // A merge carries commands over one to one, so a shorter history cannot have all of them.
         let is_shorter = is_other_lineage && now.version < self.seen.version;
-        is_shorter || (is_other_lineage || self.has_moved) && now.reports.exceeds(self.seen.reports)
+        is_shorter || (is_other_lineage || self.has_moved) && now.has_reports
     }
 }

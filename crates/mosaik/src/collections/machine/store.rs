@@ -4,7 +4,7 @@ use {
     crate::{
         collections::{
             claims::PassedOver,
-            displaced::{Notice, ReportsMark},
+            displaced::Notice,
             metrics::Metrics,
             replicated::ticking::Time,
             state::{
@@ -121,7 +121,7 @@ impl<S: State> Store<S> {
 
     /// Returns `true` once after this node has lost a merge that discarded writes.
     pub(crate) fn take_notice(&self) -> bool {
-        self.notice.take(|| ReportsMark::of(&self.read().reports))
+        self.notice.take(|| self.read().reports.total > 0)
     }
 
     pub(crate) fn frozen(&self) -> S {
@@ -299,7 +299,7 @@ impl<S: State> Carrier for Store<S> {
             // This node has acknowledged nothing.
             0 => {}
             _ if has_dropped => self.notice.raise(),
-            _ => self.notice.watch(ReportsMark::of(&content.reports)),
+            _ => self.notice.watch(content.reports.total > 0),
         }
     }
 

@@ -12,7 +12,7 @@ use {
         collections::{
             Error, Token, Version,
             claims::{CANDIDATES, first_candidates},
-            displaced::{Position, ReportsMark, Witness},
+            displaced::{Position, Witness},
             dynamic::undeclared,
             reading::ContentAccess,
             replicated::Replicated,
@@ -140,7 +140,7 @@ impl<S: Served> Replicated<S> {
         (!S::IS_LOCK).then(|| Position {
             lineage,
             version: content.version,
-            reports: ReportsMark::of(&content.reports),
+            has_reports: content.reports.total > 0,
         })
     }
 
