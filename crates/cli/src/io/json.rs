@@ -132,7 +132,10 @@ pub(crate) fn read<T>(
         Err(misfit) if format == Format::Json || is_structured && fits(&Value::Seq(Vec::new())) => {
             return Err(misfit);
         }
-        Err(misfit) => return as_text().map_err(|_| misfit),
+        Err(misfit) => {
+            let text = as_text().map_err(|_| misfit)?;
+            return unless_like_number(input, printer, fits).map(|()| text);
+        }
     };
     let is_decided = format == Format::Json || printer.reproduces(input, &json.0);
     let text = if is_decided { None } else { as_text().ok() };

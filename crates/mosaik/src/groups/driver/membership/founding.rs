@@ -144,8 +144,13 @@ impl Member {
 
     /// Finds another data directory with this name. Of other ids, those count that the program neither opens nor migrates.
     fn find_directory(&self, io: &mut Io) -> Option<Reservation> {
+        // Servers with credentials take no other node's copy, so waiting for one would let it block the name.
         if let Some(kept) = &self.shared.kept
-            && kept.keeping.lock().founding != Founding::Open
+            && (kept.keeping.lock().founding != Founding::Open
+                || kept
+                    .grants
+                    .as_ref()
+                    .is_some_and(|grants| grants.access.enforces()))
         {
             return None;
         }
