@@ -141,6 +141,13 @@ impl fmt::Debug for Market {
 }
 
 impl Market {
+    /// Names one of the market's groups. Markets may share a key, and a node founds no group whose key and name are stored.
+    pub(crate) fn group_name(&self, part: &str) -> String {
+        self.name
+            .as_ref()
+            .map_or_else(|| part.to_owned(), |name| format!("{part} of {name}"))
+    }
+
     /// Reads a market's file.
     pub fn read(path: impl AsRef<Path>) -> Result<Self, Error> {
         config::read(path.as_ref()).map_err(Error::config)

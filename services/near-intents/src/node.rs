@@ -229,10 +229,13 @@ pub(crate) fn join_auction(
 ) -> (Council, Receiver<Notice>) {
     let waiters = Waiters::default();
     let (machine, notices) = Machine::new(Arc::clone(market), seat, waiters.clone());
-    let mut builder = network.groups().with_key(key);
-    if let Some(name) = market.shard_name() {
-        builder = builder.with_name(&format!("shard {name}"));
-    }
+    let part = market
+        .shard_name()
+        .map_or_else(|| "auction".to_owned(), |name| format!("shard {name}"));
+    let builder = network
+        .groups()
+        .with_key(key)
+        .with_name(&market.group_name(&part));
     let builder = builder.with_consensus_config(consensus());
     let council = Council {
         backend: Backend::Raft(builder.with_state_machine(machine).join()),
@@ -274,7 +277,7 @@ pub(crate) async fn explain_waiting(online: impl Future<Output = ()>) {
     }
 }
 
-/// A changed shared setting or secret starts an empty market beside the stored one.
+/// A changed shared setting or secret stands for another market than the stored one.
 pub(crate) async fn warn_of_other_markets(directory: PathBuf, own: Vec<GroupId>) {
     let shown = directory.display();
     match control::status(&directory).await {

@@ -133,6 +133,10 @@ async fn topics() {
     ];
     join_all(kinds.map(|kind| begins(&server.node, kind))).await;
     fs::remove_dir(stray).unwrap();
+    // Without a group, a full topic makes room only if it may drop items.
+    let dropping =
+        mosaik::topics::Config::default().when_full(mosaik::topics::WhenFull::DropOldest);
+    succeeds("dropping", dead.configure(dropping)).await;
     for topic in [topic, dead] {
         topic.delete_group("idle").await.unwrap();
     }

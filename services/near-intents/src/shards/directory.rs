@@ -44,7 +44,7 @@ impl Directory {
         let builder = network
             .groups()
             .with_key(key)
-            .with_name("directory of shards");
+            .with_name(&market.group_name("directory of shards"));
         let builder = builder.with_consensus_config(node::consensus());
         let group = builder.with_state_machine(machine).join();
         tokio::spawn(node::explain_waiting(group.when().online()));

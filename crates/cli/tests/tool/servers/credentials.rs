@@ -329,12 +329,16 @@ fn files_and_grants_are_managed_from_the_shell_and_mistakes_fail_closed() {
 // Guarantees: R5
 #[test]
 fn a_strangers_copy_on_the_servers_machine_blocks_no_name() {
-    let (shell, _server) = secured();
+    // Beside a running server that refuses them, the strangers would create nothing.
+    let (shell, server) = secured();
+    crate::map::stop(server);
     let strangers = ["map", "queue"].map(|kind| {
-        let stranger = shell.start(&format!("{kind} keep -n shop stock"));
+        let stranger = shell.start(&format!("{kind} keep -n shop stock --data-dir {kind}"));
         says(&stranger, "can be used");
         stranger
     });
+    let server = shell.start("server -n shop --data-dir data --credentials server");
+    says(&server, "the server is ready");
     shell.output(&format!("map set {ADMIN} stock tea 1"));
     shell.output(&format!("queue push {ADMIN} stock job"));
     assert_eq!(shell.output(&format!("map ls {ADMIN} stock")).len(), 1);

@@ -23,7 +23,7 @@ fn servers_of_another_cluster_are_unavailable_for_open_and_new_objects() {
         api.send(line, 1).ok();
     }
     first.kill();
-    let _stranger = server(&shell, "b", 1, "");
+    let _stranger = server(&shell, "b", 1, "--new-cluster");
     thread::scope(|scope| {
         for line in [
             "GET /maps/a/entries",
@@ -58,7 +58,7 @@ fn a_server_that_starts_beside_another_cluster_serves_only_its_own_data() {
         ),
     ];
     let found = |name| {
-        let (process, api) = server(&shell, name, 1, "");
+        let (process, api) = server(&shell, name, 1, "--new-cluster");
         says(&process, "the server is ready");
         for (write, ..) in kinds {
             api.send(write, json!(name)).ok();
@@ -89,7 +89,7 @@ fn an_idle_gateway_stays_with_the_first_cluster() {
     let (mut first, _) = server(&shell, "a", 1, "");
     says(&gateway, "has chosen its cluster");
     first.kill();
-    let (stranger, _) = server(&shell, "b", 1, "");
+    let (stranger, _) = server(&shell, "b", 1, "--new-cluster");
     says(&stranger, "the server is ready");
     until("the cause is named", || {
         let problem = api.send("PUT /maps/a/entries/k", 1).refused(503, "");

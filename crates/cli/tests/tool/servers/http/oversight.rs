@@ -86,7 +86,8 @@ fn calls_reach_only_the_named_services_and_rivals_are_reported_otherwise() {
     ] {
         wait(api, query);
         // Keys spread the calls over all handlers.
-        for key in 0..16 {
+        for nth in 0..16 {
+            let key = format!("{nth}-{query}");
             let answer = call(&api.with(&format!("Idempotency-Key: {key}")), query).ok();
             assert_eq!(answer.as_str().unwrap().trim(), expected, "{query}");
         }
