@@ -74,7 +74,10 @@ fn scripts_publish_work_and_manage() {
         "missing or empty",
     );
     for pretty in ["{\n \"a\": 1\n}", "[\n1\n]", "[{\"a\": 1},"] {
-        says(&shell.feed("topic pub -n shop t", pretty, 2), "on one line");
+        says(
+            &shell.feed("topic pub -n shop t --json", pretty, 2),
+            "line 1",
+        );
     }
     let read = |options| shell.output(&format!("topic sub -n shop {options}"));
     assert_eq!(

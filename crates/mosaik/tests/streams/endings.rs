@@ -139,7 +139,12 @@ async fn a_dropped_producer_is_not_kept_by_a_consumer_that_does_not_read() {
     let id = network_id();
     let a = node(id).await;
     let b = reading_little(id, &a).await;
-    let producer = a.streams().produce::<Vec<u8>>();
+    let producer = a
+        .streams()
+        .producer::<Vec<u8>>()
+        .disconnect_lagging(true)
+        .build()
+        .unwrap();
     let _unread = b.streams().consume::<Vec<u8>>();
     within("online", producer.when().online()).await;
     let channel = drop_with_a_backlog(producer).await;

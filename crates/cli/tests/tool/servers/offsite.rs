@@ -145,7 +145,12 @@ fn a_cluster_serves_only_after_its_claim_and_the_loser_joins_the_winner() {
         "mv bucket hidden; mkdir bucket; ln -s ../shown/cluster bucket/cluster",
     );
     for is_restarted in [false, true] {
-        let loser = server(&shell, "b", 1, "");
+        let loser = server(
+            &shell,
+            "b",
+            1,
+            if is_restarted { "" } else { "--new-cluster" },
+        );
         wait_unready(&loser, "cluster is damaged or missing");
         shell.fails(
             "ls -n shop --timeout 3",
