@@ -19,8 +19,10 @@ use {
 const KEYS: usize = 200;
 const LARGEST: usize = 64 << 10;
 /// The allowance for a message, and for each of its entries.
-const HEADER: usize = 72;
+const HEADER: usize = 72 + POSITION;
 const ENTRY: usize = 40;
+/// A reply's position in the history: a tag, 8 bytes of the lineage, the version and a flag.
+const POSITION: usize = 13;
 
 struct Subject {
     site: Arc<Site>,
