@@ -119,6 +119,7 @@ pub const ALL: &[(&str, &str)] = scripts![
     "no_more_than_the_allowed_voters",
     "one_genesis_of_five",
     "one_of_two_durable_voters_resigns",
+    "only_the_declared_founder_founds",
     "paused_voters_are_waited_for",
     "sides_that_stay_apart_say_so",
     "small_appends_reach_back",
