@@ -103,6 +103,7 @@ impl Council {
         fn submission(id: Hash) -> Option<(Settlement, Submission)> =
             Weak Question::Settlement(id) => Reply::Settlement(found) =>
                 found.and_then(|it| Some((it.0, it.1?)));
+        fn must_wait(id: Hash) -> bool = Weak Question::MustWait(id) => Reply::Is(must) => must;
         fn open(max: usize) -> Vec<Open> = Weak Question::Open(max) => Reply::Open(open) => open;
         /// Returns a request's offers, and whether it still accepts quotes.
         fn offers(id: Hash) -> (Vec<Offer>, bool) =

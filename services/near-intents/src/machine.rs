@@ -124,6 +124,8 @@ pub(crate) enum Question {
     Concerned(Vec<Verified>),
     /// Whether this is a stored request or a pending intent.
     HasSubject(Hash),
+    /// Whether this settlement could take funds that an older one needs.
+    MustWait(Hash),
 }
 
 /// A command submitted on behalf of a client outside the group.
@@ -401,6 +403,7 @@ impl StateMachine for Machine {
             Question::HasSubject(id) => {
                 Reply::Is(self.auction.request(&id).is_some() || self.auction.intent(&id).is_some())
             }
+            Question::MustWait(id) => Reply::Is(self.auction.must_wait(&id)),
             Question::IsUpgraded => Reply::Is(self.auction.is_upgraded()),
             Question::Salt => {
                 let is_read = self.auction.chain().is_some_and(|it| it.height > 0);

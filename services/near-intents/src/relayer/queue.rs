@@ -1,6 +1,7 @@
 //! [`Queue`]: the order in which the active relayer serves settlements.
 //!
-//! Any order is valid, because the auction lets nobody spend what an open settlement brings.
+//! They can start in any order, because the auction lets nobody spend what an open settlement brings.
+//! One that must not overtake an older one waits after its start.
 
 use {
     crate::{Failure, council::Council, market},

@@ -64,6 +64,9 @@ const UNKNOWN_PERIOD: Duration = Duration::from_secs(5);
 /// transaction did execute. The outcome is then reported as unknown.
 const UNKNOWN_PERIOD_IF_USED: Duration = Duration::from_mins(1);
 
+/// How long a settlement waits for an older one that needs its funds, which may be stuck.
+const MAX_GIVING_WAY_MS: u64 = 20_000;
+
 /// How long a relayer in a Byzantine market waits for another's transaction to start.
 const COURTESY: Duration = Duration::from_secs(3);
 
@@ -147,6 +150,9 @@ enum Step {
 
 impl<'l> Task<'l> {
     async fn step(&mut self, settlement: &Settlement, known: &Submission) -> Result<Step, Failure> {
+        if known.sent.is_empty() && self.gives_way(settlement).await? {
+            return Ok(Step::Park);
+        }
         for sent in known.sent.iter().skip(self.attempts.len()) {
             let signed = known.latest.as_ref().filter(|it| it.hash() == sent.hash);
             self.attempts
@@ -193,6 +199,14 @@ impl<'l> Task<'l> {
             }
             Some(_) => Ok(Step::Wait),
         }
+    }
+
+    /// Returns whether the settlement should let an older one execute first, and has time for that.
+    async fn gives_way(&self, settlement: &Settlement) -> Result<bool, Failure> {
+        let council = &self.link.council;
+        let latest_ms = deadline_ms(settlement).saturating_sub(council.margin_ms());
+        let until_ms = latest_ms.min(settlement.matched_ms.saturating_add(MAX_GIVING_WAY_MS));
+        Ok(market::now_ms() < until_ms && council.must_wait(settlement.id).await?)
     }
 
     /// Returns the transactions that are known to be meant well.

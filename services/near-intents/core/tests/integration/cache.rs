@@ -88,7 +88,8 @@ impl Run {
             }
             Act::Execute(index) => {
                 let is_new = |id: &Hash| world.auction.submission(id).unwrap().sent.is_empty();
-                let mut open = world.auction.unsettled().filter(is_new).collect();
+                let may_start = |id: &Hash| is_new(id) && !world.auction.must_wait(id);
+                let mut open = world.auction.unsettled().filter(may_start).collect();
                 if let Some(id) = take(&mut open, index) {
                     let conclusion = world.execute(&world.auction.settlement(&id).unwrap().clone());
                     let is_executed = matches!(conclusion, Conclusion::Executed { .. });
@@ -211,4 +212,31 @@ fn a_deposit_is_seen_although_later_settlements_overtake_its_reading() {
     }
     world.commit(reading);
     assert_eq!(world.has(1)[0], 4250);
+}
+
+#[test]
+fn a_settlement_waits_only_for_an_older_one_that_needs_its_funds_in_passing() {
+    let (pays, receives, gives) = (1, 3, 4);
+    // Each first batch pays 300 or 250 of the first person's USDC, and gets as much back.
+    for first in [
+        [(1, 0, pays), (1, 1, receives)],
+        [(1, 0, gives), (4, 1, gives)],
+    ] {
+        let mut world = World::new();
+        let first = first.map(message);
+        world.publish(&first.each_ref(), &[]).unwrap();
+        let mut waits = Vec::new();
+        for number in 2..6 {
+            world.publish(&[&message((1, number, gives))], &[]).unwrap();
+            let newest = world.auction.unsettled().last().unwrap();
+            waits.push(world.auction.must_wait(&newest));
+        }
+        assert_eq!((waits[0], waits[1], waits[3]), (false, false, true));
+        let open: Vec<_> = world.auction.unsettled().collect();
+        assert!(!world.auction.must_wait(&open[0]));
+        let conclusion = world.execute(&world.auction.settlement(&open[0]).unwrap().clone());
+        world.conclude(open[0], conclusion);
+        assert!(!open.iter().any(|id| world.auction.must_wait(id)));
+        assert_eq!((world.settle(), world.has(1)[0]), (4, 0));
+    }
 }

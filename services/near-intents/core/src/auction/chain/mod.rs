@@ -9,6 +9,7 @@
 //! before that point therefore replay with the results that they had.
 
 mod cache;
+mod overtaking;
 mod reading;
 mod reputation;
 mod submissions;
