@@ -1,44 +1,48 @@
-//! [`Index`]: finds the position of a key in a queue, in 6 to 9 bytes for each key.
+//! [`Index`]: finds the position of a key in a queue, in 6 to 10 bytes for each key.
 //!
-//! The keys are numbered as they arrive. Each bucket has the number of its newest key, and each key
-//! that of the bucket's previous one. A search ends at a number that has left the queue, so removing
-//! the oldest key touches no bucket.
+//! The keys are numbered as they arrive. A bucket holds the numbers of its newest keys in one cache
+//! line, so the search for an unknown key usually reads nothing else. A number that has left the
+//! queue counts as a free slot, so removing the oldest key touches no bucket.
 
 use {
     super::Key,
-    core::hash::BuildHasher,
-    std::{collections::VecDeque, hash::RandomState},
+    core::{hash::BuildHasher, ops::Range},
+    std::hash::RandomState,
 };
 
-const MAX_KEYS_PER_BUCKET: usize = 2;
+const SLOTS: usize = 12;
+/// The average in a full index. With more, most searches would go on to further buckets.
+const MAX_KEYS_PER_BUCKET: usize = 10;
 /// An index that is less than this fraction full is rebuilt, to free its memory.
 const SPARSE_FRACTION: usize = 4;
-const MIN_BUCKETS: usize = 4;
+
+#[derive(Clone, Copy, Debug, Default)]
+#[repr(align(64))]
+struct Bucket {
+    /// The newest first.
+    numbers: [u32; SLOTS],
+    /// One byte of each key's hash.
+    tags: [u8; SLOTS],
+    /// The number of the newest key that found this bucket full, and went on to the next.
+    passed: u32,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index {
-    buckets: Vec<u32>,
-    previous: VecDeque<u32>,
-    /// The number of the oldest key. Numbers wrap, and a stale one that thereby becomes valid again
-    /// only adds candidates.
-    first: u32,
+    buckets: Vec<Bucket>,
+    /// The numbers of the keys in the queue. They start at 1, so a new bucket is empty.
+    numbers: Range<u32>,
     /// Random, because clients choose the keys, and could otherwise fill one bucket. No result
     /// depends on them.
     factors: [u64; 4],
 }
 
 impl Index {
-    /// Returns an empty index with room for half as many keys again as `len`.
-    pub(super) fn for_len(len: usize) -> Self {
-        if len == 0 {
-            return Self::default();
-        }
-        let buckets = (len + len / 2).div_ceil(MAX_KEYS_PER_BUCKET);
+    pub(super) fn with_capacity(keys: usize) -> Self {
         let random = RandomState::new();
         Self {
-            buckets: vec![u32::MAX; buckets.max(MIN_BUCKETS)],
-            previous: VecDeque::new(),
-            first: 0,
+            buckets: vec![Bucket::default(); keys.div_ceil(MAX_KEYS_PER_BUCKET)],
+            numbers: 1..1,
             factors: core::array::from_fn(|nth| random.hash_one(nth)),
         }
     }
@@ -47,64 +51,95 @@ impl Index {
         MAX_KEYS_PER_BUCKET * self.buckets.len()
     }
 
+    /// Returns whether the index lacks a slot or a number for another key.
     pub(super) fn is_full(&self) -> bool {
-        self.previous.len() >= self.capacity()
+        self.numbers.len() >= self.capacity() || self.numbers.end == u32::MAX
     }
 
     pub(super) fn is_sparse(&self) -> bool {
-        self.buckets.len() > MIN_BUCKETS && self.previous.len() < self.capacity() / SPARSE_FRACTION
+        self.buckets.len() > 1 && self.numbers.len() < self.capacity() / SPARSE_FRACTION
     }
 
-    /// Hashes by multiplying and shifting, so that any two keys rarely share a bucket.
-    fn bucket(&self, key: Key) -> usize {
+    /// Returns the key's first bucket and its tag. The hash multiplies and shifts, so that any two
+    /// keys rarely share a bucket.
+    fn locate(&self, key: Key) -> (usize, u8) {
         let [start, factors @ ..] = self.factors;
         let words = key.0.as_chunks().0.iter();
         let sum = words.zip(factors).fold(start, |sum, (word, factor)| {
             sum.wrapping_add(factor.wrapping_mul(u32::from_le_bytes(*word).into()))
         });
-        (((sum >> 32) * self.buckets.len() as u64) >> 32) as usize
+        let hash = sum >> 32;
+        let bucket = (hash * self.buckets.len() as u64) >> 32;
+        (bucket as usize, hash as u8)
     }
 
-    /// Returns the positions at which `key` may be, the newest first.
-    pub(super) fn candidates(&self, key: Key) -> impl Iterator<Item = usize> {
-        let position = |number: u32, limit: usize| {
-            Some(number.wrapping_sub(self.first) as usize).filter(|position| *position < limit)
-        };
-        let newest = self.buckets.get(self.bucket(key));
-        let newest = newest.and_then(|number| position(*number, self.previous.len()));
-        core::iter::successors(newest, move |later| position(self.previous[*later], *later))
+    /// Loads the buckets of `keys` into the processor's cache. The loads overlap here, whereas each
+    /// later search would wait for its own.
+    pub(super) fn prefetch(&self, keys: impl Iterator<Item = Key>) {
+        let first_and_next = |key| self.buckets.iter().skip(self.locate(key).0).take(2);
+        let buckets = keys.flat_map(first_and_next);
+        core::hint::black_box(buckets.fold(0, |sum, bucket| sum ^ bucket.passed));
+    }
+
+    /// Calls `check` with the positions at which `key` may be, until it returns a value.
+    pub(super) fn find<T>(&self, key: Key, check: impl Fn(usize) -> Option<T>) -> Option<T> {
+        let (first, tag) = self.locate(key);
+        let (before, from_first) = self.buckets.split_at(first);
+        for bucket in from_first.iter().chain(before) {
+            for (other, number) in bucket.tags.iter().zip(&bucket.numbers) {
+                if *other == tag
+                    && let Some(position) = number.checked_sub(self.numbers.start)
+                    && let Some(found) = check(position as usize)
+                {
+                    return Some(found);
+                }
+            }
+            if bucket.passed < self.numbers.start {
+                break;
+            }
+        }
+        None
     }
 
     /// Adds the newest key. The index must not be full.
     pub(super) fn push(&mut self, key: Key) {
-        let len = self.previous.len();
-        // Left alone, the deque would double its capacity.
-        self.previous.reserve_exact(self.capacity() - len);
-        let (bucket, number) = (self.bucket(key), self.first.wrapping_add(len as u32));
-        let previous = core::mem::replace(&mut self.buckets[bucket], number);
-        self.previous.push_back(previous);
+        let ((mut at, tag), number) = (self.locate(key), self.numbers.end);
+        self.numbers.end += 1;
+        while self.buckets[at].numbers[SLOTS - 1] >= self.numbers.start {
+            self.buckets[at].passed = number;
+            at = (at + 1) % self.buckets.len();
+        }
+        let Bucket { numbers, tags, .. } = &mut self.buckets[at];
+        numbers.copy_within(..SLOTS - 1, 1);
+        tags.copy_within(..SLOTS - 1, 1);
+        (numbers[0], tags[0]) = (number, tag);
     }
 
     /// Removes the oldest key.
-    pub(super) fn pop(&mut self) {
-        self.previous.pop_front();
-        self.first = self.first.wrapping_add(1);
+    pub(super) const fn pop(&mut self) {
+        self.numbers.start += 1;
     }
 }
 
 #[test]
-fn keys_are_found_while_their_numbers_wrap() {
-    const LEN: usize = 50;
-    let mut index = Index::for_len(LEN);
-    index.first = u32::MAX - 100;
-    for newest in 0..400_usize {
-        if newest >= LEN {
-            index.pop();
+fn keys_that_share_a_bucket_are_found_until_the_numbers_run_out() {
+    const LEN: usize = 49;
+    // With the second factors, all keys start at the last bucket, and have the same tag.
+    for factors in [None, Some([u64::MAX, 0, 0, 0])] {
+        let mut index = Index::with_capacity(LEN + 1);
+        index.factors = factors.unwrap_or(index.factors);
+        index.numbers = u32::MAX - 400..u32::MAX - 400;
+        for newest in 0..400_usize {
+            assert!(!index.is_full());
+            if newest >= LEN {
+                index.pop();
+            }
+            index.push(Key::from(newest as u128));
+            for (position, id) in ((newest + 1).saturating_sub(LEN)..=newest).enumerate() {
+                let is_wanted = |candidate| (candidate == position).then_some(());
+                assert!(index.find(Key::from(id as u128), is_wanted).is_some());
+            }
         }
-        index.push(Key::from(newest as u128));
-        for (position, id) in ((newest + 1).saturating_sub(LEN)..=newest).enumerate() {
-            let mut candidates = index.candidates(Key::from(id as u128));
-            assert!(candidates.any(|candidate| candidate == position));
-        }
+        assert!(index.is_full());
     }
 }

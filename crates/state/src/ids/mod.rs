@@ -115,9 +115,14 @@ impl<V: Value> Ids<V> {
         self.queue.last_expiry().filter(|_| self.has_surplus())
     }
 
+    /// Speeds up the following searches for these ids.
+    pub fn prefetch(&self, ids: impl Iterator<Item: Into<Key>>) {
+        self.index.prefetch(ids.map(Into::into));
+    }
+
     pub fn get(&self, id: impl Into<Key>) -> Option<&V> {
         let key = id.into();
-        self.index.candidates(key).find_map(|position| {
+        self.index.find(key, |position| {
             let (other, value) = self.queue.at(position);
             (*other == key).then_some(value)
         })
@@ -164,7 +169,10 @@ impl<V: Value> Ids<V> {
     fn reindex(&mut self) {
         // Free the old index first, so that both never take memory together.
         self.index = Index::default();
-        self.index = Index::for_len(self.len());
+        // A batch can exceed the budget, so the index always has some room.
+        let len = self.len();
+        let most = ((BUDGET_BYTES / V::BYTES) as usize).max(len + len / 64);
+        self.index = Index::with_capacity(most.min(len + len / 2));
         for (key, _) in self.queue.entries() {
             self.index.push(*key);
         }

@@ -6,8 +6,9 @@ use {
     std::{collections::VecDeque, io, sync::Arc},
 };
 
-/// The unit in which copies share entries, and in which memory is freed.
-const CHUNK_LEN: usize = 4_096;
+/// The unit in which copies share entries, and in which memory is freed. Larger chunks do not fit
+/// into the holes that a server's short-lived buffers leave, and waste memory.
+const CHUNK_LEN: usize = 256;
 /// The number of entries in one saved part.
 const PART_LEN: usize = 4_096;
 
@@ -90,7 +91,12 @@ impl<V: Value> Queue<V> {
                 chunk.reserve_exact((chunk.len() + 1).next_power_of_two() - chunk.len());
                 chunk.push((key, value));
             }
-            _ => self.chunks.push_back(Arc::new(vec![(key, value)])),
+            // Growing every chunk by steps would leave the allocator with holes of all sizes.
+            full => {
+                let mut chunk = Vec::with_capacity(full.map_or(1, |_| CHUNK_LEN));
+                chunk.push((key, value));
+                self.chunks.push_back(Arc::new(chunk));
+            }
         }
     }
 
@@ -120,9 +126,13 @@ impl<V: Value> Queue<V> {
     /// the chunks begin, so they are equal on all replicas.
     pub fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
         parts::write_value(out, &(self.expired, &self.expiries))?;
-        let mut entries = self.entries();
+        let (mut entries, mut part, mut bytes) = (self.entries(), Vec::new(), Vec::new());
         for _ in 0..self.len.div_ceil(PART_LEN) {
-            parts::write_value(out, &Vec::from_iter(entries.by_ref().take(PART_LEN)))?;
+            part.extend(entries.by_ref().take(PART_LEN));
+            bytes = postcard::to_extend(&part, bytes).map_err(parts::malformed)?;
+            parts::write(out, &bytes)?;
+            part.clear();
+            bytes.clear();
         }
         Ok(())
     }

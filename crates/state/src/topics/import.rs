@@ -3,8 +3,8 @@
 use {
     super::{
         Appended, Closed, Command, Consumers, Draft, Kept, MAX_GROUPS, MAX_SEGMENT_BYTES,
-        MAX_TYPE_BYTES, MAX_TYPE_NAME_BYTES, MAX_TYPES, Operation, Original, Outcome, Place,
-        Refusal, SHELF_POSITIONS, Segment, Settings, State, Turn, Type, check_name,
+        MAX_TYPE_BYTES, MAX_TYPE_NAME_BYTES, MAX_TYPES, Operation, Original, Outcome, Packed,
+        Place, Refusal, SHELF_POSITIONS, Segment, Settings, State, Turn, Type, check_name,
         consumers::Supplement,
         delays::{Line, MAX_KEPT},
         kept::{RETRIED, checksums},
@@ -22,7 +22,7 @@ use {
 pub(super) const MAX_NUMBER: u64 = 1 << 60;
 /// How many kept items, arrivals or ids go into one step.
 const STEP_LEN: usize = 16_384;
-const MAX_IMPORTED_ID_BYTES: u64 = BUDGET_BYTES + MAX_KEPT as u64 * Original::BYTES;
+const MAX_IMPORTED_ID_BYTES: u64 = BUDGET_BYTES + MAX_KEPT as u64 * Packed::BYTES;
 
 /// An entry of a topic's log. The first two variants are encoded as a [`Command`] is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub enum Import {
     /// Starts the timed ids, and sets the offset from which items wait for a consumer group.
     KeepIds(Option<u64>),
     /// The next ids, each with its expiry time.
-    Ids(Vec<(Key, Original, u64)>),
+    Ids(Vec<(Key, Packed, u64)>),
     /// The checksums of delayed items.
     Checksums(Vec<Original>),
 }
@@ -298,16 +298,16 @@ impl State {
         Some(())
     }
 
-    fn import_ids(&mut self, ids: Vec<(Key, Original, u64)>) -> Option<()> {
+    fn import_ids(&mut self, ids: Vec<(Key, Packed, u64)>) -> Option<()> {
         let known = &mut self.timed.as_mut()?.items;
-        for (key, original, expiry) in ids {
+        for (key, packed, expiry) in ids {
             // Delayed items become due whatever the budget, so an export can exceed it by those.
             require(
                 known.memory_bytes() < MAX_IMPORTED_ID_BYTES
-                    && { original.offset } < self.end.offset
+                    && packed.unpack(self.end.offset).offset < self.end.offset
                     && known.get(key).is_none(),
             )?;
-            known.insert(key, original, expiry);
+            known.insert(key, packed, expiry);
         }
         Some(())
     }

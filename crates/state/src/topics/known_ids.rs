@@ -9,22 +9,52 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// What is remembered of the first item with an id. There are millions, so it has no padding.
+/// What is remembered of the first item with an id.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[repr(C, packed(4))]
 pub struct Original {
     pub(super) offset: u64,
     /// Of the key and the value, or 0 if any item matches.
     pub(super) checksum: u32,
 }
 
-impl Value for Original {
-    const BYTES: u64 = 30;
-}
-
 impl Original {
     pub(super) const fn matches(self, checksum: u32) -> bool {
         self.checksum == 0 || checksum == 0 || self.checksum == checksum
+    }
+}
+
+/// An [`Original`] with only the low 48 bits of its offset, because a topic keeps millions.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[repr(C, packed(2))]
+pub struct Packed {
+    low: u32,
+    high: u16,
+    checksum: u32,
+}
+
+impl Value for Packed {
+    const BYTES: u64 = 30;
+}
+
+impl From<Original> for Packed {
+    fn from(Original { offset, checksum }: Original) -> Self {
+        Self {
+            low: offset as u32,
+            high: (offset >> 32) as u16,
+            checksum,
+        }
+    }
+}
+
+impl Packed {
+    /// Completes the offset to the one that is nearest to the topic's `end`.
+    pub(super) fn unpack(self, end: u64) -> Original {
+        let bits = u64::from(self.high) << 32 | u64::from(self.low);
+        let distance = (bits.wrapping_sub(end) << 16).cast_signed() >> 16;
+        Original {
+            offset: end.wrapping_add_signed(distance),
+            checksum: self.checksum,
+        }
     }
 }
 
@@ -37,7 +67,7 @@ impl Value for Lease {
 
 #[derive(Debug, Default)]
 pub(super) struct Timed {
-    pub(super) items: Ids<Original>,
+    pub(super) items: Ids<Packed>,
     pub(super) leases: Ids<Lease>,
 }
 
@@ -74,7 +104,7 @@ impl State {
                 offset,
                 checksum: 0,
             };
-            timed.items.insert(id, original, expiry);
+            timed.items.insert(id, original.into(), expiry);
         }
         for (id, lease) in core::mem::take(&mut self.lease_ids).latest {
             timed.leases.insert(id, lease, expiry);
@@ -106,11 +136,17 @@ impl State {
         draft.record(0, 0).content_checksum().max(1)
     }
 
+    pub(super) fn prefetch_ids(&self, ids: impl Iterator<Item = u128>) {
+        if let Some(timed) = &self.timed {
+            timed.items.prefetch(ids);
+        }
+    }
+
     /// Returns the item that a new one with this id would repeat.
     pub(super) fn original(&self, id: Option<u128>) -> Option<Original> {
-        let id = id?;
+        let (id, end) = (id?, self.end.offset);
         let known = match &self.timed {
-            Some(timed) => timed.items.get(id).copied(),
+            Some(timed) => timed.items.get(id).map(|packed| packed.unpack(end)),
             None => self.ids.get(id).map(|offset| Original {
                 offset,
                 checksum: 0,
@@ -134,14 +170,17 @@ impl State {
 
     pub(super) fn remember_item(&mut self, id: u128, original: Original, expiry: u64) {
         match &mut self.timed {
-            Some(timed) => timed.items.insert(id, original, expiry),
+            Some(timed) => timed.items.insert(id, original.into(), expiry),
             None => self.ids.insert(id, original.offset),
         }
     }
 
     pub(super) fn forget_items(&mut self, is_lost: impl Fn(u64) -> bool) {
+        let end = self.end.offset;
         match &mut self.timed {
-            Some(timed) => timed.items.forget(|original| is_lost(original.offset)),
+            Some(timed) => timed
+                .items
+                .forget(|packed| is_lost(packed.unpack(end).offset)),
             None => self.ids.forget(is_lost),
         }
     }
@@ -171,7 +210,18 @@ impl State {
 
 #[test]
 fn the_budget_admits_two_minutes_at_70_000_items_a_second() {
-    assert_eq!(size_of::<(ids::Key, Original)>(), 24);
+    assert_eq!(size_of::<(ids::Key, Packed)>(), 22);
     let count = 70_000 * ids::expiry(0) / 1_000;
-    assert!(count * Original::BYTES < ids::BUDGET_BYTES);
+    assert!(count * Packed::BYTES < ids::BUDGET_BYTES);
+}
+
+#[test]
+fn a_packed_offset_is_exact_wherever_the_topic_ends() {
+    for offset in [0, 1 << 32, (1 << 48) - 1, 1 << 48, u64::MAX >> 1] {
+        for later_items in [0, 1, 1 << 40, 1 << 47] {
+            let checksum = 7;
+            let original = Packed::from(Original { offset, checksum }).unpack(offset + later_items);
+            assert_eq!((original.offset, original.checksum), (offset, checksum));
+        }
+    }
 }

@@ -56,7 +56,7 @@ pub use {
     filter::Filter,
     import::{Entry, Import},
     kept::Kept,
-    known_ids::Original,
+    known_ids::{Original, Packed},
     letters::{Closed, Letter, Resolution},
     names::{DEAD, check_name, root},
     note::{Annex, MAX_HEADER_BYTES, Note, Origin, decode_headers, encode_headers},

@@ -161,6 +161,7 @@ impl State {
             Source::Extended(whole) => whole,
             Source::Machine(whole) => Some(whole),
         };
+        self.prefetch_ids(items.iter().filter_map(|item| item.draft.id));
         // Look up an atomic batch's ids first. The batch itself may evict one, and no space is
         // reserved for that item.
         let known = whole.map(|_| items.iter().map(|item| self.original(item.draft.id)));

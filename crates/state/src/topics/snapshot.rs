@@ -11,7 +11,7 @@ use {
         consumers::Supplement,
         delays::Line,
         kept::{Items, checksums},
-        known_ids::{Lease, Timed},
+        known_ids::{Lease, Packed, Timed},
         shelves::Shelves,
     },
     crate::{
@@ -41,7 +41,7 @@ pub struct Frozen {
     head: Vec<u8>,
     kept: Vec<Items>,
     spared_from: Option<u64>,
-    ids: Option<(Queue<Original>, Queue<Lease>)>,
+    ids: Option<(Queue<Packed>, Queue<Lease>)>,
 }
 
 impl Frozen {
