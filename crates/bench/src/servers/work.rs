@@ -62,7 +62,7 @@ async fn work(topic: &Topic<Bytes>, count: usize) -> Result<Vec<Duration>> {
 async fn rate(topic: &Topic<Bytes>) -> Result<f64> {
     let (publisher, started) = (topic.publisher(), Instant::now());
     tokio::try_join!(
-        publish(&publisher, ROUND_ITEMS, |it, _| it),
+        publish(&publisher, ROUND_ITEMS, |item, _| item),
         work(topic, ROUND_ITEMS)
     )?;
     Ok(ROUND_ITEMS as f64 / started.elapsed().as_secs_f64())
@@ -123,6 +123,26 @@ async fn paced(
     })
 }
 
+/// Returns how many items a second the servers take at most, while the paced ones continue. The
+/// further items have no ids, because a topic has no room for more.
+async fn top_rate(
+    topic: &Topic<Bytes>,
+    servers: &[Process],
+    round: Duration,
+    options: impl Fn(Publish, usize) -> Publish,
+) -> Result<f64> {
+    let flood = async {
+        let (publisher, started, mut count) = (topic.publisher(), Instant::now(), 0);
+        while started.elapsed() < round {
+            publish(&publisher, ROUND_ITEMS, |item, _| item).await?;
+            count += ROUND_ITEMS;
+        }
+        Ok(count as f64 / started.elapsed().as_secs_f64())
+    };
+    let (paced, flood) = tokio::try_join!(paced(topic, servers, round, options), flood)?;
+    Ok(paced.items_per_second + flood)
+}
+
 /// Compares the same stream of items without ids, for `--seconds`, and with ids.
 pub(super) async fn ids(network: &Network, options: &Options, servers: &[Process]) -> Result<()> {
     let config = Config::default()
@@ -131,18 +151,24 @@ pub(super) async fn ids(network: &Network, options: &Options, servers: &[Process
     let topic = Topic::<Bytes>::with_config(network, "ids", config);
     let round = Duration::from_secs(options.seconds as u64);
     let without = paced(&topic, servers, round, |item, _| item).await?;
+    let top_without = top_rate(&topic, servers, round, |item, _| item).await?;
     let with_id = |item: Publish, nth: usize| item.id(nth.to_le_bytes());
     let with = paced(&topic, servers, ID_ROUND, with_id).await?;
-    for (name, cost) in [("without ids", &without), ("with ids", &with)] {
+    let with_further_id = |item, nth| with_id(item, usize::MAX - nth);
+    let top_with = top_rate(&topic, servers, round, with_further_id).await?;
+    for (name, cost, top) in [
+        ("without", &without, top_without),
+        ("with", &with, top_with),
+    ] {
         println!(
-            "{name}: {:.0} items a second, {:.2} µs of the servers' processors each, at most {:.0} MiB",
+            "{name} ids: {:.0} items a second, {:.2} µs of the servers' processors each, at most {:.0} MiB; top rate {top:.0}",
             cost.items_per_second, cost.processor_us, cost.peak_mib
         );
     }
     println!(
-        "ids cost a server {:.0} MiB (goal: 300), and leave {:.2} of its rate for each processor second (goal: 0.9)",
+        "ids cost a server {:.0} MiB (goal: 300), and leave {:.2} of its top rate (goal: 0.9)",
         with.peak_mib - without.peak_mib,
-        without.processor_us / with.processor_us
+        top_with / top_without
     );
     Ok(())
 }
@@ -215,8 +241,8 @@ async fn read(mut reader: Reader<Bytes>) -> Result<(u64, u64)> {
 
 pub(super) async fn filters(network: &Network, options: &Options) -> Result<()> {
     let topic = Topic::<Bytes>::new(network, "tenants");
-    publish(&topic.publisher(), options.items, |it, nth| {
-        it.key(format!("{:03}", nth % 1_000))
+    publish(&topic.publisher(), options.items, |item, nth| {
+        item.key(format!("{:03}", nth % 1_000))
     })
     .await?;
     sleep(SETTLE).await;
