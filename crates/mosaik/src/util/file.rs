@@ -63,6 +63,13 @@ pub(crate) fn unless_missing(removal: io::Result<()>) -> io::Result<()> {
     }
 }
 
+pub(crate) fn remove_if_empty(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+        other => unless_missing(other),
+    }
+}
+
 /// If a folder has `limit` entries, removes a quarter of that number: the oldest that are `expendable`.
 pub(crate) fn make_room(
     folder: &Path,

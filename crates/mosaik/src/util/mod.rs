@@ -35,7 +35,7 @@ pub(crate) use {
     debug::impl_debug,
     doubt::{warn_if_doubtful, warn_of_doubtful_keys},
     example::example,
-    file::{make_room, remove_directory, replace_file, unless_missing},
+    file::{make_room, remove_directory, remove_if_empty, replace_file, unless_missing},
     late::{ByReason, metrics},
     log_once::LogOnce,
     meter::{label, meter},

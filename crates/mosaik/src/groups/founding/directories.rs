@@ -18,7 +18,7 @@ use {
             problem_kind,
             report::{Problem, Subject},
         },
-        make_room, unless_missing,
+        make_room, remove_if_empty, unless_missing,
     },
     mosaik_primitives::Digest,
     std::{
@@ -103,9 +103,9 @@ fn entry(folder: &Path, name: &Digest, group: &GroupId) -> PathBuf {
     folder.join(name.to_string()).join(group.to_string())
 }
 
-fn remove_entry(file: &Path) {
-    // The entry may not exist, and its name may have other groups.
-    let _ = fs::remove_file(file).and_then(|()| file.parent().map_or(Ok(()), fs::remove_dir));
+fn remove_entry(file: &Path) -> io::Result<()> {
+    unless_missing(fs::remove_file(file))?;
+    file.parent().map_or(Ok(()), remove_if_empty)
 }
 
 /// A running node's notes on its own directory. A node works without them.
@@ -140,7 +140,7 @@ impl OwnNotes {
                     .and_then(GroupId::from_hex)
                     .is_some_and(|group| stored.contains(&group))
                 {
-                    remove_entry(&file);
+                    remove_entry(&file)?;
                 }
             }
             // Replacing the file leaves behind the locks of any process that is only looking.
@@ -197,7 +197,9 @@ impl OwnNotes {
 
     pub(crate) fn forget(&self, name: &Digest, group: &GroupId) {
         for folder in &self.folders {
-            remove_entry(&entry(folder, name, group));
+            if let Err(error) = remove_entry(&entry(folder, name, group)) {
+                tracing::warn!(%error, "cannot remove the note on a group, so other processes may wait for it");
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ use {
     crate::{
         discovery::{Discovery, Obstacle},
         groups::naming::KEEPERS,
-        util::{NetworkId, make_room, unless_missing},
+        util::{NetworkId, make_room, remove_if_empty, unless_missing},
     },
     mosaik_primitives::Digest,
     std::{
@@ -210,8 +210,11 @@ fn sweep(own: &Path, note: &Path) -> io::Result<()> {
     let networks = own.ancestors().nth(2).into_iter().flat_map(children);
     for network in networks.take(MAX_SWEPT) {
         for cluster in children(&network).filter(|cluster| is_erased(cluster)) {
-            // The network's folder may have other clusters, and the next sweep tries again.
-            let _ = fs::remove_dir_all(cluster).and_then(|()| fs::remove_dir(&network));
+            let removed = unless_missing(fs::remove_dir_all(cluster));
+            // This is another network's note, so a failure must not keep `own` from being noted.
+            if let Err(error) = removed.and_then(|()| remove_if_empty(&network)) {
+                tracing::info!(%error, "cannot remove the note on an erased cluster");
+            }
         }
     }
     Ok(())
