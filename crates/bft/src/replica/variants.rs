@@ -42,7 +42,7 @@ impl Variants {
 fn numbered(node: &Node) -> Vec<(u32, Box<str>)> {
     match node {
         Node::Enum(variants) => (0..)
-            .zip(variants.iter().map(|it| it.name.clone()))
+            .zip(variants.iter().map(|variant| variant.name.clone()))
             .collect(),
         _ => Vec::new(),
     }
@@ -78,7 +78,11 @@ impl ser::Error for End {
 
 impl Search<'_> {
     fn enter(self, index: u32, name: &str) -> Result<Self, End> {
-        let is_sought = self.0.0.iter().any(|it| (it.0, &*it.1) == (index, name));
+        let is_sought = self
+            .0
+            .0
+            .iter()
+            .any(|sought| (sought.0, &*sought.1) == (index, name));
         if is_sought { Err(End::Found) } else { Ok(self) }
     }
 }

@@ -471,6 +471,11 @@ fn values_come_from_standard_input_and_listings_load_back() {
     }
     shell.fails("map set MAP other --if-absnet", 0, "is not an option");
     shell.fails(r#"map set MAP x --json {"a":1,"a":2}"#, 2, "occurs twice");
+    shell.output(r#"map set MAP other {"a":1,"a":2}"#);
+    assert_eq!(
+        shell.output("map get MAP other"),
+        [r#""{\"a\":1,\"a\":2}""#]
+    );
     shell.output("map set MAP other | {a: 1}");
 
     let listing = shell.output("map ls MAP --prefix app/");

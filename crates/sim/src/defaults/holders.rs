@@ -104,7 +104,9 @@ impl Holders {
             let Some(attempt) = self.attempts.get_mut(&node) else {
                 continue;
             };
-            let request = attempt.request.take_if(|it| it.operation == operation);
+            let request = attempt
+                .request
+                .take_if(|request| request.operation == operation);
             let (Some(request), Ended::Answered(_)) = (request, ended) else {
                 continue;
             };

@@ -141,7 +141,10 @@ impl Writers {
                 && commands.0 > 0
                 && !planted("defaults-displaces-silently")
             {
-                let own = self.acknowledged.values_mut().filter(|it| it.node == node);
+                let own = self
+                    .acknowledged
+                    .values_mut()
+                    .filter(|write| write.node == node);
                 for write in own.filter(|write| !write.is_displaced) {
                     write.since = world.now();
                 }

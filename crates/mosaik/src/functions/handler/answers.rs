@@ -199,7 +199,7 @@ mod tests {
     async fn a_full_cache_refuses_new_keys_until_old_ones_expire() {
         let answers: Arc<OutcomeCache> = Arc::default();
         let known = |key| answers.claim(peer(1), Digest::from_u64(key), b"request");
-        let _running = claim(&answers, 0);
+        let running = claim(&answers, 0);
         let answer = Bytes::from(vec![0; KEPT_BYTES / 4]);
         let last = (MAX_BYTES / answer.len()) as u64;
         for key in 1..=last {
@@ -213,6 +213,10 @@ mod tests {
         assert!(matches!(known(last - 4), Known::New(_)));
         assert!(matches!(known(last - 3), Known::Answered(_)));
         assert!(matches!(known(0), Known::Running(_)));
+        drop(running);
+        let entries = answers.entries.lock();
+        assert_eq!((entries.answered.len(), entries.bytes), (4, KEPT_BYTES));
+        assert_eq!(entries.requests.len(), 4, "a dropped claim leaves nothing");
     }
 
     #[tokio::test(start_paused = true)]
