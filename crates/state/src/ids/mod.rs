@@ -7,6 +7,7 @@
 //!
 //! The owner also decides what a repeat returns, and whether its content matches.
 
+mod chunks;
 mod index;
 mod queue;
 #[cfg(test)]

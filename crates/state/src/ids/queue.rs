@@ -1,24 +1,17 @@
 //! [`Queue`]: ids in the order of their arrival, with their expiry times and their saved form.
 
 use {
-    super::{Key, Value},
+    super::{Key, Value, chunks::Chunks},
     crate::parts,
-    std::{collections::VecDeque, io, sync::Arc},
+    std::{collections::VecDeque, io},
 };
 
-/// The unit in which copies share entries, and in which memory is freed. Larger chunks do not fit
-/// into the holes that a server's short-lived buffers leave, and waste memory.
-const CHUNK_LEN: usize = 256;
 /// The number of entries in one saved part.
 const PART_LEN: usize = 4_096;
 
 #[derive(Clone, Debug)]
 pub struct Queue<V> {
-    /// All chunks but the last are full.
-    chunks: VecDeque<Arc<Vec<(Key, V)>>>,
-    /// How many entries of the first chunk have been removed.
-    removed: usize,
-    len: usize,
+    entries: Chunks<(Key, V)>,
     heap_bytes: u64,
     /// The number of oldest entries whose time has passed.
     expired: usize,
@@ -29,9 +22,7 @@ pub struct Queue<V> {
 impl<V> Default for Queue<V> {
     fn default() -> Self {
         Self {
-            chunks: VecDeque::new(),
-            removed: 0,
-            len: 0,
+            entries: Chunks::default(),
             heap_bytes: 0,
             expired: 0,
             expiries: VecDeque::new(),
@@ -41,7 +32,7 @@ impl<V> Default for Queue<V> {
 
 impl<V: Value> Queue<V> {
     pub(super) const fn len(&self) -> usize {
-        self.len
+        self.entries.len()
     }
 
     pub(super) const fn heap_bytes(&self) -> u64 {
@@ -53,21 +44,18 @@ impl<V: Value> Queue<V> {
     }
 
     pub(super) fn at(&self, position: usize) -> &(Key, V) {
-        let position = self.removed + position;
-        &self.chunks[position / CHUNK_LEN][position % CHUNK_LEN]
+        self.entries.at(position)
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = &(Key, V)> {
-        let all = self.chunks.iter().flat_map(|chunk| chunk.iter());
-        all.skip(self.removed)
+        self.entries.iter()
     }
 
     /// Returns each id with its value and its expiry time, the oldest first.
     pub fn drain(self) -> impl Iterator<Item = (Key, V, u64)> {
         let expiries = core::iter::once((0, self.expired)).chain(self.expiries);
         let expiries = expiries.flat_map(|(expiry, count)| core::iter::repeat_n(expiry, count));
-        let entries = self.chunks.into_iter().flat_map(Arc::unwrap_or_clone);
-        let entries = entries.skip(self.removed).zip(expiries);
+        let entries = self.entries.into_entries().zip(expiries);
         entries.map(|((key, value), expiry)| (key, value, expiry))
     }
 
@@ -82,22 +70,8 @@ impl<V: Value> Queue<V> {
     }
 
     fn push_entry(&mut self, key: Key, value: V) {
-        self.len += 1;
         self.heap_bytes += value.heap_bytes();
-        match self.chunks.back_mut() {
-            Some(chunk) if chunk.len() < CHUNK_LEN => {
-                let chunk = Arc::make_mut(chunk);
-                // A copied chunk has no spare room, and doubling it could exceed the chunk's length.
-                chunk.reserve_exact((chunk.len() + 1).next_power_of_two() - chunk.len());
-                chunk.push((key, value));
-            }
-            // Growing every chunk by steps would leave the allocator with holes of all sizes.
-            full => {
-                let mut chunk = Vec::with_capacity(full.map_or(1, |_| CHUNK_LEN));
-                chunk.push((key, value));
-                self.chunks.push_back(Arc::new(chunk));
-            }
-        }
+        self.entries.push((key, value));
     }
 
     pub(super) fn expire(&mut self, now: u64) {
@@ -113,12 +87,7 @@ impl<V: Value> Queue<V> {
         }
         self.heap_bytes -= self.at(0).1.heap_bytes();
         self.expired -= 1;
-        self.len -= 1;
-        self.removed += 1;
-        if self.removed == CHUNK_LEN {
-            self.chunks.pop_front();
-            self.removed = 0;
-        }
+        self.entries.pop();
         true
     }
 
@@ -127,7 +96,7 @@ impl<V: Value> Queue<V> {
     pub fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
         parts::write_value(out, &(self.expired, &self.expiries))?;
         let (mut entries, mut part, mut bytes) = (self.entries(), Vec::new(), Vec::new());
-        for _ in 0..self.len.div_ceil(PART_LEN) {
+        for _ in 0..self.len().div_ceil(PART_LEN) {
             part.extend(entries.by_ref().take(PART_LEN));
             bytes = postcard::to_extend(&part, bytes).map_err(parts::malformed)?;
             parts::write(out, &bytes)?;
@@ -142,12 +111,12 @@ impl<V: Value> Queue<V> {
         (queue.expired, queue.expiries) = parts::read_value(from)?;
         let counts = queue.expiries.iter().map(|(_, count)| *count);
         let len = counts.fold(queue.expired, usize::saturating_add);
-        while queue.len < len {
+        while queue.len() < len {
             for (key, value) in parts::read_value::<Vec<(Key, V)>>(from)? {
                 queue.push_entry(key, value);
             }
         }
-        if queue.len > len {
+        if queue.len() > len {
             return Err(parts::malformed("some saved ids have no expiry time"));
         }
         Ok(queue)
