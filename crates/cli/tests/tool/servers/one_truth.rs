@@ -86,6 +86,25 @@ fn a_node_that_the_servers_refuse_creates_no_private_copy() {
 }
 
 #[test]
+fn a_starting_server_of_any_role_passes_no_check_before_it_is_ready() {
+    for role in ["keeper:1", "server:1"] {
+        let shell = Shell(Place::new());
+        let server = shell.start(&format!(
+            "server -n shop --role {role} --data-dir data --health 127.0.0.1:0"
+        ));
+        says(&server, "readiness is at");
+        until("the check passes", || {
+            let mut check = shell.start("inspect --check -n shop");
+            check.wait(seconds(60)).success()
+        });
+        assert!(
+            super::get(&server, "/readyz").starts_with("HTTP/1.1 200"),
+            "{role}"
+        );
+    }
+}
+
+#[test]
 fn a_strict_check_fails_unless_it_has_seen_a_server() {
     let [shell, container] = [(); 2].map(|()| Shell(Place::keyed()));
     let servers = [server(&shell, "a", 1)];

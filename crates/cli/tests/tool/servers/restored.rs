@@ -72,7 +72,7 @@ fn after_a_restore_older_files_are_refused_until_a_newer_one_confirms() {
     let server = restore(&shell, server, "");
     let started = Utc::now().timestamp();
     says(&server, "may have rolled back grants and revocations");
-    shell.feed("inspect --check --strict", "", 1);
+    shell.feed("inspect --check", "", 1);
 
     for order in [
         "grants --confirm",

@@ -362,7 +362,7 @@ kinds! {
         }
         UNREADY_SERVER = "unready server" {
             severity: "error",
-            meaning: "A node with the role `server:N` is starting, copying or stopping, or is [not ready](keepers.md#health) for another reason.",
+            meaning: "A server is starting, or one with the role `server:N` is copying, stopping or [not ready](keepers.md#health) for another reason.",
             remedy: "Stop no other server. The message names the cause.",
         }
         UNFIT_SPARE = "unfit spare" {
@@ -484,7 +484,7 @@ kinds! {
             remedy: "Remove the cause that the message names. The servers keep serving and trying.",
         }
         RESTORED_GRANTS = "restored grants" {
-            severity: "warning",
+            severity: "error",
             meaning: "A restore or recovery may have undone revocations, so the servers refuse older files of services and admins.",
             remedy: "With a server's file, repeat the missing revocations, and run `mosaik grants --confirm`.",
         }

@@ -298,8 +298,8 @@ fn find_cluster(io: &mut Io) -> Option<Reason> {
     Some(Reason {
         kind: problem_kind::STORED_ELSEWHERE,
         detail: format!("{detail}, so the server waits for that cluster"),
-        remedy: "Check --data-dir and that it is mounted, and start the cluster's other servers. To found a new cluster, \
-                 start once with --new-cluster (`NetworkBuilder::new_cluster`)."
+        remedy: "Check --data-dir and that it is mounted, and start the cluster's other servers. If all its data is lost, \
+                 restore a backup into an empty directory. To found a new cluster, start once with --new-cluster (`NetworkBuilder::new_cluster`)."
             .to_owned(),
     })
 }

@@ -128,10 +128,12 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
 
 impl Probe for Keeper {
     fn report(&self, report: &mut report::Report) {
-        if self.role.copies().is_none() {
+        if self.role.copies().is_some() {
+            report.plan = Some(self.plan());
+        } else if self.ready_at.lock().is_some() {
+            // This role has no grace for elections. Its groups report a cause that lasts.
             return;
         }
-        report.plan = Some(self.plan());
         // Report unreadiness as an error, because platforms also pace replacements by a report's
         // health.
         if let Err(why) = self.check_ready() {

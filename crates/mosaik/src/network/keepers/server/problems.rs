@@ -78,7 +78,7 @@ impl Keeper {
                 show(
                     group,
                     problem_kind::RESTORED_GRANTS,
-                    false,
+                    true,
                     self.restored_grants(),
                 );
                 let dispute = self

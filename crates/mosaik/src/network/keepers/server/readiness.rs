@@ -33,7 +33,7 @@ const START_CHECKS: u32 = 10;
 const FOUNDING_MS: u64 = 10_000;
 /// The errors that a client or a stranger can cause on all servers at once, and that no restart
 /// changes.
-const NOT_THE_SERVERS: [&str; 15] = [
+const NOT_THE_SERVERS: [&str; 16] = [
     problem_kind::MISPLACED_DATA,
     problem_kind::LOST_COMMANDS,
     problem_kind::INCOMPATIBLE_COMMANDS,
@@ -49,6 +49,7 @@ const NOT_THE_SERVERS: [&str; 15] = [
     problem_kind::FORKED_GROUP,
     problem_kind::MERGED_FORK,
     problem_kind::SECOND_CLUSTER,
+    problem_kind::RESTORED_GRANTS,
 ];
 
 impl Keeper {
