@@ -104,6 +104,20 @@ tests:
           - exp_labels: { severity: warning, instance: a, kind: hung_handler }
             exp_annotations: { summary: "a reports hung_handler. Run `mosaik inspect`." }
 
+  - name: failing backups fire once for all servers, even while the leader changes
+    interval: 1m
+    input_series:
+      - { series: 'mosaik_problems{instance="a",network="n",kind="overdue_backup",severity="warning"}', values: 1x7 0x10 }
+      - { series: 'mosaik_problems{instance="b",network="n",kind="overdue_backup",severity="warning"}', values: 0x7 1x7 0x2 }
+    alert_rule_test:
+      - { alertname: MosaikBackupsFail, eval_time: 14m }
+      - alertname: MosaikBackupsFail
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: critical, network: "n" }
+            exp_annotations: { summary: "Backups of network n fail or are late. Run `mosaik inspect`." }
+      - { alertname: MosaikBackupsFail, eval_time: 17m }
+
   - name: an error of a group fires until it is withdrawn
     interval: 1m
     input_series:

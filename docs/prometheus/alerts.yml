@@ -109,3 +109,12 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run `mosaik inspect`."
+
+      # This problem is only a warning, because the servers keep working.
+      - alert: MosaikBackupsFail
+        expr: sum by (network) (mosaik_problems{kind="overdue_backup"}) > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Backups of network {{ $labels.network }} fail or are late. Run `mosaik inspect`."

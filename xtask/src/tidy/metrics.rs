@@ -19,6 +19,7 @@ pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
 const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const HTTP: &str = "crates/http/src/metrics.rs";
+const BACKUPS: &str = "crates/cli/src/offsite/schedule.rs";
 const RELAY: &str = "crates/relay/src/metrics.rs";
 /// Labels of key derivations and names of internal functions and collections.
 const NOT_METRICS: [&str; 27] = [
@@ -101,7 +102,7 @@ fn rows(reference: &str) -> BTreeMap<&str, &str> {
 fn mentions(file: &str, text: &str) -> Vec<Mention> {
     if file == RELAY {
         of_relay(text)
-    } else if file == HTTP
+    } else if [HTTP, BACKUPS].contains(&file)
         || (file.starts_with(LIBRARY) || file.starts_with(STATES)) && !file.contains("tests")
     {
         of_library(file, text)

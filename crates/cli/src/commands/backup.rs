@@ -11,11 +11,13 @@ use {
         terminal::text::safe,
     },
     clap::{Args, Subcommand, ValueHint},
+    core::time::Duration,
     serde_json::json,
     std::{
         io::{self, Write},
         path::PathBuf,
     },
+    tokio::time::timeout,
 };
 
 pub(crate) const HELP: &str = "\
@@ -75,11 +77,17 @@ pub(crate) struct RestoreArgs {
 pub(crate) async fn run(command: BackupCommand) -> Result<(), Failure> {
     match command {
         BackupCommand::List { url, json } => {
-            unless_interrupted(list(&Location::open(&url)?, json)).await
+            let location = Location::open(&url)?;
+            unless_interrupted(with_warnings(&location, list(&location, json))).await
         }
-        BackupCommand::Restore(args) => restore(&args).await,
+        BackupCommand::Restore(args) => {
+            let location = Location::open(&args.url)?;
+            with_warnings(&location, restore(&location, &args)).await
+        }
         BackupCommand::Delete { url, epoch, yes } => {
-            unless_interrupted(delete(&Location::open(&url)?, epoch.trim(), yes)).await
+            let location = Location::open(&url)?;
+            let deleted = delete(&location, epoch.trim(), yes);
+            unless_interrupted(with_warnings(&location, deleted)).await
         }
         BackupCommand::Keygen { file } => Ok(writeln!(
             io::stdout(),
@@ -89,10 +97,25 @@ pub(crate) async fn run(command: BackupCommand) -> Result<(), Failure> {
     }
 }
 
-/// A request's timeout allows for slow uploads, so a silent location takes minutes to fail.
+/// Runs `work`, and says meanwhile why its requests are being repeated.
+async fn with_warnings<T>(location: &Location, work: impl Future<Output = T>) -> T {
+    let (mut work, mut shown) = (Box::pin(work), None);
+    loop {
+        if let Ok(outcome) = timeout(Duration::from_millis(500), &mut work).await {
+            return outcome;
+        }
+        let trouble = location.trouble();
+        if let Some(why) = trouble.as_ref().filter(|_| trouble != shown) {
+            warn(format_args!("warning: {why}"));
+        }
+        shown = trouble;
+    }
+}
+
+/// Says early that the location is silent, which is no failure yet.
 async fn read_catalog(location: &Location) -> Result<Catalog, Failure> {
     let mut read = Box::pin(Catalog::read(location));
-    if let Ok(catalog) = tokio::time::timeout(core::time::Duration::from_secs(5), &mut read).await {
+    if let Ok(catalog) = timeout(Duration::from_secs(5), &mut read).await {
         return catalog;
     }
     say!("waiting for {location} to answer");
@@ -118,12 +141,15 @@ async fn list(location: &Location, as_json: bool) -> Result<(), Failure> {
     }
     let mut damaged = Vec::new();
     for &backup in catalog.0.values().flatten() {
-        let Some(manifest) = Manifest::read(location, backup).await? else {
-            // It may just have been pruned.
-            if backup.epoch.backups(location).await?.contains(&backup) {
-                damaged.push(backup.to_string());
+        let manifest = match Manifest::read(location, backup).await {
+            Ok(manifest) => manifest,
+            Err(why) => {
+                // The backup may just have been pruned.
+                if backup.epoch.backups(location).await?.contains(&backup) {
+                    damaged.push(format!("{backup} ({why})"));
+                }
+                continue;
             }
-            continue;
         };
         let line = if as_json {
             escape_controls(&json!({
@@ -173,11 +199,7 @@ async fn delete(location: &Location, name: &str, is_confirmed: bool) -> Result<(
             "{location} has no epoch {name:?}; see `mosaik backup list`"
         ))
     })?;
-    if catalog.newest().is_some_and(|newest| newest.epoch == epoch) {
-        return Err(Failure::new(format!(
-            "epoch {epoch} has the newest backup; wait until another epoch has made one"
-        )));
-    }
+    catalog.check_ended(location, epoch).await?;
     let what = format!(
         "{} of epoch {epoch}",
         units::counted(backups.len(), "backup")
@@ -190,17 +212,19 @@ async fn delete(location: &Location, name: &str, is_confirmed: bool) -> Result<(
     }
     epoch.delete(location).await?;
     say!("deleted {what}");
+    if location.is_bucket() {
+        say!("a bucket that keeps versions has their data until those expire");
+    }
     Ok(())
 }
 
-async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
-    let location = Location::open(&args.url)?;
+async fn restore(location: &Location, args: &RestoreArgs) -> Result<(), Failure> {
     let key = args.key_file.as_deref().map(SecretKey::read).transpose()?;
-    let backup = unless_interrupted(read_catalog(&location))
+    let backup = unless_interrupted(read_catalog(location))
         .await?
         .choose(args.backup.as_deref())?;
     say!("restoring the backup of {}", backup.time);
-    let restored = match restore::restore(&location, backup, key, &args.directory).await {
+    let restored = match restore::restore(location, backup, key, &args.directory).await {
         Ok(restored) => restored,
         Err(_) if is_interrupted() => return Err(Failure::interrupted()),
         Err(why) => {

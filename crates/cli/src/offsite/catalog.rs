@@ -1,15 +1,20 @@
-//! The layout of a location. Names say enough that listings alone show which backups exist.
+//! The layout of a location. Names say enough that no manifest has to be read to know which backups exist.
 //!
 //! ```text
 //! cluster                       the id of the cluster that owns the location
-//! EPOCH/writer                  the server that has last begun a backup
+//! probe                         written twice, to test conditional writes
+//! EPOCH/running                 the time until which the epoch counts as running
+//! EPOCH/recent                  the names of the latest manifests, for stores that list them late
 //! EPOCH/chunks/HASH             a piece of a file
 //! EPOCH/manifests/NUMBER-TIME   a backup
 //! EPOCH/revocations/REVISION    what had been revoked at that revision of the grants
 //! ```
 
 use {
-    super::{CONCURRENT, location::Location},
+    super::{
+        CONCURRENT,
+        location::{Location, Mode},
+    },
     crate::failure::Failure,
     chrono::{DateTime, NaiveDateTime, Utc},
     core::fmt,
@@ -19,6 +24,8 @@ use {
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 const DOUBTFUL: &str = "-doubtful";
+const MAX_RECENT: usize = 16;
+const MAX_RECENT_BYTES: u64 = 4 << 10;
 
 fn parse_time(text: &str) -> Option<DateTime<Utc>> {
     Some(NaiveDateTime::parse_from_str(text, TIME).ok()?.and_utc())
@@ -64,23 +71,35 @@ impl Epoch {
         format!("{self}/revocations")
     }
 
-    pub(super) fn writer(self) -> String {
-        format!("{self}/writer")
+    pub(super) fn running(self) -> String {
+        format!("{self}/running")
+    }
+
+    fn recent(self) -> String {
+        format!("{self}/recent")
     }
 
     /// Returns the epoch's backups, oldest first.
     pub(crate) async fn backups(self, location: &Location) -> Result<Vec<Backup>, Failure> {
         let names = location.list(&self.manifests()).await?.objects;
-        let mut backups: Vec<_> = names
-            .keys()
-            .filter_map(|name| Backup::parse(self, name))
-            .collect();
-        backups.sort();
-        Ok(backups)
+        let parse = |name: &str| Backup::parse(self, name);
+        let mut backups: BTreeSet<_> = names.keys().filter_map(|name| parse(name)).collect();
+        // An unreadable list is like a damaged one, which the next backup replaces.
+        let recent = location.get(&self.recent(), MAX_RECENT_BYTES).await;
+        let recent = recent.ok().flatten().unwrap_or_default();
+        for backup in String::from_utf8_lossy(&recent).lines().filter_map(parse) {
+            if !backups.contains(&backup) && location.has(&backup.manifest()).await? {
+                backups.insert(backup);
+            }
+        }
+        Ok(Vec::from_iter(backups))
     }
 
     /// Deletes the manifests first, so that an interruption leaves no backup without its chunks.
     pub(crate) async fn delete(self, location: &Location) -> Result<(), Failure> {
+        for backup in self.backups(location).await? {
+            location.delete(&backup.manifest()).await?;
+        }
         for folder in [
             self.manifests(),
             self.chunks(),
@@ -127,14 +146,24 @@ impl Backup {
         })
     }
 
-    pub(super) fn manifest(&self) -> String {
+    fn name(&self) -> String {
         let mark = if self.is_doubtful { DOUBTFUL } else { "" };
-        format!(
-            "{}/{}-{}{mark}",
-            self.epoch.manifests(),
-            self.number,
-            self.time.format(TIME)
-        )
+        format!("{}-{}{mark}", self.number, self.time.format(TIME))
+    }
+
+    pub(super) fn manifest(&self) -> String {
+        format!("{}/{}", self.epoch.manifests(), self.name())
+    }
+
+    /// Makes [`Epoch::backups`] return this backup from the moment that its manifest is written.
+    pub(super) async fn announce(self, location: &Location) -> Result<(), Failure> {
+        let known = self.epoch.backups(location).await?;
+        let latest = known.iter().chain([&self]).rev().take(MAX_RECENT);
+        let names = Vec::from_iter(latest.map(Self::name)).join("\n");
+        location
+            .put(&self.epoch.recent(), names.into(), Mode::Replace)
+            .await?;
+        Ok(())
     }
 }
 

@@ -50,21 +50,24 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
     options.write(true).create_new(true).open(path)
 }
 
-pub(super) fn put(path: &Path, bytes: &[u8], mode: Mode) -> io::Result<()> {
+/// Returns whether the file was written.
+pub(super) fn put(path: &Path, bytes: &[u8], mode: Mode) -> io::Result<bool> {
     let unfinished = path.with_file_name(format!("unfinished-{}", Digest::random()));
     let mut file = create(&unfinished)?;
     let written = file
         .write_all(bytes)
         .and_then(|()| file.sync_all())
         .and_then(|()| match mode {
-            Mode::Replace => fs::rename(&unfinished, path),
+            Mode::Replace => fs::rename(&unfinished, path).map(|()| true),
             Mode::IfAbsent => match fs::hard_link(&unfinished, path) {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-                linked => linked,
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+                linked => linked.map(|()| true),
             },
         });
-    written.and(if_found(fs::remove_file(&unfinished)))?;
-    sync(parent(path))
+    let removed = if_found(fs::remove_file(&unfinished));
+    let is_written = written?;
+    removed?;
+    sync(parent(path)).map(|()| is_written)
 }
 
 pub(super) fn get(path: &Path, max_bytes: u64) -> io::Result<Option<Vec<u8>>> {

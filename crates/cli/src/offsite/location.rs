@@ -3,7 +3,7 @@
 #[cfg(unix)]
 use std::os::unix::fs::MetadataExt;
 use {
-    super::{blocking, directory, s3},
+    super::{attempts::Trouble, blocking, directory, s3},
     crate::failure::Failure,
     bytes::Bytes,
     core::{error::Error, fmt},
@@ -16,11 +16,14 @@ use {
     },
 };
 
+/// This object stays, because deleting it would fail the check of another server.
+const PROBE: &str = "probe";
 const MAX_CAUSE_CHARS: usize = 600;
 
 pub(crate) struct Location {
     url: String,
     store: Store,
+    trouble: Trouble,
 }
 
 enum Store {
@@ -68,11 +71,13 @@ impl Location {
     /// Sends no request.
     pub(crate) fn open(url: &str) -> Result<Self, Failure> {
         let url = url.trim_start_matches('\u{feff}').trim();
+        let trouble = Trouble::default();
         let path = match url.split_once(":/") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => {
                 let rest = rest.trim_matches('/');
                 return Ok(Self {
-                    store: Store::Bucket(s3::open(rest)?),
+                    store: Store::Bucket(s3::open(rest, trouble.clone())?),
+                    trouble,
                     url: format!("s3://{rest}"),
                 });
             }
@@ -92,10 +97,25 @@ impl Location {
         Ok(Self {
             url: path.display().to_string(),
             store: Store::Directory(path),
+            trouble,
         })
     }
 
-    pub(super) const fn is_bucket(&self) -> bool {
+    /// Returns why requests are being repeated, if that has lasted for a while.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let why = self.trouble.lasting()?;
+        Some(format!(
+            "requests to {self} fail, and are being repeated: {why}"
+        ))
+    }
+
+    /// Explains a request that has not ended in time.
+    pub(super) fn silent(&self) -> Failure {
+        let silence = || format!("cannot read {self}: it does not answer");
+        Failure::new(self.trouble().unwrap_or_else(silence))
+    }
+
+    pub(crate) const fn is_bucket(&self) -> bool {
         matches!(self.store, Store::Bucket(_))
     }
 
@@ -141,8 +161,12 @@ impl Location {
         Failure::new(format!("{self}/{name} is damaged or missing"))
     }
 
-    fn failed(&self, verb: &str, error: &(dyn Error + 'static)) -> Failure {
-        Failure::new(format!("cannot {verb} {self}: {}", cause(error)))
+    fn failed(&self, verb: &str, name: &str, error: &(dyn Error + 'static)) -> Failure {
+        let slash = if name.is_empty() { "" } else { "/" };
+        Failure::new(format!(
+            "cannot {verb} {self}{slash}{name}: {}",
+            cause(error)
+        ))
     }
 
     async fn on_disk<T: Send + 'static>(
@@ -162,7 +186,7 @@ impl Location {
         };
         blocking(|| Ok(checked()))
             .await?
-            .map_err(|error| self.failed(verb, &error))
+            .map_err(|error| self.failed(verb, name, &error))
     }
 
     /// Returns an object, cut off after `max_bytes`.
@@ -191,12 +215,17 @@ impl Location {
         match read.await {
             Ok(bytes) => Ok(Some(bytes)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(self.failed("read", &error)),
+            Err(error) => Err(self.failed("read", name, &error)),
         }
     }
 
-    /// Writes an object atomically and durably.
-    pub(super) async fn put(&self, name: &str, bytes: Bytes, mode: Mode) -> Result<(), Failure> {
+    /// Asks for the object itself, because some stores list a new one late.
+    pub(super) async fn has(&self, name: &str) -> Result<bool, Failure> {
+        Ok(self.get(name, 0).await?.is_some())
+    }
+
+    /// Writes an object atomically and durably. Returns `false` if `mode` has left an existing one.
+    pub(super) async fn put(&self, name: &str, bytes: Bytes, mode: Mode) -> Result<bool, Failure> {
         let bucket = match &self.store {
             Store::Directory(root) => {
                 return self
@@ -217,9 +246,25 @@ impl Location {
                 .await,
             mode,
         ) {
-            (Ok(_), _) | (Err(object_store::Error::AlreadyExists { .. }), Mode::IfAbsent) => Ok(()),
-            (Err(error), _) => Err(self.failed("write to", &error)),
+            (Ok(_), _) => Ok(true),
+            (Err(object_store::Error::AlreadyExists { .. }), Mode::IfAbsent) => Ok(false),
+            (Err(error), _) => Err(self.failed("write to", name, &error)),
         }
+    }
+
+    /// Refuses a store that accepts a conditional write and ignores its condition.
+    pub(super) async fn check_conditions(&self) -> Result<(), Failure> {
+        self.put(PROBE, Bytes::from_static(b"?"), Mode::IfAbsent)
+            .await?;
+        if self
+            .put(PROBE, Bytes::from_static(b"?"), Mode::IfAbsent)
+            .await?
+        {
+            return Err(Failure::new(format!(
+                "{self} ignores the condition of a conditional write (If-None-Match), so two clusters could claim it; use another store"
+            )));
+        }
+        Ok(())
     }
 
     /// Writes an object, and reads it back.
@@ -241,7 +286,7 @@ impl Location {
         let listed = bucket
             .list_with_delimiter(Some(&folder.into()))
             .await
-            .map_err(|error| self.failed("read", &error))?;
+            .map_err(|error| self.failed("read", folder, &error))?;
         Ok(Listing {
             folders: listed
                 .common_prefixes
@@ -260,7 +305,7 @@ impl Location {
     pub(super) async fn delete(&self, name: &str) -> Result<(), Failure> {
         match &self.store {
             Store::Directory(root) => {
-                self.on_disk("delete from", root, name, |path| {
+                self.on_disk("delete", root, name, |path| {
                     directory::if_found(if path.is_dir() {
                         fs::remove_dir(path)
                     } else {
@@ -272,7 +317,7 @@ impl Location {
             }
             Store::Bucket(bucket) => match bucket.delete(&name.into()).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-                Err(error) => Err(self.failed("delete from", &error)),
+                Err(error) => Err(self.failed("delete", name, &error)),
             },
         }
     }

@@ -53,14 +53,19 @@ impl Manifest {
         self.files.iter().map(|file| file.bytes).sum()
     }
 
-    /// Returns `None` if the manifest is damaged or missing.
-    pub(crate) async fn read(location: &Location, backup: Backup) -> Result<Option<Self>, Failure> {
+    pub(super) fn hashes(&self) -> impl Iterator<Item = &String> {
+        self.files.iter().flat_map(|file| &file.chunks)
+    }
+
+    /// Fails alike if the manifest is unreadable, damaged or missing.
+    pub(crate) async fn read(location: &Location, backup: Backup) -> Result<Self, Failure> {
         let name = backup.manifest();
         let stored = location.get(&name, MAX_BYTES).await?;
         let decode =
             move || serde_json::from_slice::<Self>(&sealing::open(&name, &stored?, None)?).ok();
-        blocking(|| Ok(decode().filter(|manifest| manifest.files.iter().all(StoredFile::is_valid))))
-            .await
+        let is_valid = |manifest: &Self| manifest.files.iter().all(StoredFile::is_valid);
+        let manifest = blocking(move || Ok(decode().filter(is_valid))).await?;
+        manifest.ok_or_else(|| location.damaged(&backup.manifest()))
     }
 
     pub(super) async fn write(&self, location: &Location, backup: Backup) -> Result<(), Failure> {
@@ -75,6 +80,7 @@ impl Manifest {
                 "the backup has too many files: its manifest exceeds {MAX_BYTES} bytes"
             )));
         }
+        backup.announce(location).await?;
         let written = location.put_verified(&name, stored).await;
         if written.is_err() {
             // Listings would take a damaged manifest for a finished backup.

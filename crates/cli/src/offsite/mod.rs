@@ -1,13 +1,16 @@
 //! Backups that leave the machine (ADR 60). The library makes, verifies and restores the local copy.
 //!
 //! A server's `schedule` has each copy `upload`ed to a `location`, whose `catalog` lists the backups, and which `pin`s the cluster.
-//! The location also keeps the `revocations` that a restore would undo.
+//! The location also keeps the `revocations` that a restore would undo, and each running epoch's `presence`.
 
+mod attempts;
 pub(crate) mod catalog;
 mod directory;
 pub(crate) mod location;
 pub(crate) mod manifest;
 mod pin;
+mod presence;
+mod prune;
 pub(crate) mod restore;
 mod revocations;
 mod s3;

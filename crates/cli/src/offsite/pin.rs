@@ -54,7 +54,9 @@ impl Backups {
         if let Some(backup) = catalog.newest() {
             let named = Manifest::read(&self.location, backup)
                 .await?
-                .and_then(|manifest| manifest.cluster.parse().ok());
+                .cluster
+                .parse()
+                .ok();
             owner = Some(named.ok_or_else(|| self.location.damaged(&backup.manifest()))?);
         }
         if owner.is_none() {
@@ -63,6 +65,7 @@ impl Backups {
         let Some(own) = own.filter(|own| owner.is_none_or(|owner| owner == *own)) else {
             return Ok(owner);
         };
+        self.location.check_conditions().await?;
         self.location
             .put(PIN, format!("{own}\n").into(), Mode::IfAbsent)
             .await?;

@@ -96,9 +96,7 @@ pub(super) async fn download(
     key: Option<SecretKey>,
     to: &Path,
 ) -> Result<Manifest, Failure> {
-    let manifest = Manifest::read(location, backup)
-        .await?
-        .ok_or_else(|| location.damaged(&backup.manifest()))?;
+    let manifest = Manifest::read(location, backup).await?;
     if manifest.key != key.map(|key| key.public().fingerprint()) {
         return Err(Failure::new(match &manifest.key {
             Some(ending) => format!(

@@ -88,7 +88,7 @@ impl Backups {
             let step = self.exchange_revocations(network, &rights, &mut progress);
             let failure = match timeout(ATTEMPT_TIMEOUT, step).await {
                 Ok(outcome) => outcome.err().map(|why| why.to_string()),
-                Err(_) => Some(format!("{} does not answer", self.location)),
+                Err(_) => Some(self.location.silent().to_string()),
             };
             let delay = failure.as_ref().map_or(INTERVAL, |_| RETRY_DELAY);
             if let Some(why) = failure.as_ref().filter(|_| failure != reported) {

@@ -1,14 +1,14 @@
 //! Configures a client for S3 from the `AWS_*` variables.
 
 use {
-    super::location::cause,
+    super::{attempts::Trouble, location::cause},
     crate::failure::Failure,
     core::time::Duration,
     hyper::Uri,
     mosaik::network::environment,
     object_store::{
         ClientConfigKey, ClientOptions, ObjectStore, Result, RetryConfig,
-        aws::{AmazonS3Builder, AmazonS3ConfigKey as Key},
+        aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum},
         client::{
             CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, Signer, SigningAlgorithm,
         },
@@ -23,10 +23,20 @@ use {
 const PLATFORM_CREDENTIALS: &str = "MOSAIK_BACKUP_PLATFORM_CREDENTIALS";
 /// Enough for concurrent chunks over a link of 1 Mbit/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(5);
+/// How long a connection may stay silent, except during an upload.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// Long enough to repeat a request that has timed out, and shorter than the 15 minutes for which
+/// S3 accepts its signature.
+const RETRY_WINDOW: Duration = Duration::from_mins(6);
 
 fn from_variables() -> Result<AmazonS3Builder, Failure> {
+    let options = ClientOptions::new()
+        .with_timeout(REQUEST_TIMEOUT)
+        .with_read_timeout(READ_TIMEOUT);
+    // A bucket with Object Lock refuses a write without a checksum.
     let mut builder = AmazonS3Builder::new()
-        .with_client_options(ClientOptions::new().with_timeout(REQUEST_TIMEOUT));
+        .with_client_options(options)
+        .with_checksum_algorithm(Checksum::SHA256);
     for (name, _) in env::vars_os() {
         let name = name.to_string_lossy();
         if name.starts_with("AWS_")
@@ -71,7 +81,7 @@ fn is_endpoint(text: &str) -> bool {
 }
 
 /// Opens `BUCKET` or `BUCKET/PREFIX`.
-pub(super) fn open(path: &str) -> Result<Box<dyn ObjectStore>, Failure> {
+pub(super) fn open(path: &str, trouble: Trouble) -> Result<Box<dyn ObjectStore>, Failure> {
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     let prefix = Path::parse(prefix).ok().filter(|_| is_name(bucket)).ok_or_else(|| {
         Failure::usage("expected s3://BUCKET/PREFIX; the server's address and the credentials belong in the AWS_* variables")
@@ -101,9 +111,11 @@ pub(super) fn open(path: &str) -> Result<Box<dyn ObjectStore>, Failure> {
     let store = builder
         .with_bucket_name(bucket)
         .with_crypto_provider(Arc::new(Ring))
+        .with_http_connector(trouble)
         .with_disable_bulk_delete(true)
         .with_retry(RetryConfig {
-            max_retries: 3,
+            max_retries: usize::MAX,
+            retry_timeout: RETRY_WINDOW,
             ..RetryConfig::default()
         })
         .build()

@@ -5,7 +5,6 @@ use {
         Backups, INTERVAL, blocking,
         catalog::{Backup, Catalog, Epoch},
         doubts_of,
-        location::Mode,
         manifest::Manifest,
         remove,
     },
@@ -22,7 +21,10 @@ use {
         network::control::{self, Membership, Owner},
         primitives::ShortFmtExt,
     },
-    std::{collections::BTreeSet, sync::Arc},
+    std::{
+        collections::{BTreeSet, btree_map::Entry},
+        sync::Arc,
+    },
     tokio::time::{Instant, sleep, timeout},
 };
 
@@ -46,6 +48,8 @@ struct Schedule<'a> {
     covered: Cell<Option<DateTime<Utc>>>,
     /// Why the last survey or backup has failed.
     failure: RefCell<Option<String>>,
+    /// Why the leader could not show that its epoch is running.
+    absence: RefCell<Option<String>>,
     /// The damage that a backup of this server has found. It counts until the next backup.
     damage: RefCell<Option<(u64, String)>>,
 }
@@ -62,11 +66,13 @@ impl Backups {
             network,
             covered: Cell::default(),
             failure: RefCell::default(),
+            absence: RefCell::default(),
             damage: RefCell::default(),
         };
         tokio::select! {
             never = schedule.work() => never,
             never = schedule.report() => never,
+            never = schedule.stay_present() => never,
         }
     }
 
@@ -87,6 +93,9 @@ impl Backups {
                 .next()
                 .map(|_| format!("the earlier backups in `mosaik backup list {location}`")),
         );
+        lines.extend(location.is_bucket().then(|| {
+            format!("the earlier versions of objects in {location}, if the bucket keeps versions")
+        }));
         lines
     }
 
@@ -116,21 +125,48 @@ impl Schedule<'_> {
         let Backups {
             location, shown, ..
         } = self.backups;
+        let network = self.network.network_id().short().to_string();
         loop {
+            if let Some(time) = self.covered.get() {
+                metrics::gauge!("mosaik.backups.time", "network" => network.clone())
+                    .set(time.timestamp() as f64);
+            }
             let late = self
                 .covered
                 .get()
                 .filter(|time| age(*time) > 2 * self.backups.every + GRACE)
                 .map(|time| format!("{location} has had no backup of all groups since {time}"));
             let damage = self.damage.borrow().clone().map(|(_, text)| text);
-            let causes: Vec<_> = [late, self.failure.borrow().clone(), damage]
-                .into_iter()
-                .flatten()
-                .collect();
+            let failure = location.trouble().or_else(|| self.failure.borrow().clone());
+            let failure = failure.or_else(|| self.absence.borrow().clone());
+            let causes: Vec<_> = [late, failure, damage].into_iter().flatten().collect();
             shown.send_modify(|shown| {
                 shown.problem = (!causes.is_empty()).then(|| causes.join("; "));
             });
             sleep(INTERVAL).await;
+        }
+    }
+
+    /// Runs beside the work, because an upload can take hours.
+    async fn stay_present(&self) -> Infallible {
+        loop {
+            let (own, owner) = (
+                Membership::of(self.network),
+                self.backups.shown.borrow().owner.clone(),
+            );
+            let leading = own.filter(|own| own.leads && owner == Owner::Cluster(own.cluster));
+            let Some(epoch) = leading.and_then(|own| own.epoch) else {
+                self.absence.take();
+                sleep(INTERVAL).await;
+                continue;
+            };
+            let shown = self.backups.show_presence(Epoch::new(epoch)).await;
+            let interval = self.backups.presence_interval();
+            self.absence.replace(shown.err().map(|why| why.to_string()));
+            tokio::select! {
+                () = sleep(interval) => {}
+                () = self.changed(own) => {}
+            }
         }
     }
 
@@ -179,11 +215,7 @@ impl Schedule<'_> {
             let catalog = Catalog::read(location).await?;
             Ok((self.backups.claim(&catalog, own).await?, catalog))
         });
-        let read = read.await.unwrap_or_else(|_| {
-            Err(Failure::new(format!(
-                "cannot read {location}: it does not answer"
-            )))
-        });
+        let read = read.await.unwrap_or_else(|_| Err(location.silent()));
         shown.send_modify(|shown| match &read {
             Ok((owner, _)) => shown.owner = owner.map_or(Owner::Nobody, Owner::Cluster),
             Err(_) if matches!(shown.owner, Owner::Cluster(_)) => {}
@@ -208,10 +240,14 @@ impl Schedule<'_> {
         } = self.backups;
         // A crash may have left one, with values that have been dropped since.
         remove(data_dir.join(OUTGOING)).await?;
-        let catalog = self.survey(own).await?;
+        let mut catalog = self.survey(own).await?;
         let Some((own, epoch)) = own.and_then(|own| Some((own, Epoch::new(own.epoch?)))) else {
             return Ok(*every);
         };
+        // The store may not list a new epoch's folder yet.
+        if let Entry::Vacant(unlisted) = catalog.0.entry(epoch) {
+            unlisted.insert(epoch.backups(&self.backups.location).await?);
+        }
         shown.send_modify(|shown| shown.backups = self.backups.describe(&catalog, epoch));
         let backups = catalog.of(epoch);
         let last_cut = backups.iter().rfind(|backup| !backup.is_doubtful);
@@ -270,13 +306,8 @@ impl Schedule<'_> {
             ..Manifest::default()
         };
         // A read-only location fails here, before the cut has moved any leader.
-        location
-            .put(
-                &epoch.writer(),
-                manifest.server.clone().into(),
-                Mode::Replace,
-            )
-            .await?;
+        let shown = self.backups.show_presence(epoch).await;
+        self.or_make_room(shown, own, epoch).await?;
         let time = Utc::now();
         self.confirm(own).await?;
         let before = Membership::written_groups(self.network);
@@ -297,10 +328,9 @@ impl Schedule<'_> {
             time,
             is_doubtful: !doubts.is_empty(),
         };
-        let replaced = self
-            .backups
-            .upload(&data_dir.join(OUTGOING), backup, &mut manifest)
-            .await?;
+        let copy = data_dir.join(OUTGOING);
+        let uploaded = self.backups.upload(&copy, backup, &mut manifest).await;
+        let replaced = self.or_make_room(uploaded, own, epoch).await?;
         // The backup exists, so a failure from here on must outlast the next survey.
         let mut findings = Vec::from_iter(
             self.prune(own, epoch)
@@ -347,6 +377,23 @@ impl Schedule<'_> {
         }
     }
 
+    /// Prunes after a failed write, because the location may be full. That also removes the chunks
+    /// of the unfinished backup.
+    async fn or_make_room<T>(
+        &self,
+        written: Result<T, Failure>,
+        own: Membership,
+        epoch: Epoch,
+    ) -> Result<T, Failure> {
+        match written {
+            Ok(value) => Ok(value),
+            Err(why) => Err(match self.prune(own, epoch).await {
+                Ok(()) => why,
+                Err(other) => Failure::new(format!("{why}; {other}")),
+            }),
+        }
+    }
+
     async fn prune(&self, own: Membership, epoch: Epoch) -> Result<(), Failure> {
         let location = &self.backups.location;
         let garbage = self.backups.garbage(epoch).await?;
@@ -357,11 +404,7 @@ impl Schedule<'_> {
                 location.delete(name).await?;
             }
         }
-        garbage.damaged.map_or(Ok(()), |backup| {
-            Err(Failure::new(format!(
-                "the backup {backup} in {location} is damaged"
-            )))
-        })
+        garbage.damage.map_or(Ok(()), Err)
     }
 }
 

@@ -142,6 +142,36 @@ async fn a_drill_neither_prunes_production_nor_is_restored_in_its_place() {
 }
 
 #[tokio::test]
+async fn a_running_epoch_is_kept_and_lets_a_newer_drill_be_deleted() {
+    let site = Site::new(1);
+    let (real, drill) = (backup(0, 1), backup(5, 6));
+    site.save(real, b"real").await;
+    site.save(drill, b"drill").await;
+    let may_delete = async |backup: Backup| {
+        let catalog = site.catalog().await;
+        let checked = catalog.check_ended(&site.backups.location, backup.epoch);
+        checked.await.is_ok()
+    };
+    assert_eq!(
+        (may_delete(real).await, may_delete(drill).await),
+        (true, false)
+    );
+    // An epoch without backups is no substitute for the newest one.
+    site.backups
+        .show_presence(backup(9, 9).epoch)
+        .await
+        .unwrap();
+    assert!(!may_delete(drill).await);
+    site.backups.show_presence(real.epoch).await.unwrap();
+    assert_eq!(
+        (may_delete(real).await, may_delete(drill).await),
+        (false, true)
+    );
+    site.backups.show_presence(drill.epoch).await.unwrap();
+    assert!(!may_delete(drill).await);
+}
+
+#[tokio::test]
 async fn neither_a_doubtful_nor_a_failed_backup_displaces_the_last_cut() {
     let site = Site::new(1);
     let doubtful = |number| Backup {

@@ -1,4 +1,4 @@
-//! Stores a local backup at the location, and prunes the older ones of its epoch.
+//! Stores a local backup at the location.
 
 use {
     super::{
@@ -11,7 +11,7 @@ use {
     crate::failure::Failure,
     mosaik::futures::{StreamExt, TryStreamExt, stream},
     std::{
-        collections::{BTreeMap, BTreeSet},
+        collections::BTreeMap,
         fs::File,
         io::{self, Read, Seek, SeekFrom},
         path::{Path, PathBuf},
@@ -22,14 +22,6 @@ struct Chunk {
     hash: String,
     uploaded_bytes: u64,
     was_damaged: bool,
-}
-
-/// What an epoch no longer needs.
-pub(super) struct Garbage {
-    /// The manifests come first, so that an interruption leaves no backup without its chunks.
-    pub(super) names: Vec<String>,
-    /// A backup that stays, but cannot be restored.
-    pub(super) damaged: Option<Backup>,
 }
 
 fn list_files(root: &Path) -> io::Result<Vec<StoredFile>> {
@@ -76,7 +68,8 @@ impl Backups {
             }
             let mut newest = None;
             for backup in backups.iter().rev() {
-                newest = Manifest::read(location, *backup).await?;
+                // If none can be read, the refusal below says so.
+                newest = Manifest::read(location, *backup).await.ok();
                 if newest.is_some() {
                     break;
                 }
@@ -121,14 +114,24 @@ impl Backups {
         }
         // The previous leader may have been pruning meanwhile.
         let present = self.location.list(&backup.epoch.chunks()).await?.objects;
-        if let Some(lost) = chunks
-            .iter()
-            .find(|chunk| !present.contains_key(&chunk.hash))
-        {
-            return Err(self.location.damaged(&backup.epoch.chunk(&lost.hash)));
-        }
+        self.check_chunks(backup.epoch, manifest, &present).await?;
         manifest.write(&self.location, backup).await?;
         Ok(chunks.iter().filter(|chunk| chunk.was_damaged).count())
+    }
+
+    /// Fails if the location lacks a chunk of `manifest`. It is known to have the `listed` ones.
+    pub(super) async fn check_chunks(
+        &self,
+        epoch: Epoch,
+        manifest: &Manifest,
+        listed: &BTreeMap<String, u64>,
+    ) -> Result<(), Failure> {
+        for hash in manifest.hashes().filter(|hash| !listed.contains_key(*hash)) {
+            if !self.location.has(&epoch.chunk(hash)).await? {
+                return Err(self.location.damaged(&epoch.chunk(hash)));
+            }
+        }
+        Ok(())
     }
 
     async fn store(
@@ -173,48 +176,12 @@ impl Backups {
         if turn % turns != backup.number % turns {
             return Ok(true);
         }
-        let (stored, hash) = (
-            self.location.get(&backup.epoch.chunk(hash), bytes).await?,
-            hash.to_owned(),
-        );
+        // An unreadable chunk is replaced like a wrong one, and counted as damage.
+        let stored = self.location.get(&backup.epoch.chunk(hash), bytes).await;
+        let (stored, hash) = (stored.ok().flatten(), hash.to_owned());
         blocking(move || {
             Ok(stored.is_some_and(|stored| sealing::open(&hash, &stored, None).is_some()))
         })
         .await
-    }
-
-    /// Spares the newest backups, and the newest intact one that is one cut through all groups.
-    pub(super) async fn garbage(&self, epoch: Epoch) -> Result<Garbage, Failure> {
-        let present = self.location.list(&epoch.chunks()).await?.objects;
-        let mut unused: BTreeSet<_> = present.keys().collect();
-        let backups = epoch.backups(&self.location).await?;
-        let mut has_cut = false;
-        let mut garbage = Garbage {
-            names: Vec::new(),
-            damaged: None,
-        };
-        for (age, backup) in backups.iter().rev().enumerate() {
-            if age >= usize::from(self.keep) && (has_cut || backup.is_doubtful) {
-                garbage.names.push(backup.manifest());
-                continue;
-            }
-            let Some(manifest) = Manifest::read(&self.location, *backup).await? else {
-                // It may need any chunk, should it be repaired.
-                unused.clear();
-                garbage.damaged = Some(*backup);
-                continue;
-            };
-            for hash in manifest.files.iter().flat_map(|file| &file.chunks) {
-                unused.remove(hash);
-                if !present.contains_key(hash) {
-                    garbage.damaged = Some(*backup);
-                }
-            }
-            has_cut |= !backup.is_doubtful && garbage.damaged != Some(*backup);
-        }
-        garbage
-            .names
-            .extend(unused.into_iter().map(|hash| epoch.chunk(hash)));
-        Ok(garbage)
     }
 }

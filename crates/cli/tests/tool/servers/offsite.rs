@@ -1,14 +1,18 @@
 //! Scheduled backups, to a directory and to a real S3 server. The tool's unit tests vary what a location holds.
 
+mod bucket;
+mod stores;
+
 use {
-    super::{CLIENT, churn::wait_ready, get, wait_kept},
+    super::{CLIENT, churn::wait_ready, get, steering::exports, wait_kept},
     crate::{
         backups::sh,
         map::{Shell, says},
         tool::{Place, launch},
     },
-    std::{env, fs, net::TcpListener, process::Command},
-    testkit::{Namespace, Process, or_skip, piped, programs, seconds, until},
+    chrono::DateTime,
+    std::{env, fs, net::TcpListener, process::Command, thread::sleep, time::Duration},
+    testkit::{Namespace, Process, or_skip, piped, programs, seconds, until, until_some},
 };
 
 const READY: &str = "the server is ready";
@@ -63,6 +67,17 @@ fn next_backup(servers: &[Process]) -> String {
     epochs().remove(0)
 }
 
+/// Returns the first run of a deletion for which its epoch no longer counts as running.
+fn once_ended(delete: impl Fn() -> Process) -> Process {
+    until_some("the epoch has ended", || {
+        let mut run = delete();
+        run.wait(seconds(60));
+        let is_running = run.said().iter().any(|line| line.contains("is running"));
+        sleep(Duration::from_millis(200));
+        (!is_running).then_some(run)
+    })
+}
+
 fn wait_unready(server: &Process, why: &str) {
     until(why, || get(server, "/readyz").contains(why));
 }
@@ -90,14 +105,13 @@ fn one_command_restores_a_cluster_whose_servers_were_all_destroyed() {
             .pop()
             .is_some_and(|line| line.contains(r#""doubtful":false"#))
     });
+    let delete = format!("backup delete bucket {epoch} --yes");
+    shell.fails(&delete, 1, "is running");
     drop(old);
     sh(&shell, "rm -r a b c; ! grep -r confidential bucket");
     sh(&shell, "rm -f bucket/*/manifests/*-doubtful");
-    shell.fails(
-        &format!("backup delete bucket {epoch} --yes"),
-        1,
-        "has the newest backup",
-    );
+    let refusal = once_ended(|| shell.start(&delete));
+    says(&refusal, "has the newest backup");
 
     let new = ["d", "e", "f"].map(|name| server(&shell, name, 3, &options));
     for server in &new {
@@ -127,7 +141,7 @@ fn one_command_restores_a_cluster_whose_servers_were_all_destroyed() {
         0,
         &format!("(epoch {later}; pruned after 2 more)"),
     );
-    shell.output(&format!("backup delete bucket {epoch} --yes"));
+    shell.output(&delete);
     until("only the newest backups are left", || {
         shell.output("backup list bucket --json").len() == 2
     });
@@ -288,6 +302,37 @@ fn a_bad_location_is_a_problem_that_stops_only_a_first_start() {
     says(&server(&shell, "b", 1, ""), READY);
     until("the backup is late", || {
         problems().contains("has had no backup of all groups since")
+    });
+}
+
+#[test]
+fn metrics_show_the_last_backups_time_and_that_backups_fail() {
+    let shell = shell();
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
+    let address = address.unwrap().to_string();
+    let server = server(&shell, "a", 1, &format!("--metrics {address}"));
+    says(&server, "backed up");
+    until("the gauge has a listed backup's time", || {
+        shell
+            .output("backup list bucket --json")
+            .iter()
+            .any(|line| {
+                let backup: serde_json::Value = serde_json::from_str(line).unwrap();
+                let time = DateTime::parse_from_rfc3339(backup["time"].as_str().unwrap());
+                exports(
+                    &address,
+                    "mosaik_backups_time",
+                    &format!(" {}", time.unwrap().timestamp()),
+                )
+            })
+    });
+    sh(&shell, "mv bucket away");
+    until("the alert's series is set", || {
+        exports(
+            &address,
+            "mosaik_problems",
+            r#"kind="overdue_backup",severity="warning"} 1"#,
+        )
     });
 }
 
@@ -459,7 +504,8 @@ fn a_server_comes_back_from_s3_and_outlasts_a_read_only_or_unreachable_bucket() 
     says(&second, "join with");
     output(&format!("backup restore {URL} b"));
     says(&second, "backed up");
-    output(&format!("backup delete {URL} {epoch} --yes"));
+    let deletion = once_ended(|| start("writer", &format!("backup delete {URL} {epoch} --yes")));
+    says(&deletion, "deleted");
     says(
         &start("writer", &format!("backup delete {URL} {epoch} --yes")),
         "has no epoch",

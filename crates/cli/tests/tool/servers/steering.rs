@@ -14,7 +14,7 @@ use {
     testkit::{seconds, until},
 };
 
-fn exports(address: &str, name: &str, end: &str) -> bool {
+pub(super) fn exports(address: &str, name: &str, end: &str) -> bool {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     let mut response = String::new();

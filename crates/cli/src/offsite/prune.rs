@@ -1,0 +1,53 @@
+//! Finds the backups and chunks that an epoch no longer needs.
+
+use {
+    super::{Backups, catalog::Epoch, manifest::Manifest},
+    crate::failure::Failure,
+    std::collections::BTreeSet,
+};
+
+pub(super) struct Garbage {
+    /// The manifests come first, so that an interruption leaves no backup without its chunks.
+    pub(super) names: Vec<String>,
+    /// Why one of the backups that stay cannot be restored.
+    pub(super) damage: Option<Failure>,
+}
+
+impl Backups {
+    /// Spares the newest backups, and the newest intact one that is one cut through all groups.
+    pub(super) async fn garbage(&self, epoch: Epoch) -> Result<Garbage, Failure> {
+        let present = self.location.list(&epoch.chunks()).await?.objects;
+        let mut unused: BTreeSet<_> = present.keys().collect();
+        let backups = epoch.backups(&self.location).await?;
+        let (mut names, mut damage, mut has_cut) = (Vec::new(), None, false);
+        for (age, backup) in backups.iter().rev().enumerate() {
+            if age >= usize::from(self.keep) && (has_cut || backup.is_doubtful) {
+                names.push(backup.manifest());
+                continue;
+            }
+            let checked = match Manifest::read(&self.location, *backup).await {
+                Ok(manifest) => {
+                    for hash in manifest.hashes() {
+                        unused.remove(hash);
+                    }
+                    self.check_chunks(epoch, &manifest, &present).await
+                }
+                Err(why) => {
+                    // The backup may need any chunk, should its manifest be repaired.
+                    unused.clear();
+                    Err(why)
+                }
+            };
+            match checked {
+                Ok(()) => has_cut |= !backup.is_doubtful,
+                Err(why) => {
+                    damage = Some(Failure::new(format!(
+                        "the backup {backup} is damaged: {why}"
+                    )));
+                }
+            }
+        }
+        names.extend(unused.into_iter().map(|hash| epoch.chunk(hash)));
+        Ok(Garbage { names, damage })
+    }
+}
