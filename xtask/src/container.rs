@@ -15,6 +15,12 @@ const NAME: &str = "localhost/mosaik";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const TAGS: [&str; 2] = [VERSION, "latest"];
 const USER: u32 = 65_532;
+/// Where Debian and Alpine, Fedora, and openSUSE keep their CA certificates. The image uses the first.
+const CERTIFICATE_BUNDLES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/ca-bundle.pem",
+];
 /// Makes an archive depend only on its files' names and contents.
 const TAR_OPTIONS: [&str; 4] = [
     "--sort=name",
@@ -149,6 +155,12 @@ fn collect(files: &Path, root: &Path, tool: &Path, busybox: &Path) -> Result<()>
     for name in ["LICENSE", notices::FILE] {
         copy(&root.join(name), &format!("usr/share/doc/mosaik/{name}"))?;
     }
+    // Without these, a server cannot reach S3 over HTTPS.
+    let mut bundles = CERTIFICATE_BUNDLES.map(Path::new).into_iter();
+    let bundle = bundles.find(|bundle| bundle.is_file()).ok_or_else(|| {
+        Error::other("the image needs CA certificates. On Debian: apt-get install ca-certificates")
+    })?;
+    copy(bundle, CERTIFICATE_BUNDLES[0])?;
     let shell = copy(busybox, "bin/busybox")?;
     for applet in output(Command::new(busybox).arg("--list"))?
         .lines()
