@@ -28,6 +28,14 @@ write_files:
       # Neither endpoint has authentication, and the metrics name your topics.
       OPTIONS=--health=0.0.0.0:8080 --metrics=127.0.0.1:9464
 
+  - path: /etc/mosaik/launch.env
+    permissions: "0600"
+    content: |
+      # In an EC2 Auto Scaling group: its name, its launch lifecycle hook, and its region.
+      GROUP=
+      HOOK=
+      export AWS_DEFAULT_REGION=
+
   # The output of `mosaik credentials issue shop.root --server`, with every line indented.
   - path: /etc/mosaik/server.creds
     permissions: "0600"
@@ -66,6 +74,32 @@ write_files:
       systemctl daemon-reload
       systemctl enable mosaik.service
       systemctl restart mosaik.service
+
+  - path: /usr/local/sbin/mosaik-complete-launch
+    permissions: "0700"
+    content: |
+      #!/bin/sh
+      # Holds the instance in its launch hook until the server is ready. An instance refresh would
+      # otherwise destroy the next server before this one has its copy.
+      set -eu
+      # shellcheck source=/dev/null
+      . /etc/mosaik/launch.env
+      [ -n "$GROUP$HOOK" ] || exit 0
+      instance=$(cloud-init query v1.instance_id)
+      hook() {
+          aws autoscaling "$@" --auto-scaling-group-name "$GROUP" --lifecycle-hook-name "$HOOK" \
+              --instance-id "$instance"
+      }
+      # Either call fails if the hook has not begun yet.
+      until curl --fail --silent --max-time 5 http://127.0.0.1:8080/readyz; do
+          hook record-lifecycle-action-heartbeat || echo "mosaik-complete-launch: the hook may time out" >&2
+          sleep 10
+      done
+      for _ in 1 2 3 4 5 6; do
+          hook complete-lifecycle-action --lifecycle-action-result CONTINUE && exit 0
+          sleep 10
+      done
+      exit 1
 
   # A copy of mosaik.service, which .ci/deploy compares.
   - path: /etc/systemd/system/mosaik.service
@@ -127,4 +161,4 @@ write_files:
       WantedBy=multi-user.target
 
 runcmd:
-  - [/usr/local/sbin/mosaik-install]
+  - /usr/local/sbin/mosaik-install && /usr/local/sbin/mosaik-complete-launch

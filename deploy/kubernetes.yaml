@@ -11,13 +11,19 @@ spec:
   ports:
     - { name: mosaik, port: 4433, protocol: UDP }
 ---
+# Give the role for the backups' bucket to this account, which only the servers use.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: server
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: server
 spec:
   serviceName: servers
-  # Lower this only with deploy/scale, which first moves the servers' data.
+  # Change this only with deploy/scale, which first moves the servers' data, and updates this line.
   replicas: 3
   # At the first start, no server is ready before all three run.
   podManagementPolicy: Parallel
@@ -29,6 +35,7 @@ spec:
     metadata:
       labels: { app: mosaik-server }
     spec:
+      serviceAccountName: server
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -39,10 +46,19 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
+          topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: mosaik-server }
+      # As a second constraint, this would have no effect on nodes without a zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: { app: mosaik-server }
       containers:
         - name: server
           image: localhost/mosaik:0.9.0
@@ -57,6 +73,10 @@ spec:
             - { name: MOSAIK_PORT, value: "4433" }
             - { name: MOSAIK_ROLE, value: "server:3" }
             - { name: MOSAIK_DATA_DIR, value: /data/node }
+            # Puts an object's copies into different zones, if Kubernetes gives a pod its node's zone.
+            - name: MOSAIK_LOCATION
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
           # The backups' public key and location. The location also keeps empty servers from forming a new cluster.
           envFrom:
             - secretRef: { name: server-backup }

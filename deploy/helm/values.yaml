@@ -3,6 +3,8 @@
 # The network's name. Required.
 network: ""
 image: localhost/mosaik:0.9.0
+# For a private registry, such as [{ name: registry }].
+imagePullSecrets: []
 # Where the HTTP ports listen. On a kernel without IPv6, use 0.0.0.0.
 listen: "[::]"
 
@@ -15,11 +17,15 @@ servers:
   credentialsSecret: server-credentials
   # The Secret with MOSAIK_BACKUP_TO, MOSAIK_BACKUP_PUBLIC_KEY and the store's variables.
   backupSecret: server-backup
+  # For the service account RELEASE-server, which only the servers use, such as eks.amazonaws.com/role-arn.
+  accountAnnotations: {}
   # Kubernetes lets no upgrade change these two. An empty class is the cluster's default.
   storage: 16Gi
   storageClass: ""
   # Further options of `mosaik server`, such as --max-bytes=8GiB.
   args: []
+  nodeSelector: {}
+  tolerations: []
   resources:
     requests: { cpu: 100m, memory: 256Mi }
 
@@ -33,5 +39,7 @@ gateways:
   plainHttp: false
   # Further options of `mosaik gateway`, such as --http-origin=https://shop.example.
   args: []
+  nodeSelector: {}
+  tolerations: []
   resources:
     requests: { cpu: 50m, memory: 64Mi }

@@ -125,10 +125,12 @@ class Node:
         environment = {"MOSAIK_PRESET": "lan"}
         for source in container.get("envFrom", []):
             environment |= read_secret(source["secretRef"]["name"])
+        # A label that a pod lacks becomes an empty variable.
+        fields = {"metadata.name": host.name, "metadata.labels['topology.kubernetes.io/zone']": ""}
         for variable in container["env"]:
-            if "valueFrom" in variable:
-                assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-            environment[variable["name"]] = variable.get("value", host.name)
+            source = variable.get("valueFrom")
+            value = fields[source["fieldRef"]["fieldPath"]] if source else variable["value"]
+            environment[variable["name"]] = value
         enter = host.enter(USER, environment)
         arguments = [word.replace("$(POD)", environment["POD"]) for word in container["args"]]
         self.processes[host.name] = start(host.name, *enter, "mosaik", *arguments)
@@ -163,7 +165,7 @@ def shrink(node: Node, name: str, *arguments: str) -> None:
     # Until then, the new servers are spares, which `mosaik keeper retire` does not accept.
     servers = f"{name}-0", "keeper list"
     until("data spreads", lambda: len(re.findall("(?m)^holder ", mosaik(*servers))) == 2)
-    run(DEPLOY / "scale", "3", *arguments)
+    run("./scale", "3", *arguments)
     claims = [claim["metadata"]["name"] for claim in get("persistentvolumeclaims")["items"]]
     assert claims == [f"data-{name}-{number}" for number in range(3)], claims
     for pod in [f"{name}-3", f"{name}-4"]:
@@ -174,11 +176,12 @@ def shrink(node: Node, name: str, *arguments: str) -> None:
 
 def manifest() -> None:
     node = Node("manifest")
-    run("kubectl", "apply", "--validate=strict", "--filename", DEPLOY / "kubernetes.yaml")
+    run("kubectl", "apply", "--validate=strict", "--filename", "kubernetes.yaml")
     node.run_pods("app=mosaik-server", 3)
     until("the worker is admitted", lambda: get("pods", "-l", "app=mosaik-worker")["items"])
     mosaik("server-0", "map set -n shop prices tea 250")
-    run(DEPLOY / "scale", "5")
+    run("./scale", "5")
+    run("kubectl", "apply", "--filename", "kubernetes.yaml")
     node.run_pods("app=mosaik-server", 5)
     shrink(node, "server")
     for name in list(node.hosts):
@@ -213,7 +216,7 @@ def chart() -> None:
     passed("an upgrade adds a gateway, which serves HTTPS only to callers with a token")
 
     refused("deploy/scale 5 shop-server", *upgrade, "--set=servers.count=5")
-    run(DEPLOY / "scale", "5", "shop-server")
+    run("./scale", "5", "shop-server")
     node.run_pods(servers, 5)
     refused("there are 5 servers", *upgrade)
     run(*upgrade, "--set=servers.count=5")
@@ -267,5 +270,8 @@ if __name__ == "__main__":
     with network():
         control_plane()
         intercept_exec()
+        # The script edits the manifest beside it.
+        for file in ["scale", "kubernetes.yaml"]:
+            shutil.copy(DEPLOY / file, file)
         manifest()
         chart()

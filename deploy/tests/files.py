@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import sys
 import tempfile
 from pathlib import Path
@@ -26,8 +27,47 @@ def cloud_init() -> None:
     assert copy == (DEPLOY / "mosaik.service").read_text(), f"copy mosaik.service into {file}"
     for path, entry in files.items():
         assert not path.startswith("/etc/mosaik/") or entry["permissions"] == "0600", path
-    run("shellcheck", "-", stdin=files["/usr/local/sbin/mosaik-install"]["content"])
+    for name in ["install", "complete-launch"]:
+        run("shellcheck", "-", stdin=files[f"/usr/local/sbin/mosaik-{name}"]["content"])
     passed("cloud-init.yaml")
+
+
+def stand_in(path: Path, script: str) -> None:
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+def launch_hook(scratch: Path) -> None:
+    entries = yaml.safe_load((DEPLOY / "cloud-init.yaml").read_text())["write_files"]
+    files = {Path(entry["path"]).name: entry["content"] for entry in entries}
+    script = files["mosaik-complete-launch"].replace("/etc/mosaik", str(scratch))
+    calls = scratch / "calls"
+    # The server is ready after two heartbeats, and each kind of call fails the first time.
+    stand_in(scratch / "curl", f'[ "$(wc -l <{calls})" -ge 2 ]')
+    stand_in(scratch / "aws", f'echo "$*" >>{calls}; [ "$(grep -c -- "$2" {calls})" -gt 1 ]')
+    stand_in(scratch / "cloud-init", "echo i-1")
+    stand_in(scratch / "sleep", "")
+    names = "--auto-scaling-group-name shop --lifecycle-hook-name ready --instance-id i-1"
+    beat = f"autoscaling record-lifecycle-action-heartbeat {names}"
+    done = f"autoscaling complete-lifecycle-action --lifecycle-action-result CONTINUE {names}"
+    for settings, expected in {"": [], "GROUP=shop HOOK=ready": [beat, beat, done, done]}.items():
+        calls.write_text("")
+        (scratch / "launch.env").write_text(files["launch.env"] + settings)
+        run("env", f"PATH={scratch}:{os.environ['PATH']}", "sh", stdin=script)
+        assert calls.read_text().splitlines() == expected, calls.read_text()
+    passed("a launch completes only once the server is ready")
+
+
+def scale(scratch: Path) -> None:
+    for name in ["scale", "kubernetes.yaml"]:
+        shutil.copy(DEPLOY / name, scratch)
+    stand_in(scratch / "kubectl", '[ "$1" != get ] || echo 5')
+    for arguments, count in [(["6"], 6), (["4"], 4), (["7", "shop-server"], 4)]:
+        run("env", f"PATH={scratch}:{os.environ['PATH']}", scratch / "scale", *arguments)
+        expected = (DEPLOY / "kubernetes.yaml").read_text()
+        expected = expected.replace("replicas: 3", f"replicas: {count}")
+        assert (scratch / "kubernetes.yaml").read_text() == expected, arguments
+    passed("deploy/scale keeps the manifest's number of servers current")
 
 
 def unit(scratch: Path) -> None:
@@ -73,11 +113,32 @@ def chart() -> None:
     passed("the chart")
 
 
+def placement() -> None:
+    values = [
+        "gateways.count=1,gateways.plainHttp=true,imagePullSecrets[0].name=registry",
+        "servers.nodeSelector.pool=data,gateways.tolerations[0].key=edge",
+        "servers.accountAnnotations.role=backups",
+    ]
+    rendered = yaml.safe_load_all(run(*TEMPLATE, f"--set={','.join(values)}"))
+    kinds = {item["kind"]: item for item in rendered}
+    account = kinds["ServiceAccount"]["metadata"]
+    assert account["annotations"] == {"role": "backups"}, account
+    keys = ["imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations"]
+    for kind, expected in {
+        "StatefulSet": [[{"name": "registry"}], account["name"], {"pool": "data"}, None],
+        "Deployment": [[{"name": "registry"}], None, None, [{"key": "edge"}]],
+    }.items():
+        pod = kinds[kind]["spec"]["template"]["spec"]
+        assert [pod.get(key) for key in keys] == expected, pod
+    passed("the chart places each component by itself, and only servers have the account")
+
+
 def servers(manifest: str) -> dict[str, Any]:
     """Returns what a manifest says about the servers, without their names and labels."""
-    kinds = {item["kind"]: item["spec"] for item in yaml.safe_load_all(manifest)}
+    kinds = {item["kind"]: item.get("spec") for item in yaml.safe_load_all(manifest)}
     pod = kinds["StatefulSet"].pop("template")["spec"]
-    for constraint in pod["topologySpreadConstraints"]:
+    (apart,) = pod["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    for constraint in [*pod["topologySpreadConstraints"], apart["podAffinityTerm"]]:
         del constraint["labelSelector"]
     (container,) = pod.pop("containers")
     container["env"] = [item for item in container["env"] if item["name"] != "MOSAIK_PEERS"]
@@ -87,7 +148,7 @@ def servers(manifest: str) -> dict[str, Any]:
         f"{part}.{key}": value
         for part, settings in parts.items()
         for key, value in settings.items()
-        if key not in ["selector", "serviceName"]
+        if key not in ["selector", "serviceName", "serviceAccountName"]
     }
 
 
@@ -136,7 +197,10 @@ def grafana(scratch: Path) -> None:
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory:
         cloud_init()
+        launch_hook(Path(directory))
+        scale(Path(directory))
         unit(Path(directory))
         chart()
+        placement()
         chart_and_manifest()
         grafana(Path(directory))

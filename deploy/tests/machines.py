@@ -61,7 +61,7 @@ def write_files(host: Host, settings: dict[str, str], credentials: str = "CHANGE
     additions = f"{indent}AWS_ENDPOINT_URL={ENDPOINT}{indent}OPTIONS=--backup-every=5s "
     text = text.replace(f"{indent}OPTIONS=", additions)
     config = yaml.safe_load(text)
-    assert config["runcmd"] == [[INSTALL]]
+    assert config["runcmd"] == [f"{INSTALL} && /usr/local/sbin/mosaik-complete-launch"]
     for entry in config["write_files"]:
         host.write(entry["path"], entry["content"], int(entry["permissions"], 8))
 

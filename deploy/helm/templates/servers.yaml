@@ -30,6 +30,15 @@ spec:
   ports:
     - { name: mosaik, port: 4433, protocol: UDP }
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  labels: {{- include "mosaik.labels" $component | nindent 4 }}
+  {{- with $servers.accountAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -48,6 +57,7 @@ spec:
     metadata:
       labels: {{- include "mosaik.labels" $component | nindent 8 }}
     spec:
+      serviceAccountName: {{ $name }}
       {{- include "mosaik.pod" $component | nindent 6 }}
       containers:
         - name: server
@@ -62,6 +72,10 @@ spec:
             {{- include "mosaik.env" . | nindent 12 }}
             - { name: MOSAIK_ROLE, value: "server:{{ $servers.copies }}" }
             - { name: MOSAIK_DATA_DIR, value: /data/node }
+            # Puts an object's copies into different zones, if Kubernetes gives a pod its node's zone.
+            - name: MOSAIK_LOCATION
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
           # The backups' public key and location. The location also keeps empty servers from forming a new cluster.
           envFrom:
             - secretRef: { name: {{ quote $servers.backupSecret }} }
