@@ -113,3 +113,39 @@ fn a_migration_removes_no_protection_unless_it_is_told_to() {
     shell.output(&line("migrate", &format!("{OLD} --to-version 2 --yes")));
     assert_eq!(shell.output(&line("get", &format!("tea {all}"))), ["1"]);
 }
+
+#[test]
+fn no_write_with_an_id_runs_again_after_migrations() {
+    let shell = Shell(Place::new());
+    let server = shell.start("server -n shop --data-dir a");
+    says(&server, "is ready");
+    let line = |command: &str, rest: &str| format!("{command} -n shop --role client {rest}");
+    shell.output(&line("map set", "totals gone 0 --type u32"));
+    let writes = [
+        line("map rm", "totals gone --id rm"),
+        line("map set", "totals ada 1 --id set"),
+        line("map add", "totals ada 250 --id add"),
+        line("queue push", "jobs 7 --type u32 --id push"),
+    ];
+    for write in &writes {
+        shell.output(write);
+    }
+    for version in [1, 2] {
+        for (command, name) in [("map migrate", "totals"), ("queue migrate", "jobs")] {
+            shell.output(&line(
+                command,
+                &format!("{name} --type u64 --to-version {version} --yes"),
+            ));
+        }
+        for write in &writes {
+            let repeat = write.replace(" --type u32", "");
+            says(&shell.start(&repeat), "before the collection was migrated");
+        }
+        assert_eq!(shell.output(&line("map ls", "totals")), ["ada\t251"]);
+        assert_eq!(shell.output(&line("queue ls", "jobs")).len(), 1);
+    }
+    assert_eq!(
+        shell.output(&line("map add", "totals ada 1 --id new")),
+        ["252"]
+    );
+}

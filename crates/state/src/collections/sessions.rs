@@ -12,7 +12,7 @@ use {
         planted::planted,
         snapshot::{Command, Content},
     },
-    crate::ids::{self, Ids},
+    crate::ids::{self, Ids, Key},
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::{
@@ -87,6 +87,9 @@ pub enum Effect {
     IdReused,
     /// The write was skipped, because there is no room for its id.
     TooManyIds,
+    /// The write was skipped, because a write to the collection's predecessor has had its id.
+    /// The two cannot be compared, as the migration may have changed keys and values.
+    BeforeMigration,
 }
 
 /// The checksum of a write's command, its version and its effect.
@@ -299,6 +302,43 @@ impl<S: State> Content<S> {
         Some(*version)
     }
 
+    /// Returns the ids that a successor must not run again, the oldest first.
+    pub fn write_ids(&self) -> Vec<Key> {
+        let counted = self
+            .sessions
+            .iter()
+            .flat_map(|sessions| &sessions.counted.oldest_first);
+        let timed = self.timed_ids().into_iter().flat_map(Ids::keys);
+        counted.map(|id| Key::from(*id)).chain(timed).collect()
+    }
+
+    /// Adds the predecessor's ids, which count as new.
+    pub(super) fn inherit_ids(&mut self, keys: Vec<Key>, cx: Cx) {
+        let mut sessions = self.take_sessions();
+        let table = Arc::make_mut(&mut sessions);
+        table.keep_ids(cx.at);
+        let timed = table.timed.get_or_insert_default();
+        for key in keys {
+            if timed.get(key).is_none() && !timed.is_full() {
+                let original = ([0; 8], cx.index, Effect::BeforeMigration);
+                timed.insert(key, original, ids::expiry(cx.at));
+            }
+        }
+        self.sessions = Some(sessions);
+    }
+
+    pub(super) fn forget_inherited_ids(&mut self) {
+        let sessions = self.sessions.as_mut().map(Arc::make_mut);
+        if let Some(timed) = sessions.and_then(|sessions| sessions.timed.as_mut()) {
+            timed.forget(|(.., effect)| *effect == Effect::BeforeMigration);
+        }
+    }
+
+    fn take_sessions(&mut self) -> Arc<Sessions> {
+        let sessions = self.sessions.take();
+        sessions.unwrap_or_else(|| Arc::new(self.no_sessions()))
+    }
+
     pub(super) fn timed_ids(&self) -> Option<&Ids<Original>> {
         self.sessions.as_ref()?.timed.as_ref()
     }
@@ -331,10 +371,7 @@ impl<S: State> Content<S> {
         notes: &mut Notes,
     ) {
         let is_new = self.recall(tag) == Recall::New;
-        let mut sessions = self
-            .sessions
-            .take()
-            .unwrap_or_else(|| Arc::new(self.no_sessions()));
+        let mut sessions = self.take_sessions();
         if is_new {
             let table = Arc::make_mut(&mut sessions);
             if tagged.starts_with(&[TAGGED_WITH_ID]) {
@@ -368,7 +405,7 @@ impl<S: State> Content<S> {
             self.skip(cx, notes);
             return Some((
                 *version,
-                if *first == checksum() {
+                if *effect == Effect::BeforeMigration || *first == checksum() {
                     effect.clone()
                 } else {
                     Effect::IdReused

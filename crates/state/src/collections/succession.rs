@@ -8,6 +8,7 @@ use {
         Cx, Declared, Fence, Fingerprint, Notes, Schemas, State, planted::planted,
         snapshot::Content,
     },
+    crate::ids::Key,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };
@@ -112,6 +113,8 @@ pub enum Transition<'a, O> {
     /// Makes this the only type of an empty collection.
     Retype(#[serde(borrow)] Declared<'a>),
     Full(bool),
+    /// Adds ids of the predecessor's writes, so that a repeat of one does not run here.
+    Ids(Attempt, Vec<Key>),
 }
 
 impl<O> Transition<'_, O> {
@@ -312,6 +315,7 @@ impl<S: State> Content<S> {
                 (arrival.source, arrival.copied) = (None, 0);
                 self.empty(notes);
                 self.forget_types();
+                self.forget_inherited_ids();
             }
             Transition::Resolve(id, phase) => {
                 let seal = now.seal.filter(|it| {
@@ -333,6 +337,10 @@ impl<S: State> Content<S> {
                 self.schemas.declare(&schema);
             }
             Transition::Full(is_full) => now.is_full = is_full,
+            Transition::Ids(attempt, keys) => {
+                now.continued_by(attempt)?.source = Some(attempt.seal);
+                self.inherit_ids(keys, cx);
+            }
         }
         self.succession.transitions = round.saturating_add(1);
         Some(())

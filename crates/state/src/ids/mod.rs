@@ -116,6 +116,11 @@ impl<V: Value> Ids<V> {
         self.queue.last_expiry().filter(|_| self.has_surplus())
     }
 
+    /// Returns the ids, the oldest first.
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
+        self.queue.entries().map(|(key, _)| *key)
+    }
+
     /// Speeds up the following searches for these ids.
     pub fn prefetch(&self, ids: impl Iterator<Item: Into<Key>>) {
         self.index.prefetch(ids.map(Into::into));

@@ -29,6 +29,7 @@ use {
 
 /// The size at which a batch takes no more entries.
 const BATCH_BYTES: usize = 1 << 20;
+const BATCH_IDS: usize = 1 << 16;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a migration waits before it logs why, and how often it repeats that.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(4);
@@ -304,6 +305,10 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             return copied.await;
         }
         let entries = moved.len() as u64;
+        for keys in old.write_ids().chunks(BATCH_IDS) {
+            let inherited = Transition::Ids(attempt, keys.to_vec());
+            self.new.transition(inherited).await?;
+        }
         let mut legacy = old.legacy(self.from, entries);
         if self.changes_meaning {
             note_new_meaning(&mut legacy.ancestors);

@@ -84,6 +84,10 @@ impl<S: Served> Replicated<S> {
                 Recall::Known(_, Effect::IdReused) => Err(Fault::Invalid(
                     "a different write has already had this id".to_owned(),
                 )),
+                Recall::Known(_, Effect::BeforeMigration) => Err(Fault::Invalid(
+                    "a write with this id has already run, before the collection was migrated"
+                        .to_owned(),
+                )),
                 Recall::Known(_, Effect::TooManyIds) => Err(Fault::Full),
                 Recall::Known(version, effect) => Ok(Answer {
                     version,

@@ -78,7 +78,7 @@ impl Need {
         };
         match command {
             Command::Transition(Transition::Full(_)) | Command::Raise(_) => Self::Administer,
-            Command::Transition(Transition::Copy { .. }) => Self::Fill,
+            Command::Transition(Transition::Copy { .. } | Transition::Ids(..)) => Self::Fill,
             Command::Transition(
                 Transition::Prepare(_)
                 | Transition::Seal { .. }

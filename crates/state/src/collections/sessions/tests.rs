@@ -5,8 +5,9 @@ use {
     crate::{
         cluster::grants::Need,
         collections::{
-            Edit, Entry, Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, snapshot::encode,
-            succession::Transition,
+            Edit, Entry, Integer, KeyHasher, Keyed, KeyedOperation, MapKind, Raw,
+            snapshot::encode,
+            succession::{Attempt, Legacy, Transition},
         },
     },
 };
@@ -228,4 +229,51 @@ fn the_formats_are_pinned_and_the_end_restores_the_released_one() {
     for command in [&command, END] {
         assert_eq!(Need::of_command::<Map>(command), Need::Administer);
     }
+}
+
+#[test]
+fn a_successor_runs_no_id_of_its_predecessor_unless_that_copy_was_aborted() {
+    let (old, id) = (&mut empty(), Digest::hash(b"old"));
+    write(old, 1, 5);
+    for is_aborted in [false, true] {
+        let new = &mut empty();
+        let mut attempt = Attempt { round: 0, seal: id };
+        let ids = Transition::Ids(attempt, old.write_ids());
+        let mut steps = vec![Transition::Prepare(id), ids.clone(), ids.clone()];
+        if is_aborted {
+            // The second list of ids is a late one.
+            steps.extend([Transition::Abort(attempt), ids]);
+            attempt.round = 3;
+        }
+        let legacy = Legacy {
+            ancestors: vec![id],
+            ..Legacy::default()
+        };
+        steps.push(Transition::Open(attempt, legacy));
+        for step in steps {
+            apply(new, &encode::<()>(&Command::Transition(step)).unwrap());
+        }
+        let new = &mut Content::restore(empty().state, &mut &saved(new)[..]).unwrap();
+        let repeat = write(new, 1, 5);
+        let is_refused = matches!(repeat, Recall::Known(_, Effect::BeforeMigration));
+        assert_eq!(
+            (is_refused, new.state.len()),
+            (!is_aborted, usize::from(is_aborted))
+        );
+        assert!(matches!(
+            write(new, 2, 5),
+            Recall::Known(_, Effect::Applied)
+        ));
+    }
+    let ids = Transition::Ids(Attempt { round: 2, seal: id }, vec![Key::from(7_u128)]);
+    let pinned = [
+        &[8, 10, 2][..],
+        &postcard::to_stdvec(&id).unwrap(),
+        &[1, 7],
+        &[0; 11],
+    ];
+    assert_eq!(
+        encode::<()>(&Command::Transition(ids)).unwrap(),
+        pinned.concat()
+    );
 }
