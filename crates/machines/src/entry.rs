@@ -75,7 +75,7 @@ pub enum Entry {
         deliveries: Vec<Delivery>,
         confirmations: Vec<(u32, Link)>,
     },
-    /// Like `Execute`. From the first such entry on, the ids of commands stay for a time.
+    /// Like `Execute`, but ends early if the outcomes grow large. From the first such entry on, the ids of commands stay for a time.
     Submit(Batch),
 }
 

@@ -15,10 +15,16 @@ use {
     },
 };
 
+/// A client's batch ends once its outcomes have this size, so that they fit into one answer, and
+/// into the memory of sessions. This decides what is applied, so it is part of the stored format.
+pub(super) const BATCH_OUTCOME_BYTES: usize = 4 << 20;
+
 impl Replica {
+    /// Applies commands until their outcomes have `outcome_bytes`. The others get no outcome.
     pub(super) fn execute(
         &mut self,
         batch: &Batch,
+        mut outcome_bytes: usize,
         place: Place,
         witness: Witness<'_>,
     ) -> Result<Reply, Stopped> {
@@ -56,7 +62,7 @@ impl Replica {
         let mut outcomes = Vec::with_capacity(batch.orders.len());
         for (nth, order) in batch.orders.iter().enumerate() {
             let witness = |effects: &Effects| witness(batch, nth, effects);
-            outcomes.push(match order {
+            let outcome = match order {
                 Some(order) => ledger.run(
                     &mut **program,
                     &active,
@@ -66,7 +72,13 @@ impl Replica {
                     witness,
                 )?,
                 None => Err(Refused::Omitted),
-            });
+            };
+            let bytes = outcome.as_ref().map_or(0, |outcome| outcome.bytes.len());
+            outcomes.push(outcome);
+            outcome_bytes = outcome_bytes.saturating_sub(bytes);
+            if outcome_bytes == 0 {
+                break;
+            }
         }
         if let Origin::Client { turn, .. } = &batch.origin {
             let index = ledger.index;

@@ -215,10 +215,10 @@ impl Replica {
                 Ok(None) => {}
                 Err(why) => return Ok(Reply::NotActivated(why)),
             },
-            Entry::Execute(batch) => return self.execute(&batch, place, witness),
+            Entry::Execute(batch) => return self.execute(&batch, usize::MAX, place, witness),
             Entry::Submit(batch) => {
                 ledger.repeats.keep_ids(place.time_ms);
-                return self.execute(&batch, place, witness);
+                return self.execute(&batch, execute::BATCH_OUTCOME_BYTES, place, witness);
             }
             Entry::Lead => {}
             Entry::Mark {

@@ -241,7 +241,8 @@ impl World<'_> {
     fn end_batch(&mut self, nth: usize, outcomes: Vec<Result<Encoded, Error>>) -> Checked {
         let client = &mut self.clients[nth];
         client.step += 1;
-        let calls = client.batch.take().expect("a batch ends once").calls;
+        let mut calls = client.batch.take().expect("a batch ends once").calls;
+        client.waiting.splice(..0, calls.split_off(outcomes.len()));
         for (call, outcome) in calls.into_iter().zip(outcomes) {
             self.oracle.answer(call.tag, call.has_id, &outcome)?;
             let has_run = outcome.map_or_else(|why| why.has_run(), |_| Some(true));

@@ -17,6 +17,8 @@ use {
 /// The most commands in a batch. A batch also ends once it has [`MAX_COMMAND_BYTES`].
 pub(super) const MAX_BATCH: usize = 256;
 pub(super) const MAX_CALL_BYTES: usize = 3 * MAX_COMMAND_BYTES;
+/// The largest outcome that a member sends. With those before it, it fits into a frame.
+pub(super) const MAX_OUTCOME_BYTES: usize = 56 << 20;
 /// The header of an item in the outputs' topic that has the output's place in the chain.
 pub(super) const LINK_HEADER: &str = "mosaik-link";
 
@@ -122,6 +124,7 @@ pub(super) enum Answer {
     Done,
     /// The request is not in the active version or the current lineage, and has not run.
     OtherVersion,
+    /// The outcomes of the first commands, at least one. The others have not run.
     Executed(Vec<Result<Encoded, Error>>),
     /// The batch has not run now, and the machine cannot tell whether an earlier attempt has.
     Forgotten,

@@ -288,3 +288,49 @@ async fn a_command_cannot_make_the_state_too_deep_to_save() {
         ));
     }
 }
+
+/// Numbers its commands, and answers each with a text of the size that it asks for.
+#[derive(Default, Serialize, Deserialize)]
+struct Archive(u32);
+
+impl Machine for Archive {
+    type Command = u32;
+    type Outcome = (u32, String);
+    type Query = ();
+    type Answer = u32;
+    type Output = ();
+
+    fn apply(&mut self, bytes: u32, _: &mut Context<'_, Self>) -> (u32, String) {
+        self.0 += 1;
+        (self.0, "x".repeat(bytes as usize))
+    }
+
+    fn query(&self, (): ()) -> u32 {
+        self.0
+    }
+}
+
+// On one thread, all commands are queued before the first batch leaves.
+#[tokio::test]
+async fn large_outcomes_cost_no_other_command_its_outcome_or_its_place() {
+    const TOO_LARGE: u32 = 65 << 20;
+    let host = node(network_id()).await;
+    let member = Member::<Archive>::with_config(&host, NAME, &quick()).unwrap();
+    succeeds("online", member.online()).await;
+    let node = node_knowing(*host.network_id(), &host).await;
+    let archive = ClientOf::<Archive>::new(&node, NAME).with_timeout(seconds(120));
+    let mut sizes = vec![400_000; 170];
+    sizes.extend([5, TOO_LARGE, 5]);
+    let sent = sizes.iter().map(|bytes| archive.execute(*bytes).send());
+    let outcomes = join_all(Vec::from_iter(sent)).await;
+    for ((outcome, bytes), number) in outcomes.into_iter().zip(sizes).zip(1..) {
+        let outcome = outcome.map(|(number, text)| (number, text.len() as u32));
+        let expected = if bytes == TOO_LARGE {
+            Err(Some(true))
+        } else {
+            Ok((number, bytes))
+        };
+        assert_eq!(outcome.map_err(|why| why.has_run()), expected);
+    }
+    assert_eq!(archive.query(()).await, Ok(173));
+}

@@ -141,7 +141,8 @@ async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
             vec![Err(refusal.into()); count]
         });
         expected = MAX_BATCH.min(waiting.len() + queued.len());
-        for (command, outcome) in waiting.drain(..count).zip(outcomes) {
+        // The commands without an outcome have not run, and begin the next batch.
+        for (command, outcome) in waiting.drain(..outcomes.len()).zip(outcomes) {
             command.answer(outcome);
         }
     }
@@ -210,7 +211,7 @@ impl Route for BatchRoute<'_> {
         );
         let response = connection.ask(member, Some(&types), request).await?;
         let outcomes = match response.answer {
-            Answer::Executed(outcomes) if outcomes.len() == orders.len() => outcomes,
+            Answer::Executed(outcomes) if (1..=orders.len()).contains(&outcomes.len()) => outcomes,
             Answer::OtherVersion => return Err(other_version()),
             Answer::Forgotten => {
                 let forgotten = Refusal::offline("the machine has forgotten this client's session");

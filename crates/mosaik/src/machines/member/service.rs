@@ -13,7 +13,7 @@ use {
         machines::{
             Error, Types,
             client::Connection,
-            wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
+            wire::{Answer, Call, MAX_BATCH, MAX_OUTCOME_BYTES, Refusal, Request, Response},
         },
         network::keepers::Keeper,
         peer::PeerInfo,
@@ -375,6 +375,12 @@ impl Service {
                 let outcomes = outcomes.into_iter().zip(commands);
                 let outcomes = outcomes.map(|pair| match pair {
                     (Err(Refused::Omitted), Err(why)) => Err(why),
+                    (Ok(Encoded { bytes, .. }), _) if bytes.len() > MAX_OUTCOME_BYTES => {
+                        Err(Error::Unreadable(format!(
+                            "the outcome has {} bytes, and the limit is {MAX_OUTCOME_BYTES}",
+                            bytes.len()
+                        )))
+                    }
                     (outcome, _) => Ok(outcome?),
                 });
                 Answer::Executed(outcomes.collect())
