@@ -1,5 +1,6 @@
 //! A typed Rust node for the tests in `python/tests`. Its argument is the network's name. With a machine's
 //! name after that, the node is only a member of that machine, with the settings of the `MOSAIK_*` variables.
+//! A further `diary` chooses the second machine.
 //!
 //! `python/tests/models.py` has the same types.
 
@@ -101,9 +102,29 @@ impl Machine for Weather {
     }
 }
 
-async fn host(network: &str, machine: &str) -> Outcome {
+/// Like [`Weather`], with another type of outcomes.
+#[derive(Default, Serialize, Deserialize)]
+struct Diary(Weather);
+
+impl Machine for Diary {
+    type Answer = Option<Reading>;
+    type Command = Reading;
+    type Outcome = bool;
+    type Output = ();
+    type Query = String;
+
+    fn apply(&mut self, reading: Reading, _: &mut Context<'_, Self>) -> bool {
+        self.0.0.insert(reading.site, reading.celsius).is_some()
+    }
+
+    fn query(&self, site: String) -> Option<Reading> {
+        self.0.query(site)
+    }
+}
+
+async fn host<M: Machine>(network: &str, machine: &str) -> Outcome {
     let network = NetworkBuilder::from_env(network)?.build().await?;
-    let member = Member::<Weather>::new(&network, machine)?;
+    let member = Member::<M>::new(&network, machine)?;
     if network.data_dir().is_some() {
         let Err(error) = Server::new().run(&network).await;
         return Err(error.into());
@@ -157,7 +178,10 @@ async fn forward(from: Topic<Reading>, to: Topic<Reading>) -> Result<(), mosaik:
 async fn main() -> Outcome {
     let name = std::env::args().nth(1).ok_or("no network")?;
     if let Some(machine) = std::env::args().nth(2) {
-        return Box::pin(host(&name, &machine)).await;
+        return match std::env::args().nth(3).as_deref() {
+            Some("diary") => Box::pin(host::<Diary>(&name, &machine)).await,
+            _ => Box::pin(host::<Weather>(&name, &machine)).await,
+        };
     }
     let network = Network::new(&*name).await?;
     let functions = network.functions();

@@ -5,7 +5,7 @@ from typing import Annotated
 import pytest
 
 import mosaik_net as mosaik
-from models import Reading
+from models import NewReading, Reading
 from support import TIMEOUT, World
 
 Outcome = Annotated[mosaik.u64, mosaik.Name("Ok")] | Annotated[str, mosaik.Name("Err")]
@@ -45,3 +45,33 @@ async def test_a_machine_takes_hinted_and_plain_values(world: World) -> None:
     with pytest.raises(mosaik.UnavailableError) as absent:
         await net.machine("other", timeout=0.1).execute(1)
     assert absent.value.has_run is False
+
+
+async def test_a_new_field_may_be_sent_only_with_its_default(world: World) -> None:
+    world.start("python-peer", world.name, "weather")
+    net = world.node()
+    newer = net.machine("weather", NewReading, Outcome, str, Reading | None, timeout=TIMEOUT)
+    assert await newer.execute(NewReading("oslo", 3)) == 1
+    with pytest.raises(mosaik.InvalidValueError) as refused:
+        await newer.execute(NewReading("rome", 20, wind=9))
+    assert (refused.value.path, refused.value.has_run) == ("wind", False)
+    # Without a hint, no field has a default.
+    with pytest.raises(mosaik.InvalidValueError):
+        await net.machine("weather").execute({"site": "rome", "celsius": 20, "wind": None})
+    assert await newer.query("rome") is None
+
+
+async def test_no_command_runs_on_a_replacement_whose_outcomes_the_hint_cannot_read(
+    world: World,
+) -> None:
+    first = world.start("python-peer", world.name, "weather")
+    net = world.node()
+    hinted = net.machine("weather", Reading, Outcome, str, Reading | None, timeout=TIMEOUT)
+    assert await hinted.execute(Reading("oslo", 3)) == 1
+    first.kill()
+    first.wait()
+    world.start("python-peer", world.name, "weather", "diary")
+    assert await hinted.query("oslo") is None
+    with pytest.raises(mosaik.WrongTypeError, match="outcomes"):
+        await hinted.execute(Reading("rome", 20))
+    assert await hinted.query("rome") is None

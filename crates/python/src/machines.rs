@@ -12,7 +12,7 @@ use {
     mosaik::{
         Datum,
         dynamic::{Shape, Value},
-        machines::{Client, Config, Execute, Types},
+        machines::{Client, Config, Error, Execute, Types},
     },
     parking_lot::Mutex,
     pyo3::prelude::*,
@@ -22,20 +22,33 @@ use {
 /// Selects one of a version's shapes.
 type Role = fn(&Types) -> &Arc<Shape>;
 
+/// A request without the fields that the version with this number lacks.
+type Reduced = (u32, Data);
+
+/// Converts a value to `shape` by names, and leaves out the fields that `shape` lacks.
+fn read_as(shape: &Shape, value: &Value) -> Result<Value> {
+    let anything = Shape::of::<Value>().expect("dynamic values have a shape");
+    let bytes = value.encode().map_err(|why| Kind::Unreadable.of(why))?;
+    Value::decode_as(shape, &anything, &bytes).map_err(|why| Kind::Unreadable.of(why))
+}
+
 /// Commands with their outcomes, or queries with their answers.
 struct Exchange {
     request: Role,
     response: Role,
     noun: &'static str,
-    /// The hint of the responses.
-    hint: Option<Arc<Shape>>,
+    request_hint: Option<Arc<Shape>>,
+    response_hint: Option<Arc<Shape>>,
+    /// The latest version that has refused a request.
+    refuser: Mutex<Option<Types>>,
 }
 
 impl Exchange {
-    /// Fails unless the version takes `request`, and the hint reads its responses, apart from variants that it lacks.
-    fn check(&self, types: &Types, request: &Value) -> Result<()> {
+    /// Returns `request` in the version's terms. Fails unless the version takes it, and the hint reads
+    /// the responses, apart from variants that the hint lacks.
+    fn fit(&self, types: &Types, request: &Value) -> Result<Value> {
         let theirs = (self.response)(types);
-        if let Some(hint) = &self.hint
+        if let Some(hint) = &self.response_hint
             && !hint.lacks_only_variants_of(theirs)
             && let Err(why) = hint.reads(theirs)
         {
@@ -44,56 +57,82 @@ impl Exchange {
                 self.noun
             )));
         }
-        let fitted = (self.request)(types).fit(request).map(drop);
-        fitted.map_err(|misfit| Failure::invalid(misfit.reason()).within(misfit.path()))
+        (self.request)(types).fit(request).map_err(|misfit| {
+            *self.refuser.lock() = Some(types.clone());
+            Failure::invalid(misfit.reason()).within(misfit.path())
+        })
     }
 
-    /// Converts a response to the hint's shape by names, because it may be of a later version than the checked one.
+    /// Returns `request` as the refusing version would take it, and as the hint would read that.
+    fn reduce(&self, request: &Value) -> Option<(Reduced, Data)> {
+        let types = self.refuser.lock().clone()?;
+        let reduced = read_as((self.request)(&types), request).ok()?;
+        let read_back = read_as(self.request_hint.as_ref()?, &reduced).ok()?;
+        Some(((types.version(), Data(reduced)), Data(read_back)))
+    }
+
+    /// Converts a response to the hint's shape, because a repeat's outcome may be of another version.
     fn read(&self, response: Value) -> Result<Data> {
-        let Some(hint) = &self.hint else {
-            return Ok(Data(response));
-        };
-        let anything = Shape::of::<Value>().expect("dynamic values have a shape");
-        let bytes = response.encode().map_err(|why| Kind::Unreadable.of(why))?;
-        let read = Value::decode_as(hint, &anything, &bytes);
-        read.map(Data).map_err(|why| Kind::Unreadable.of(why))
+        match &self.response_hint {
+            Some(hint) => read_as(hint, &response).map(Data),
+            None => Ok(Data(response)),
+        }
+    }
+}
+
+/// One command or query, which the client fits to each version that it tries.
+struct Request {
+    exchange: Arc<Exchange>,
+    value: Data,
+    reduced: Option<Reduced>,
+    /// Why the latest version has refused the request, in more detail than an [`Error`] has.
+    refusal: Mutex<Option<Failure>>,
+}
+
+impl Request {
+    fn new(exchange: &Arc<Exchange>, value: Data, reduced: Option<Reduced>) -> Arc<Self> {
+        Arc::new(Self {
+            exchange: Arc::clone(exchange),
+            value,
+            reduced,
+            refusal: Mutex::default(),
+        })
+    }
+
+    fn fitter(self: &Arc<Self>) -> impl Fn(&Types) -> core::result::Result<Value, Error> + use<> {
+        let request = Arc::clone(self);
+        move |types| {
+            let value = match &request.reduced {
+                Some((version, reduced)) if *version == types.version() => reduced,
+                _ => &request.value,
+            };
+            let fitted = request.exchange.fit(types, &value.0);
+            *request.refusal.lock() = fitted.as_ref().err().cloned();
+            fitted.map_err(|why| Error::WrongType(why.message))
+        }
+    }
+
+    fn explain(&self, error: Error) -> Failure {
+        let refusal = self.refusal.lock().take();
+        let refusal = refusal.filter(|_| matches!(error, Error::WrongType(_)));
+        refusal.unwrap_or_else(|| error.into())
     }
 }
 
 struct Shared {
     client: Client,
-    commands: Exchange,
-    queries: Exchange,
-    /// The active version as last seen.
-    types: Mutex<Option<Types>>,
+    commands: Arc<Exchange>,
+    queries: Arc<Exchange>,
 }
 
 impl Shared {
-    /// Returns the client of the shard that owns `key`, once that takes `request`.
-    async fn checked(
-        &self,
-        key: Option<String>,
-        exchange: &Exchange,
-        request: &Value,
-    ) -> Result<Client> {
-        let client = match key {
-            Some(key) => self.client.shard(&key).await,
-            None => Ok(self.client.clone()),
+    /// Returns the client of the shard that owns `key`.
+    async fn shard(&self, key: Option<String>) -> Result<Client> {
+        let Some(key) = key else {
+            return Ok(self.client.clone());
         };
-        let client = client.map_err(|why| Failure::from(why).having_run(Some(false)))?;
-        let known = self.types.lock().clone();
-        // After a misfit too, because a later version may have been activated.
-        if known.is_none_or(|types| exchange.check(&types, request).is_err()) {
-            exchange.check(&self.current(&client).await?, request)?;
-        }
-        Ok(client)
-    }
-
-    async fn current(&self, client: &Client) -> Result<Types> {
-        let types = client.types().await.map_err(Failure::from);
-        let types = types.map_err(|why| why.having_run(Some(false)))?;
-        *self.types.lock() = Some(types.clone());
-        Ok(types)
+        let client = self.client.shard(&key).await;
+        client.map_err(|why| Failure::from(why).having_run(Some(false)))
     }
 }
 
@@ -126,19 +165,22 @@ impl Machine {
         node.with(|network| {
             let shared = Shared {
                 client: Client::with_config(network, name, &config).with_timeout(timeout.0),
-                commands: Exchange {
+                commands: Arc::new(Exchange {
                     request: Types::command,
                     response: Types::outcome,
                     noun: "outcomes",
-                    hint: outcome.shape(),
-                },
-                queries: Exchange {
+                    request_hint: command.shape(),
+                    response_hint: outcome.shape(),
+                    refuser: Mutex::default(),
+                }),
+                queries: Arc::new(Exchange {
                     request: Types::query,
                     response: Types::answer,
                     noun: "answers",
-                    hint: answer.shape(),
-                },
-                types: Mutex::default(),
+                    request_hint: query.shape(),
+                    response_hint: answer.shape(),
+                    refuser: Mutex::default(),
+                }),
             };
             Ok(Self {
                 node: node.clone(),
@@ -147,31 +189,48 @@ impl Machine {
         })
     }
 
-    fn execute(&self, command: Data, id: Option<Vec<u8>>, key: Option<String>) -> Operation {
+    fn execute(
+        &self,
+        command: Data,
+        reduced: Option<Reduced>,
+        id: Option<Vec<u8>>,
+        key: Option<String>,
+    ) -> Operation {
         let shared = Arc::clone(&self.shared);
+        let request = Request::new(&shared.commands, command, reduced);
         self.node.write(async move {
-            let client = shared.checked(key, &shared.commands, &command.0).await?;
-            let command = client.execute(command.0);
-            let outcome = id.into_iter().fold(command, Execute::id).await?;
-            let outcome = shared.commands.read(outcome);
+            let command = shared.shard(key).await?.execute_with(request.fitter());
+            let outcome = id.into_iter().fold(command, Execute::id).await;
+            let outcome = shared
+                .commands
+                .read(outcome.map_err(|why| request.explain(why))?);
             outcome.map_err(|why| why.having_run(Some(true)))
         })
     }
 
-    fn query(&self, query: Data, key: Option<String>) -> Operation {
+    fn query(&self, query: Data, reduced: Option<Reduced>, key: Option<String>) -> Operation {
         let shared = Arc::clone(&self.shared);
+        let request = Request::new(&shared.queries, query, reduced);
         self.node.read("an answer", async move {
-            let client = shared.checked(key, &shared.queries, &query.0).await?;
-            let answer = client.query(query.0).await;
-            let answer = answer.map_err(|why| Failure::from(why).having_run(Some(false)))?;
+            let answer = shared.shard(key).await?.query_with(request.fitter()).await;
+            let answer = answer.map_err(|why| request.explain(why).having_run(Some(false)))?;
             shared.queries.read(answer)
         })
+    }
+
+    fn reduce_command(&self, command: &Data) -> Option<(Reduced, Data)> {
+        self.shared.commands.reduce(&command.0)
+    }
+
+    fn reduce_query(&self, query: &Data) -> Option<(Reduced, Data)> {
+        self.shared.queries.reduce(&query.0)
     }
 
     fn version(&self) -> Operation {
         let shared = Arc::clone(&self.shared);
         self.node.read("a member", async move {
-            Ok(shared.current(&shared.client).await?.version())
+            let types = shared.client.types().await.map_err(Failure::from);
+            Ok(types.map_err(|why| why.having_run(Some(false)))?.version())
         })
     }
 

@@ -2,6 +2,7 @@
 # fmt: off
 """Clients of machines."""
 
+from collections.abc import Callable
 from typing import Any, Generic
 
 from .. import _native
@@ -12,12 +13,38 @@ from ._waiting import run
 
 _NOTHING: Any = None
 _MAX_VERSION = 2**32 - 1
+#: A version's number, and a request without the fields that this version lacks.
+_Reduced = tuple[int, _native.Data]
 
 
 def _key(key: object) -> str | None:
     if key is None or isinstance(key, str):
         return key
     raise InvalidValueError(f"the key of a shard is text, not {key!r}")
+
+
+def _send(
+    codec: _native.Codec,
+    value: object,
+    send: Callable[[_native.Data, _Reduced | None], "_native.Operation[_native.Data]"],
+    reduce: Callable[[_native.Data], tuple[_Reduced, _native.Data] | None],
+) -> _native.Data:
+    """Sends a request. Fields that the active version lacks are left out if they have defaults."""
+    data = codec.encode(value)
+    try:
+        return run(send(data, None))
+    except InvalidValueError as refusal:
+        found = reduce(data)
+        if found is None:
+            raise
+        reduced, read_back = found
+        try:
+            is_whole = codec.encode(codec.decode(read_back)).is_same(data)
+        except UnreadableError:
+            is_whole = False
+        if not is_whole:
+            raise refusal from None
+    return run(send(data, reduced))
 
 
 class Machine(Generic[T, R, Q, A]):
@@ -38,7 +65,12 @@ class Machine(Generic[T, R, Q, A]):
         A machine with shards needs a `key`, which chooses the shard.
         """
         given = None if id is None else write_id(id)
-        data = run(self._handle.execute(self._commands.encode(command), given, _key(key)))
+        data = _send(
+            self._commands,
+            command,
+            lambda data, reduced: self._handle.execute(data, reduced, given, _key(key)),
+            self._handle.reduce_command,
+        )
         try:
             outcome: R = self._outcomes.decode(data)
         except UnreadableError as error:
@@ -51,7 +83,12 @@ class Machine(Generic[T, R, Q, A]):
 
         A machine with shards needs a `key`, which chooses the shard.
         """
-        data = run(self._handle.query(self._queries.encode(query), _key(key)))
+        data = _send(
+            self._queries,
+            query,
+            lambda data, reduced: self._handle.query(data, reduced, _key(key)),
+            self._handle.reduce_query,
+        )
         answer: A = self._answers.decode(data)
         return answer
 

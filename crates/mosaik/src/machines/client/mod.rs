@@ -192,24 +192,60 @@ impl<C: Datum, O: Datum, Q: Datum, A: Datum> Client<C, O, Q, A> {
     /// Prepares a command. Awaiting the result gives the command's outcome, once a majority of the
     /// voters has stored it.
     pub fn execute(&self, command: C) -> Execute<O> {
+        self.prepare(Box::new(move |types| Self::encode_command(&command, types)))
+    }
+
+    /// Like [`execute`](Self::execute), for a caller whose types are known only at run time.
+    /// `command` is called with the version in which the command would run, and may refuse it.
+    #[doc(hidden)]
+    pub fn execute_with(
+        &self,
+        command: impl Fn(&Types) -> Result<C, Error> + Send + 'static,
+    ) -> Execute<O> {
+        self.prepare(Box::new(move |types| {
+            Self::encode_command(&command(types)?, types)
+        }))
+    }
+
+    fn prepare(&self, encode: Encode) -> Execute<O> {
         Execute {
             queue: self.queue.clone(),
             timeout: self.timeout,
             id: Ok(None),
-            encode: Box::new(move |types| {
-                Codec::<O>::new(types.outcome()).check_mostly_reads("outcomes")?;
-                Codec::new(types.command()).encode_request(&command, types.version())
-            }),
+            encode,
             outcome: PhantomData,
         }
     }
 
+    fn encode_command(command: &C, types: &Types) -> Result<Bytes, Error> {
+        Codec::<O>::new(types.outcome()).check_mostly_reads("outcomes")?;
+        Codec::new(types.command()).encode_request(command, types.version())
+    }
+
     /// Answers a query from a state that reflects every command that has returned before.
     pub async fn query(&self, query: Q) -> Result<A, Error> {
-        let encode: Encode = Box::new(move |types| {
-            Codec::<A>::new(types.answer()).check_mostly_reads("answers")?;
-            Codec::new(types.query()).encode_request(&query, types.version())
-        });
+        self.ask(Box::new(move |types| Self::encode_query(&query, types)))
+            .await
+    }
+
+    /// Like [`execute_with`](Self::execute_with), for a query.
+    #[doc(hidden)]
+    pub async fn query_with(
+        &self,
+        query: impl Fn(&Types) -> Result<Q, Error> + Send + 'static,
+    ) -> Result<A, Error> {
+        self.ask(Box::new(move |types| {
+            Self::encode_query(&query(types)?, types)
+        }))
+        .await
+    }
+
+    fn encode_query(query: &Q, types: &Types) -> Result<Bytes, Error> {
+        Codec::<A>::new(types.answer()).check_mostly_reads("answers")?;
+        Codec::new(types.query()).encode_request(query, types.version())
+    }
+
+    async fn ask(&self, encode: Encode) -> Result<A, Error> {
         let (types, answer) = self.connection.query(encode, self.timeout).await?;
         Codec::new(types.answer())
             .decode(&answer)
