@@ -92,6 +92,8 @@ fn one_command_restores_a_cluster_whose_servers_were_all_destroyed() {
     let old = ["a", "b", "c"].map(|name| server(&shell, name, 3, &options));
     shell.output(&format!("map set {CLIENT} prices tea confidential"));
     shell.feed("topic pub -n shop orders", "confidential\n", 0);
+    // The restored server must replace the others all the same.
+    shell.output("keeper pause 2h");
     let epoch = next_backup(&old);
     shell.fails(
         "backup restore bucket a --key-file key",

@@ -6,7 +6,7 @@ use {
     core::{fmt, str::FromStr, sync::atomic::Ordering},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
-        Distrust, Epoch, Fate, Generation, Identity, Stamp, registry::Standing,
+        Distrust, Epoch, Fate, Generation, Identity, Stamp, registry::Standing, roster::Amendment,
     },
 };
 
@@ -93,6 +93,10 @@ impl Keeper {
             .filter(|now| now.epoch.id == before.epoch.id)
             .ok_or_else(starting)?;
         if now.epoch.time == 0 {
+            // A restored pause may have been ended since, and would keep the lost servers from being replaced.
+            if self.is_paused() {
+                self.commit(Command::Roster(Amendment::Pause(0))).await?;
+            }
             self.commit(Command::Begin {
                 id: now.epoch.id,
                 after: 0,
