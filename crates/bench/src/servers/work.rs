@@ -151,11 +151,13 @@ pub(super) async fn ids(network: &Network, options: &Options, servers: &[Process
     let topic = Topic::<Bytes>::with_config(network, "ids", config);
     let round = Duration::from_secs(options.seconds as u64);
     let without = paced(&topic, servers, round, |item, _| item).await?;
-    let top_without = top_rate(&topic, servers, round, |item, _| item).await?;
     let with_id = |item: Publish, nth: usize| item.id(nth.to_le_bytes());
     let with = paced(&topic, servers, ID_ROUND, with_id).await?;
     let with_further_id = |item, nth| with_id(item, usize::MAX - nth);
     let top_with = top_rate(&topic, servers, round, with_further_id).await?;
+    // This comes last, because a server keeps the memory that a flood has taken.
+    paced(&topic, servers, ID_ROUND, |item, _| item).await?;
+    let top_without = top_rate(&topic, servers, round, |item, _| item).await?;
     for (name, cost, top) in [
         ("without", &without, top_without),
         ("with", &with, top_with),
