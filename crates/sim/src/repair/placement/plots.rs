@@ -21,7 +21,7 @@ const GIB: u64 = 1 << 30;
 const TOLERANT: &[usize] = &[3, 3, 3, 3, 3, 3, 3, 5];
 const ANY: &[usize] = &[1, 2, 3, 3, 3, 3, 3, 5];
 
-pub(super) const ALL: [Plot; 23] = [
+pub(super) const ALL: [Plot; 25] = [
     plot(Run::random_with_objects, THREE, &[]),
     plot(Run::random_with_objects, THREE, &[]),
     plot(Run::random_with_objects, THREE, &[]),
@@ -45,6 +45,8 @@ pub(super) const ALL: [Plot; 23] = [
     plot(Run::restore_onto_one_server, THREE, &[]),
     plot(Run::other_number_of_copies, THREE, &[]),
     plot(Run::steady_load, THREE, &[]),
+    plot(Run::lost_host, THREE, &["misses-every-location"]),
+    plot(Run::foreign_data_fills_disk, THREE, &["keeps-small-units"]),
 ];
 
 impl Run {
@@ -284,6 +286,37 @@ impl Run {
         lost.into_iter().try_for_each(|id| self.start(id))?;
         self.expect_health()?;
         self.require_no_problem()
+    }
+
+    /// Every server has a location of its own, and one is lost for good.
+    fn lost_host(&mut self) -> Checked {
+        self.furnish()?;
+        let count = self.size();
+        let old = self.spread_to(count, |id| id)?[0];
+        self.destroy(old);
+        self.expect("a host that no object misses is forgotten", |run| {
+            !run.oracle.steps.state.is_in_service(&digest(old))
+        })?;
+        self.expect_health()?;
+        self.require_no_problem()
+    }
+
+    /// Something else fills a holder's disk, so that no move makes room. The objects are small.
+    fn foreign_data_fills_disk(&mut self) -> Checked {
+        let (servers, listed) = (self.spread()?, self.listed());
+        for object in 0..self.placement.objects.len() {
+            let bytes = self.rng.below(24 << 10);
+            self.resize(object, bytes);
+        }
+        let full = servers.into_iter().find(|id| !listed.contains(id));
+        let full = full.expect("there are more servers than copies");
+        self.servers[full].disk_bytes = 0;
+        self.expect("A1: every group leaves a full server", |run| {
+            let mut groups = run.listed_groups().into_iter();
+            groups.all(|group| run.is_whole(group) && !run.holders(group).contains(&full))
+        })?;
+        self.servers[full].disk_bytes = self.disk_bytes;
+        self.expect_health()
     }
 
     /// Two zones have one server each, and a third has four. The first servers may all be in that one.

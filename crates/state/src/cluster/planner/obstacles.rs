@@ -6,23 +6,42 @@ use {
         layout::{Condition, Item, Layout},
         placing::some_of,
     },
+    crate::collections::planted::planted,
     mosaik_primitives::Digest,
     std::collections::{BTreeMap, BTreeSet},
 };
 
 impl<'a> Layout<'a> {
-    /// Returns the locations whose servers are all missing.
-    pub(super) fn lost_locations(&self) -> BTreeSet<&'a str> {
-        let with = |is_missing: bool| -> BTreeSet<_> {
-            let servers = self.servers.iter().filter(|server| {
-                server.condition != Condition::Retired
-                    && (server.condition == Condition::Missing) == is_missing
-            });
-            servers.map(|server| server.location).collect()
-        };
-        let (mut lost, left) = (with(true), with(false));
-        lost.retain(|location| !location.is_empty() && !left.contains(location));
+    /// Returns the locations whose servers are all missing, each with the units whose copies are closer
+    /// together without it. A location that no unit misses, such as a replaced host, is left out.
+    pub(super) fn lost_locations(&self) -> BTreeMap<&'a str, Vec<&Item<'a>>> {
+        let remaining = self
+            .servers
+            .iter()
+            .filter(|server| !matches!(server.condition, Condition::Missing | Condition::Retired));
+        let remaining: BTreeSet<_> = remaining.map(|server| server.location).collect();
+        let mut lost = BTreeMap::<_, Vec<_>>::new();
+        for (at, server) in self.servers.iter().enumerate() {
+            if server.condition != Condition::Missing
+                || server.location.is_empty()
+                || remaining.contains(server.location)
+            {
+                continue;
+            }
+            for item in self.items.iter().filter(|item| self.misses(item, at)) {
+                lost.entry(server.location).or_default().push(item);
+            }
+        }
         lost
+    }
+
+    /// Returns whether a missing server holds the unit, or would be further from the other holders than one of them.
+    fn misses(&self, item: &Item<'_>, missing: usize) -> bool {
+        planted("misses-every-location")
+            || item.holders.iter().any(|&holder| {
+                let crowding = |server| self.crowding(item, Some(holder), server);
+                holder == missing || crowding(missing) < crowding(holder)
+            })
     }
 }
 
@@ -130,19 +149,11 @@ impl View<'_> {
         for (cause, items) in stuck.into_iter().take(8) {
             problems.push(format!("for {}, {cause}", self.objects_in(&items)));
         }
-        for location in layout.lost_locations() {
-            let exposed = layout.items.iter().filter(|item| {
-                let holders = item.holders.iter().map(|at| layout.servers[*at].location);
-                let others: BTreeSet<_> = holders.filter(|other| *other != location).collect();
-                others.len() < item.holders.len()
-            });
-            let exposed: Vec<_> = exposed.collect();
-            let mut problem = format!("all servers in the location {location:?} are missing");
-            if !exposed.is_empty() {
-                let objects = self.objects_in(&exposed);
-                problem = format!("{problem}, so the copies of {objects} are in fewer locations");
-            }
-            problems.push(problem);
+        for (location, exposed) in layout.lost_locations() {
+            problems.push(format!(
+                "all servers in the location {location:?} are missing, so the copies of {} are in fewer locations",
+                self.objects_in(&exposed)
+            ));
         }
         problems
     }

@@ -146,10 +146,13 @@ impl View<'_> {
             }
             let mut leavers = Self::leavers(layout, &layout.items[at]);
             let item = &layout.items[at];
-            // A full server hands over one unit at a time, until it has room again.
+            // A full server hands over one unit at a time, until it has room again. Small ones free
+            // little, and come last, but something else may have filled the disk.
             let full = item.holders.iter().copied().find(|at| {
                 let server = &layout.servers[*at];
-                server.condition == Condition::Full && !server.is_shedding && !item.is_small()
+                server.condition == Condition::Full
+                    && !server.is_shedding
+                    && !(item.is_small() && planted("keeps-small-units"))
             });
             leavers.extend(full);
             for from in leavers {
@@ -276,8 +279,8 @@ impl View<'_> {
             let own = self.reports.get(&server.id).filter(|own| !own.is_broken);
             let is_gone = match server.condition {
                 Condition::Retired => true,
-                // Only an operator gives a whole location up.
-                Condition::Missing => !lost.contains(server.location),
+                // Only an operator gives up a location that some unit misses.
+                Condition::Missing => !lost.contains_key(server.location),
                 _ => false,
             };
             is_gone
