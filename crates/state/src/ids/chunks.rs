@@ -6,8 +6,10 @@
 use std::{collections::VecDeque, sync::Arc};
 
 /// A new chunk has room for at most this fraction of the entries.
-const CHUNK_FRACTION: usize = 64;
+const CHUNK_FRACTION: usize = 8;
 const MIN_CHUNK_LEN: usize = 4;
+/// Most chunks of a large queue have this one length, so that a new one can reuse any other.
+const MAX_CHUNK_LEN: usize = 1 << 17;
 const MAX_SPARES: usize = 2;
 
 #[derive(Debug)]
@@ -106,8 +108,10 @@ impl<T: Clone> Chunks<T> {
         }
     }
 
-    const fn chunk_len(&self) -> usize {
-        MIN_CHUNK_LEN << ((self.len / (CHUNK_FRACTION * MIN_CHUNK_LEN)) | 1).ilog2()
+    fn chunk_len(&self) -> usize {
+        1 << (self.len / CHUNK_FRACTION)
+            .clamp(MIN_CHUNK_LEN, MAX_CHUNK_LEN)
+            .ilog2()
     }
 
     fn retire(&mut self, mut chunk: Arc<Vec<T>>) {
