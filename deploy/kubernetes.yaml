@@ -24,7 +24,7 @@ metadata:
 spec:
   serviceName: servers
   # Change this only with deploy/scale, which first moves the servers' data, and updates this line.
-  replicas: 1
+  replicas: 3
   # At the first start, no server is ready before all three run.
   podManagementPolicy: Parallel
   # A restarted server is ready only once all servers are complete, so the update then stops the next one safely.

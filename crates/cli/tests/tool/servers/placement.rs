@@ -77,10 +77,12 @@ fn every_view_shows_where_objects_are_and_scaling_down_moves_them_first() {
     let (kubectl, tool) = (shell.0.file("kubectl"), shell.command("1"));
     fs::write(&kubectl, KUBECTL).unwrap();
     fs::set_permissions(&kubectl, fs::Permissions::from_mode(0o700)).unwrap();
-    let mut scale = with_program(
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/scale"),
-        &tool,
-    );
+    // The script edits the manifest beside it, which must not be the repository's.
+    let deploy = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy");
+    let [script, manifest] = ["scale", "kubernetes.yaml"].map(|name| shell.0.file(name));
+    std::os::unix::fs::symlink(format!("{deploy}/scale"), &script).unwrap();
+    fs::copy(format!("{deploy}/kubernetes.yaml"), manifest).unwrap();
+    let mut scale = with_program(script.to_str().unwrap(), &tool);
     let path = format!(
         "{}:{}",
         shell.0.file("").display(),
