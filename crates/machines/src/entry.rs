@@ -75,8 +75,11 @@ pub enum Entry {
         deliveries: Vec<Delivery>,
         confirmations: Vec<(u32, Link)>,
     },
-    /// Like `Execute`, but ends early if the outcomes grow large. From the first such entry on, the ids of commands stay for a time.
+    /// Like `SubmitWhole`, but ends early if the outcomes grow large. Only for groups that never
+    /// merge, because the batch could end elsewhere on the winning fork.
     Submit(Batch),
+    /// Like `Execute`. From the first such entry on, the ids of commands stay for a time.
+    SubmitWhole(Batch),
 }
 
 impl Entry {

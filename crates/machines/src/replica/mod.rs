@@ -220,6 +220,10 @@ impl Replica {
                 ledger.repeats.keep_ids(place.time_ms);
                 return self.execute(&batch, execute::BATCH_OUTCOME_BYTES, place, witness);
             }
+            Entry::SubmitWhole(batch) => {
+                ledger.repeats.keep_ids(place.time_ms);
+                return self.execute(&batch, usize::MAX, place, witness);
+            }
             Entry::Lead => {}
             Entry::Mark {
                 subject, voters, ..

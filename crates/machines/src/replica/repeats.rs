@@ -142,7 +142,14 @@ impl Repeats {
         let bytes = outcomes
             .iter()
             .map(|outcome| 16 + outcome.as_ref().map_or(0, |outcome| outcome.bytes.len()))
-            .sum();
+            .sum::<usize>();
+        // A large answer is the likeliest to be asked for again, so its batch must not evict itself.
+        // The stored logs from before the timed ids have applied the other rule.
+        let bytes = if self.timed.is_some() {
+            bytes.min(MAX_BYTES / 2)
+        } else {
+            bytes
+        };
         let latest = Latest {
             number: turn.number,
             index,

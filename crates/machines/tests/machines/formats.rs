@@ -39,6 +39,7 @@ const fn kind(entry: &Entry) -> &'static str {
         Entry::Activate { .. } => "activate",
         Entry::Execute(_) => "execute",
         Entry::Submit(_) => "submit",
+        Entry::SubmitWhole(_) => "submit whole",
         Entry::Lead => "lead",
         Entry::Mark { .. } => "mark",
         Entry::Vote { .. } => "vote",

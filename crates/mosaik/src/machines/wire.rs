@@ -17,8 +17,6 @@ use {
 /// The most commands in a batch. A batch also ends once it has [`MAX_COMMAND_BYTES`].
 pub(super) const MAX_BATCH: usize = 256;
 pub(super) const MAX_CALL_BYTES: usize = 3 * MAX_COMMAND_BYTES;
-/// The largest outcome that a member sends. With those before it, it fits into a frame.
-pub(super) const MAX_OUTCOME_BYTES: usize = 56 << 20;
 /// The header of an item in the outputs' topic that has the output's place in the chain.
 pub(super) const LINK_HEADER: &str = "mosaik-link";
 
@@ -61,6 +59,8 @@ pub(super) enum Request {
     /// Asks for the active version, as of every earlier activation.
     Version,
     Execute(Turn, Vec<Option<Order>>),
+    /// Asks the member that has answered this batch for the outcomes of which this many are left.
+    Unsent(Turn, usize),
     Query(Bytes),
     /// Waits a moment for the outputs after this many.
     Outputs(u64),
@@ -88,7 +88,7 @@ impl Request {
     pub(super) const fn class(&self) -> Class {
         match self {
             Self::Hello => Class::Handshake,
-            Self::Version | Self::Query(_) => Class::Read,
+            Self::Version | Self::Query(_) | Self::Unsent(..) => Class::Read,
             Self::Outputs(_) | Self::Pair(_) => Class::Poll,
             Self::Execute(..) | Self::Activate(_) | Self::AcceptLoss => Class::Write,
         }
@@ -99,7 +99,7 @@ impl Request {
             Self::Hello | Self::Version | Self::Query(_) | Self::Outputs(_) | Self::Pair(_) => {
                 Need::Read
             }
-            Self::Execute(..) => Need::Write,
+            Self::Execute(..) | Self::Unsent(..) => Need::Write,
             Self::Activate(_) | Self::AcceptLoss => Need::Manage,
         }
     }
@@ -124,8 +124,12 @@ pub(super) enum Answer {
     Done,
     /// The request is not in the active version or the current lineage, and has not run.
     OtherVersion,
-    /// The outcomes of the first commands, at least one. The others have not run.
-    Executed(Vec<Result<Encoded, Error>>),
+    /// The outcomes of the first commands, at least one. The next `unsent` commands have run too, and
+    /// any others have not.
+    Executed {
+        outcomes: Vec<Result<Encoded, Error>>,
+        unsent: usize,
+    },
     /// The batch has not run now, and the machine cannot tell whether an earlier attempt has.
     Forgotten,
     Answered(Bytes),

@@ -13,7 +13,7 @@ use {
         machines::{
             bank::{NewBank, NewCommand, Receipt},
             converting::{Total, continuing},
-            tally,
+            large, tally,
         },
         support::{isolated, start_node, succeeds, tickets::Clerks, unpacked, until, within},
     },
@@ -304,4 +304,12 @@ async fn a_machine_on_a_released_server_is_listed_without_an_upgrade() {
     assert_eq!(deposit(&bank, 2).await, Some(1));
     lists(&server.node, &["bank in use version 2"]).await;
     assert_eq!(deposit(&bank, 2).await, Some(2));
+}
+
+#[tokio::test]
+async fn a_server_answers_every_command_of_a_batch_with_large_outcomes() {
+    let (_site, server, client) = one_server().await;
+    let member = Member::<large::Archive>::new(&server.node, "bank").unwrap();
+    succeeds("online", member.online()).await;
+    large::check_outcomes(&client).await;
 }

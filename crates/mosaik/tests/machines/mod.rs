@@ -3,6 +3,7 @@
 pub mod bank;
 mod clients;
 pub mod converting;
+pub mod large;
 mod leaders;
 mod outputs;
 pub mod shards;

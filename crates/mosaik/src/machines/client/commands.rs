@@ -5,7 +5,7 @@ use {
     crate::{
         machines::{
             Error, MAX_COMMAND_BYTES, Types,
-            wire::{self, Answer, MAX_BATCH, Refusal, Request},
+            wire::{self, Answer, MAX_BATCH, Refusal, Request, Response},
         },
         network::keepers::client::{self, Route},
         util::PeerId,
@@ -14,14 +14,17 @@ use {
     core::time::Duration,
     mosaik_machines::{Encoded, Order},
     mosaik_primitives::Digest,
-    mosaik_state::request::{Repeat, Session},
+    mosaik_state::{
+        request::{Repeat, Session},
+        topics::Turn,
+    },
     std::{collections::VecDeque, sync::Arc},
     tokio::{
         sync::{
             mpsc::{self, error::TrySendError},
             oneshot,
         },
-        time::Instant,
+        time::{Instant, timeout_at},
     },
 };
 
@@ -126,20 +129,25 @@ async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
             .iter()
             .take_while(|next| next.deadline <= latest)
             .count();
-        let total = waiting[due - 1].deadline.saturating_duration_since(now);
+        let deadline = waiting[due - 1].deadline;
+        let total = deadline.saturating_duration_since(now);
         let mut route = BatchRoute {
             connection: &connection,
             session: &mut session,
             waiting: &mut waiting.make_contiguous()[..due],
             count: None,
             resets: None,
+            rest: None,
         };
         let outcomes = client::request(&mut route, timeouts(total, Duration::ZERO)).await;
         let count = route.count.unwrap_or(due);
-        let outcomes = outcomes.unwrap_or_else(|refusal| {
+        let mut outcomes = outcomes.unwrap_or_else(|refusal| {
             cause = Error::from(refusal.clone().uncertain(false)).to_string();
             vec![Err(refusal.into()); count]
         });
+        if let Some(rest) = route.rest {
+            Box::pin(rest.fetch(&connection, deadline, &mut outcomes)).await;
+        }
         expected = MAX_BATCH.min(waiting.len() + queued.len());
         // The commands without an outcome have not run, and begin the next batch.
         for (command, outcome) in waiting.drain(..outcomes.len()).zip(outcomes) {
@@ -156,6 +164,8 @@ struct BatchRoute<'a> {
     count: Option<usize>,
     /// How often the machine's data had been replaced when the commands were last sent, if they were.
     resets: Option<u64>,
+    /// Set if more commands have run than the answer had room for.
+    rest: Option<Sent>,
 }
 
 impl BatchRoute<'_> {
@@ -205,34 +215,100 @@ impl Route for BatchRoute<'_> {
         if self.resets.replace(resets) != Some(resets) && is_repeat {
             return Err(Refusal::rejected("the machine has been restored", ""));
         }
+        let turn = self.session.attempt(index, is_repeat);
         let request = Request::Execute(
-            self.session.attempt(index, is_repeat),
+            turn,
             orders.iter().map(|order| order.clone().ok()).collect(),
         );
         let response = connection.ask(member, Some(&types), request).await?;
-        let outcomes = match response.answer {
-            Answer::Executed(outcomes) if (1..=orders.len()).contains(&outcomes.len()) => outcomes,
+        match response.answer {
             Answer::OtherVersion => return Err(other_version()),
             Answer::Forgotten => {
                 let forgotten = Refusal::offline("the machine has forgotten this client's session");
                 return Err(forgotten.final_if(is_repeat));
             }
-            _ => return Err(wire::unexpected()),
+            _ => {}
+        }
+        let mut sent = Sent {
+            member,
+            turn,
+            types,
+            orders,
         };
+        let outcomes = sent.read(response)?;
+        self.rest = Some(sent).filter(|sent| !sent.orders.is_empty());
+        Ok(outcomes)
+    }
+
+    fn disconnect(&mut self, member: PeerId) {
+        self.connection.disconnect(member);
+    }
+}
+
+/// A batch that a member has answered.
+struct Sent {
+    member: PeerId,
+    turn: Turn,
+    types: Types,
+    /// The commands whose outcomes are still to come.
+    orders: Vec<Result<Order, Error>>,
+}
+
+impl Sent {
+    /// Returns the outcomes in `response`, and keeps only the commands whose outcomes are unsent.
+    fn read(&mut self, response: Response) -> Result<Vec<Outcome>, Refusal> {
+        let Answer::Executed { outcomes, unsent } = response.answer else {
+            return Err(wire::unexpected());
+        };
+        let count = outcomes.len();
+        if count == 0 || count.saturating_add(unsent) > self.orders.len() {
+            return Err(wire::unexpected());
+        }
+        self.orders.truncate(count + unsent);
         let decodable = |Encoded { types: id, bytes }| {
-            let mut known = response.versions.iter().chain([&types]);
+            let mut known = response.versions.iter().chain([&self.types]);
             let types = known.find(|types| types.id() == id).cloned();
             let unknown = || Error::Unreadable("the outcome's version is unknown".to_owned());
             Ok((types.ok_or_else(unknown)?, bytes))
         };
-        let outcomes = outcomes.into_iter().zip(orders).map(|pair| match pair {
+        let pairs = outcomes.into_iter().zip(self.orders.drain(..count));
+        let outcomes = pairs.map(|pair| match pair {
             (Ok(outcome), _) => decodable(outcome),
             (Err(_), Err(why)) | (Err(why), Ok(_)) => Err(why),
         });
         Ok(outcomes.collect())
     }
 
-    fn disconnect(&mut self, member: PeerId) {
-        self.connection.disconnect(member);
+    /// Appends the unsent outcomes to `outcomes`. Only the member that has answered has them.
+    async fn fetch(
+        mut self,
+        connection: &Connection,
+        deadline: Instant,
+        outcomes: &mut Vec<Outcome>,
+    ) {
+        let fetching = async {
+            while !self.orders.is_empty() {
+                let request = Request::Unsent(self.turn, self.orders.len());
+                let response = connection
+                    .ask(self.member, Some(&self.types), request)
+                    .await?;
+                outcomes.extend(self.read(response)?);
+            }
+            Ok::<_, Refusal>(())
+        };
+        let cause = match timeout_at(deadline, fetching).await {
+            Ok(Ok(())) => return,
+            Ok(Err(refusal)) => Error::from(refusal.uncertain(false)).to_string(),
+            Err(_) => "the time is up".to_owned(),
+        };
+        // The member may have refused a command, so that not even its running is certain.
+        let lost = Error::from(Refusal::unconfirmed(format!(
+            "the outcome did not arrive: {cause}"
+        )));
+        outcomes.extend(
+            self.orders
+                .into_iter()
+                .map(|order| order.and(Err(lost.clone()))),
+        );
     }
 }

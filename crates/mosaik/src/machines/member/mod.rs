@@ -1,7 +1,7 @@
 //! [`Member`]: runs a machine's replica in a group, and serves its clients.
 //!
 //! Each shard has a group. The `adapter` is its state machine, and the `host` the handle through which
-//! everything else uses it. `service` answers clients. `duties`, `export` and `exchange`, which reads the
+//! everything else uses it. `service` answers clients, with the outcomes that are `unsent`. `duties`, `export` and `exchange`, which reads the
 //! `neighbours`, are the library's own tasks, and `leading` runs the last two and the program's tasks while this member leads. `joining`
 //! and `running` start all of them. A `predecessor` is the plain state machine that a group had before
 //! it became a machine.
@@ -17,6 +17,7 @@ mod neighbours;
 mod predecessor;
 mod running;
 pub(super) mod service;
+mod unsent;
 
 use {
     super::{ClientOf, Config, Error, Machine, Term, client::Connection},

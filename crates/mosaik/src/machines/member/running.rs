@@ -9,6 +9,7 @@ use {
         joining::Joining,
         leading, predecessor,
         service::Service,
+        unsent::Unsent,
     },
     crate::{
         groups::{GroupBuilder, Halted},
@@ -91,6 +92,7 @@ impl Running {
         let machine = Connection::new(network, name, config, Weak::new());
         let service = Arc::new(Service {
             machine: Arc::clone(&machine),
+            unsent: Unsent::new(discovery),
             hosts: Arc::clone(&hosts),
             build: build.clone(),
             discovery: discovery.clone(),

@@ -4,6 +4,7 @@ use {
     super::{
         adapter::{Finding, Question},
         host::Host,
+        unsent::Unsent,
     },
     crate::{
         credentials::Holder,
@@ -13,12 +14,12 @@ use {
         machines::{
             Error, Types,
             client::Connection,
-            wire::{Answer, Call, MAX_BATCH, MAX_OUTCOME_BYTES, Refusal, Request, Response},
+            wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
         },
         network::keepers::Keeper,
         peer::PeerInfo,
         tickets::{Denial, Policy},
-        util::inspection::node,
+        util::{PeerId, inspection::node},
     },
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
@@ -51,6 +52,7 @@ pub(in crate::machines) struct Service {
     pub(super) clients: Policy,
     /// Reaches the shards that this node does not hold.
     pub(super) machine: Arc<Connection>,
+    pub(super) unsent: Unsent,
 }
 
 /// Checks the current tickets of a client or a member.
@@ -226,7 +228,7 @@ impl Service {
         let status = host.status.borrow();
         let is_other = |encoded: &Encoded| Some(encoded.types) != call.types;
         let has_other_versions = status.versions.last().map(Types::id) != call.types
-            || matches!(&answer, Answer::Executed(all) if all.iter().flatten().any(is_other));
+            || matches!(&answer, Answer::Executed { outcomes, .. } if outcomes.iter().flatten().any(is_other));
         Ok(Response {
             history,
             lineage,
@@ -279,6 +281,7 @@ impl Service {
                 }
                 _ => Answer::OtherVersion,
             },
+            Request::Unsent(turn, count) => self.unsent.next(self.id_of(client), &turn, count),
             Request::Query(bytes) => {
                 let types = active.id();
                 let answer = host
@@ -305,6 +308,10 @@ impl Service {
                 Answer::Resumed(count)
             }
         })
+    }
+
+    fn id_of(&self, client: Option<&PeerInfo>) -> PeerId {
+        client.map_or_else(|| self.discovery.links().local_id(), |client| *client.id())
     }
 
     fn audit(&self, host: &Host, client: Option<&PeerInfo>, action: core::fmt::Arguments<'_>) {
@@ -344,9 +351,9 @@ impl Service {
             Some(Holder::Admin(name)) => (format!("admin {name}"), None),
             Some(Holder::Server) | None => (String::new(), None),
         };
-        let peer = client.map_or_else(|| self.discovery.links().local_id(), |client| *client.id());
+        let peer = self.id_of(client);
         // A merge submits the batches of a losing fork again, which must not count as late ones.
-        let turn = Turn {
+        let own_turn = Turn {
             session: owned(lineage.derive(peer.as_bytes()).as_bytes(), turn.session),
             ..turn
         };
@@ -365,25 +372,27 @@ impl Service {
                 command: command.as_ref().ok()?.clone(),
             })
         });
-        let entry = Entry::Submit(Batch {
+        let batch = Batch {
             types: active.id(),
-            origin: Origin::Client { turn, sender },
+            origin: Origin::Client {
+                turn: own_turn,
+                sender,
+            },
             orders: orders.collect(),
-        });
+        };
+        // Only servers' groups never fork.
+        let entry = match self.keeper {
+            Some(_) => Entry::Submit(batch),
+            None => Entry::SubmitWhole(batch),
+        };
         Ok(match host.propose(&entry).await? {
             Reply::Executed(outcomes, _) => {
                 let outcomes = outcomes.into_iter().zip(commands);
                 let outcomes = outcomes.map(|pair| match pair {
                     (Err(Refused::Omitted), Err(why)) => Err(why),
-                    (Ok(Encoded { bytes, .. }), _) if bytes.len() > MAX_OUTCOME_BYTES => {
-                        Err(Error::Unreadable(format!(
-                            "the outcome has {} bytes, and the limit is {MAX_OUTCOME_BYTES}",
-                            bytes.len()
-                        )))
-                    }
                     (outcome, _) => Ok(outcome?),
                 });
-                Answer::Executed(outcomes.collect())
+                self.unsent.answer(peer, &turn, outcomes.collect())
             }
             Reply::Forgotten(_) => Answer::Forgotten,
             _ => Answer::OtherVersion,

@@ -1,0 +1,82 @@
+//! [`Unsent`]: the outcomes that did not fit into the answer to their batch.
+
+use {
+    crate::{
+        discovery::Discovery,
+        machines::{Error, wire::Answer},
+        util::PeerId,
+    },
+    core::time::Duration,
+    mosaik_machines::Encoded,
+    mosaik_state::topics::Turn,
+    parking_lot::Mutex,
+    std::{collections::HashMap, sync::Arc},
+};
+
+/// How long outcomes wait for a client, which may have stopped.
+const PATIENCE: Duration = Duration::from_mins(2);
+/// The most bytes in an answer with several outcomes.
+const PAGE_BYTES: usize = 8 << 20;
+
+type Outcome = Result<Encoded, Error>;
+/// A client, its session, and the number of its batch.
+type BatchId = (PeerId, u128, u64);
+
+pub(super) struct Unsent {
+    discovery: Discovery,
+    /// How many bytes of outcomes fit into a frame, beside the rest of a response.
+    room: usize,
+    batches: Arc<Mutex<HashMap<BatchId, Vec<Outcome>>>>,
+}
+
+impl Unsent {
+    pub(super) fn new(discovery: &Discovery) -> Self {
+        let frame_bytes = discovery.links().limits().frame_bytes;
+        Self {
+            discovery: discovery.clone(),
+            room: frame_bytes - frame_bytes / 64,
+            batches: Arc::default(),
+        }
+    }
+
+    /// Answers with the first outcomes, and keeps those that do not fit.
+    pub(super) fn answer(&self, client: PeerId, turn: &Turn, mut outcomes: Vec<Outcome>) -> Answer {
+        let (mut bytes, mut fitting) = (0, 0);
+        for outcome in &mut outcomes {
+            match outcome.as_ref().map_or(0, |outcome| outcome.bytes.len()) {
+                size if size > self.room => {
+                    *outcome = Err(Error::Unreadable(format!(
+                        "the outcome has {size} bytes, and the limit is {}",
+                        self.room
+                    )));
+                }
+                size if fitting > 0 && bytes + size > self.room.min(PAGE_BYTES) => break,
+                size => bytes += size,
+            }
+            fitting += 1;
+        }
+        let rest = outcomes.split_off(fitting);
+        let unsent = rest.len();
+        if unsent > 0 {
+            let batch = (client, turn.session, turn.number);
+            self.batches.lock().insert(batch, rest);
+            let batches = Arc::clone(&self.batches);
+            self.discovery.tasks().spawn(async move {
+                tokio::time::sleep(PATIENCE).await;
+                batches.lock().remove(&batch);
+            });
+        }
+        Answer::Executed { outcomes, unsent }
+    }
+
+    /// Answers with the first of the batch's last `count` outcomes. A late attempt at the batch may have
+    /// put earlier ones back.
+    pub(super) fn next(&self, client: PeerId, turn: &Turn, count: usize) -> Answer {
+        let batch = (client, turn.session, turn.number);
+        let mut rest = self.batches.lock().remove(&batch).unwrap_or_default();
+        match rest.len().checked_sub(count) {
+            Some(sent) => self.answer(client, turn, rest.split_off(sent)),
+            None => Answer::Forgotten,
+        }
+    }
+}
