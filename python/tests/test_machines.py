@@ -1,5 +1,6 @@
 """Clients of a machine whose member is `crates/python/peer.rs`."""
 
+from dataclasses import dataclass
 from typing import Annotated
 
 import pytest
@@ -9,6 +10,11 @@ from models import NewReading, Reading
 from support import TIMEOUT, World
 
 Outcome = Annotated[mosaik.u64, mosaik.Name("Ok")] | Annotated[str, mosaik.Name("Err")]
+
+
+@dataclass
+class CalmReading(Reading):
+    wind: float = 0.0
 
 
 async def test_a_machine_takes_hinted_and_plain_values(world: World) -> None:
@@ -47,14 +53,20 @@ async def test_a_machine_takes_hinted_and_plain_values(world: World) -> None:
     assert absent.value.has_run is False
 
 
-async def test_a_new_field_may_be_sent_only_with_its_default(world: World) -> None:
+async def test_a_new_field_may_be_sent_only_with_an_empty_default(world: World) -> None:
     world.start("python-peer", world.name, "weather")
     net = world.node()
-    newer = net.machine("weather", NewReading, Outcome, str, Reading | None, timeout=TIMEOUT)
-    assert await newer.execute(NewReading("oslo", 3)) == 1
+    newer = net.machine("weather", CalmReading, Outcome, str, Reading | None, timeout=TIMEOUT)
+    assert await newer.execute(CalmReading("oslo", 3)) == 1
     with pytest.raises(mosaik.InvalidValueError) as refused:
-        await newer.execute(NewReading("rome", 20, wind=9))
+        await newer.execute(CalmReading("rome", 20, wind=9))
     assert (refused.value.path, refused.value.has_run) == ("wind", False)
+    # The Rust program's default is unknown, so neither value can be left out.
+    breezy = net.machine("weather", NewReading, Outcome, str, Reading | None, timeout=TIMEOUT)
+    for wind in [0.5, 0.0]:
+        with pytest.raises(mosaik.InvalidValueError):
+            await breezy.execute(NewReading("rome", 20, wind=wind))
+    assert await newer.execute(CalmReading("lima", 3)) == 2
     # Without a hint, no field has a default.
     with pytest.raises(mosaik.InvalidValueError):
         await net.machine("weather").execute({"site": "rome", "celsius": 20, "wind": None})

@@ -16,7 +16,7 @@ use {
     },
     parking_lot::Mutex,
     pyo3::prelude::*,
-    std::sync::Arc,
+    std::{iter::zip, sync::Arc},
 };
 
 /// Selects one of a version's shapes.
@@ -32,6 +32,47 @@ fn read_as(shape: &Shape, value: &Value) -> Result<Value> {
     Value::decode_as(shape, &anything, &bytes).map_err(|why| Kind::Unreadable.of(why))
 }
 
+/// Returns whether `value` is what `#[serde(default)]` gives most types.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Unit | Value::None | Value::Bool(false) | Value::Unsigned(0) | Value::Signed(0) => {
+            true
+        }
+        Value::F32(number) => number.to_bits() == 0,
+        Value::F64(number) => number.to_bits() == 0,
+        Value::Text(text) => text.is_empty(),
+        Value::Bytes(bytes) => bytes.is_empty(),
+        Value::Seq(items) => items.is_empty(),
+        Value::Map(entries) => entries.is_empty(),
+        Value::Struct(fields) => fields.iter().all(|(_, field)| is_empty(field)),
+        _ => false,
+    }
+}
+
+/// Returns whether all fields are empty that `whole` has and `part` lacks.
+fn lacks_only_empty_fields(part: &Value, whole: &Value) -> bool {
+    match (part, whole) {
+        (Value::Struct(kept), Value::Struct(fields)) => fields.iter().all(|(name, field)| {
+            let kept = kept.iter().find(|(other, _)| other == name);
+            kept.map_or_else(
+                || is_empty(field),
+                |(_, kept)| lacks_only_empty_fields(kept, field),
+            )
+        }),
+        (Value::Some(part), Value::Some(whole))
+        | (Value::Variant(_, Some(part)), Value::Variant(_, Some(whole))) => {
+            lacks_only_empty_fields(part, whole)
+        }
+        (Value::Seq(parts), Value::Seq(wholes)) => {
+            zip(parts, wholes).all(|(part, whole)| lacks_only_empty_fields(part, whole))
+        }
+        (Value::Map(parts), Value::Map(wholes)) => zip(parts, wholes).all(|(part, whole)| {
+            lacks_only_empty_fields(&part.0, &whole.0) && lacks_only_empty_fields(&part.1, &whole.1)
+        }),
+        _ => true,
+    }
+}
+
 /// Commands with their outcomes, or queries with their answers.
 struct Exchange {
     request: Role,
@@ -39,7 +80,7 @@ struct Exchange {
     noun: &'static str,
     request_hint: Option<Arc<Shape>>,
     response_hint: Option<Arc<Shape>>,
-    /// The latest version that has refused a request.
+    /// The active version, if it has refused a request.
     refuser: Mutex<Option<Types>>,
 }
 
@@ -57,6 +98,9 @@ impl Exchange {
                 self.noun
             )));
         }
+        self.refuser
+            .lock()
+            .take_if(|refuser| refuser.id() != types.id());
         (self.request)(types).fit(request).map_err(|misfit| {
             *self.refuser.lock() = Some(types.clone());
             Failure::invalid(misfit.reason()).within(misfit.path())
@@ -64,11 +108,14 @@ impl Exchange {
     }
 
     /// Returns `request` as the refusing version would take it, and as the hint would read that.
+    ///
+    /// Only empty fields are left out, because the defaults of the Rust program are unknown here.
     fn reduce(&self, request: &Value) -> Option<(Reduced, Data)> {
         let types = self.refuser.lock().clone()?;
         let reduced = read_as((self.request)(&types), request).ok()?;
         let read_back = read_as(self.request_hint.as_ref()?, &reduced).ok()?;
-        Some(((types.version(), Data(reduced)), Data(read_back)))
+        lacks_only_empty_fields(&read_back, request)
+            .then(|| ((types.version(), Data(reduced)), Data(read_back)))
     }
 
     /// Converts a response to the hint's shape, because a repeat's outcome may be of another version.

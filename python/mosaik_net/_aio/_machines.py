@@ -21,6 +21,19 @@ def _key(key: object) -> str | None:
     raise InvalidValueError(f"the key of a shard is text, not {key!r}")
 
 
+def _reduced(
+    codec: _native.Codec, data: _native.Data, found: tuple[_Reduced, _native.Data] | None
+) -> _Reduced | None:
+    """Returns the reduced request, if the fields that it lacks have their defaults in `data`."""
+    if found is None:
+        return None
+    reduced, read_back = found
+    try:
+        return reduced if codec.encode(codec.decode(read_back)).is_same(data) else None
+    except UnreadableError:
+        return None
+
+
 async def _send(
     codec: _native.Codec,
     value: object,
@@ -29,20 +42,14 @@ async def _send(
 ) -> _native.Data:
     """Sends a request. Fields that the active version lacks are left out if they have defaults."""
     data = codec.encode(value)
+    first = _reduced(codec, data, reduce(data))
     try:
-        return await run(send(data, None))
-    except InvalidValueError as refusal:
-        found = reduce(data)
-        if found is None:
+        return await run(send(data, first))
+    except InvalidValueError:
+        second = _reduced(codec, data, reduce(data))
+        if second is None or (first is not None and first[0] == second[0]):
             raise
-        reduced, read_back = found
-        try:
-            is_whole = codec.encode(codec.decode(read_back)).is_same(data)
-        except UnreadableError:
-            is_whole = False
-        if not is_whole:
-            raise refusal from None
-    return await run(send(data, reduced))
+    return await run(send(data, second))
 
 
 class Machine(Generic[T, R, Q, A]):
