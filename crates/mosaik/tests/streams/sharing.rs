@@ -76,9 +76,7 @@ async fn each_name_gets_each_item_once_from_the_first_on() {
     assert_eq!(delivered.consumers, 6);
 }
 
-/// Uses one thread. A producer goes offline just before it takes a worker's items back, and on
-/// another thread a successor could subscribe in between, and get later items first.
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn untaken_items_go_to_another_worker_or_wait_for_a_successor() {
     let (here, there) = two_nodes().await;
     let mut producer = lossless_producer(&here);

@@ -230,7 +230,9 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     };
     // Default to `Lost` in case shutdown cancels this task.
     subscription.ended = Ended::Lost;
-    let ended = run_subscription(streams, incoming, admitted, &mut subscription).await;
+    let mut channel = None;
+    let ended =
+        run_subscription(streams, incoming, admitted, &mut subscription, &mut channel).await;
     tracing::debug!(peer = %subscription.peer.fmt_short(), ?ended, "subscription ended");
     subscription.ended = ended;
     if ended == Ended::Disconnect(TooSlow::REASON) {
@@ -242,6 +244,8 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     } else {
         ended == Ended::Lost && shared.detach(subscription.id)
     };
+    // Go offline only now, so that a successor gets this worker's items before any later ones.
+    drop(channel);
     if keeps_place {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,
@@ -255,6 +259,7 @@ async fn run_subscription(
     incoming: Incoming,
     admitted: Admitted,
     subscription: &mut Subscription,
+    opened: &mut Option<Channel>,
 ) -> Ended {
     let Admitted {
         shared,
@@ -320,7 +325,7 @@ async fn run_subscription(
         state: watcher,
         stats: Arc::new(Stats::new(streams.labels(&shared.config.stream_id))),
     };
-    let channel = Channel::open(subscription, channel, state);
+    let channel = opened.insert(Channel::open(subscription, channel, state));
     // The background task rechecks a subscriber on entry changes only once its channel is
     // listed. So if the peer's discovery entry has changed since admission, recheck it here.
     let known = streams.0.discovery.entry(&subscription.peer);
