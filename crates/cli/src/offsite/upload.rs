@@ -11,10 +11,11 @@ use {
     crate::failure::Failure,
     mosaik::futures::{StreamExt, TryStreamExt, stream},
     std::{
-        collections::BTreeMap,
+        collections::{BTreeMap, BTreeSet},
         fs::File,
         io::{self, Read, Seek, SeekFrom},
         path::{Path, PathBuf},
+        sync::Mutex,
     },
 };
 
@@ -100,8 +101,9 @@ impl Backups {
         let pieces = manifest.files.iter().flat_map(|file| {
             (0..file.bytes.div_ceil(CHUNK_BYTES)).map(|index| (copy.join(&file.path), index))
         });
-        let stored =
-            stream::iter(pieces).map(|(path, index)| self.store(path, index, backup, &present));
+        let begun = Mutex::default();
+        let stored = stream::iter(pieces)
+            .map(|(path, index)| self.store(path, index, backup, &present, &begun));
         let chunks: Vec<_> = stored.buffered(CONCURRENT).try_collect().await?;
         manifest.uploaded_bytes = chunks.iter().map(|chunk| chunk.uploaded_bytes).sum();
         let mut hashes = chunks.iter().map(|chunk| chunk.hash.clone());
@@ -140,6 +142,7 @@ impl Backups {
         index: u64,
         backup: Backup,
         present: &BTreeMap<String, u64>,
+        begun: &Mutex<BTreeSet<String>>,
     ) -> Result<Chunk, Failure> {
         let key = self.key;
         let (hash, content) = blocking(move || {
@@ -148,7 +151,11 @@ impl Backups {
         })
         .await?;
         let bytes = sealing::sealed_bytes(content.len(), key);
-        if present.get(&hash) == Some(&bytes) && self.seems_intact(&hash, bytes, backup).await? {
+        // Equal chunks are encrypted differently, so a second upload would spoil the first one's check.
+        let is_repeat = !begun.lock().expect("no holder panics").insert(hash.clone());
+        if is_repeat
+            || present.get(&hash) == Some(&bytes) && self.seems_intact(&hash, bytes, backup).await?
+        {
             return Ok(Chunk {
                 hash,
                 uploaded_bytes: 0,

@@ -32,6 +32,8 @@ pub(super) struct Store {
     pub(super) is_throttling: bool,
     /// How many of the next reads of chunks get no answer, on a connection that stays open.
     pub(super) silent_reads: usize,
+    /// How often a chunk has been written over.
+    pub(super) rewritten_chunks: usize,
 }
 
 struct Request {
@@ -112,6 +114,7 @@ impl Store {
             content: request.body,
             is_readable: true,
         };
+        self.rewritten_chunks += usize::from(old.is_some() && request.key.contains("/chunks/"));
         self.objects.insert(request.key, object);
         (200, Vec::new())
     }

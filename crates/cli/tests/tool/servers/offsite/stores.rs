@@ -59,6 +59,13 @@ impl Site {
 }
 
 #[test]
+fn equal_chunks_of_a_backup_are_uploaded_once() {
+    let site = Site::new(Store::default());
+    let _server = site.serve_items(3);
+    assert_eq!(site.bucket.store().rewritten_chunks, 0);
+}
+
+#[test]
 fn a_backup_is_restored_from_a_store_that_lists_late_throttles_and_goes_silent() {
     let listing_delay = Duration::from_secs(3);
     let site = Site::new(Store {
