@@ -68,7 +68,8 @@ pub struct ConsensusConfig {
     /// How long new members look for an existing group before bootstrapping one. Default: 3 s.
     pub bootstrap_delay: Duration,
     /// How long a command waits for its outcome before it fails with
-    /// [`CommandError::Unknown`](super::CommandError::Unknown). Default: 2 s.
+    /// [`CommandError::Unknown`](super::CommandError::Unknown). Large commands on a slow link extend this,
+    /// and `query_timeout`, by up to 30 s. Default: 2 s.
     pub forward_timeout: Duration,
     /// How long a strong query may wait for its answer. Default: 2 s.
     pub query_timeout: Duration,

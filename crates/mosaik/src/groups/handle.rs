@@ -212,7 +212,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// The command is submitted when this function returns, not when the future is polled: commands
     /// are submitted in the order of the calls, and dropping the future does not cancel them. The
-    /// future resolves within `forward_timeout`, unless applying the command takes longer.
+    /// future resolves within `forward_timeout`, unless transferring or applying the command takes longer.
     ///
     /// ```
     #[doc = crate::util::example!(group)]

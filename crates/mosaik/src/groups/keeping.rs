@@ -116,6 +116,8 @@ pub(crate) struct RoleState {
     pub(crate) keeping: Mutex<Keeping>,
     /// The latest genesis that the core wants recorded.
     pub(crate) genesis: Mutex<Option<Bytes>>,
+    /// The incarnation for which the core wants this node's seat.
+    pub(crate) claim: Mutex<Option<u64>>,
     /// When a client next asks the keepers about the group.
     pub(crate) ask_at: Mutex<Instant>,
     /// Since when each kind of problem has lasted, so that passing ones are not reported.
@@ -147,6 +149,7 @@ impl RoleState {
             grants: Grants::new(role, config),
             keeping: Mutex::new(keeping),
             genesis: Mutex::default(),
+            claim: Mutex::default(),
             ask_at: Mutex::new(Instant::now()),
             troubled: Mutex::default(),
             peer_policy: Mutex::default(),
@@ -178,6 +181,15 @@ impl Shared {
     pub(super) fn propose(&self, genesis: Bytes) {
         if let Some(kept) = &self.kept {
             *kept.genesis.lock() = Some(genesis);
+            self.note_change();
+            kept.signals.proposed.notify_one();
+        }
+    }
+
+    /// Asks the node's role to claim this node's seat for `incarnation`.
+    pub(super) fn claim_seat(&self, incarnation: u64) {
+        if let Some(kept) = &self.kept {
+            *kept.claim.lock() = Some(incarnation);
             self.note_change();
             kept.signals.proposed.notify_one();
         }

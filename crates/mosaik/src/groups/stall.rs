@@ -52,6 +52,8 @@ pub struct Stall {
     pub(crate) role: Role,
     /// Whether this node abstains because the end of its journal was damaged.
     pub(crate) is_damaged: bool,
+    /// Whether a keeper that is to hold the group is not connected, and so may have its state.
+    pub(crate) lacks_keeper: bool,
 }
 
 impl fmt::Display for Stall {
@@ -121,12 +123,18 @@ impl fmt::Display for Stall {
             );
         }
         if self.is_kept && self.voters == 0 && self.role == Role::Joining {
-            return write!(
-                f,
+            f.write_str(
                 "the keepers' registry says that it exists, but no reachable member has its state. \
-                 Start or reconnect the nodes that have it. To start it empty instead, run \
-                 `mosaik group recover {group} -n {network}`"
-            );
+                 Start or reconnect the nodes that have it",
+            )?;
+            if !self.lacks_keeper {
+                write!(
+                    f,
+                    ". None of its keepers has it. To start it empty instead, run \
+                     `mosaik group recover {group} -n {network}`"
+                )?;
+            }
+            return Ok(());
         }
         // Recovering a group whose members are only slow would fork it. A zone needs its owner's
         // order even if all members are there.
@@ -135,6 +143,7 @@ impl fmt::Display for Stall {
                 _ if self.is_damaged => "this node is fetching what its damaged journal lacks",
                 Role::Merging => "it is merging into another side, which has not answered yet",
                 Role::Joining => "the members that have its state know no leader yet",
+                _ if self.is_kept => "a majority of the voters is connected, but has no leader yet",
                 _ => "no voter is missing, but they have not elected a leader yet",
             };
             write!(
@@ -193,7 +202,7 @@ impl fmt::Display for Stall {
         }
         write!(f, " {remedy}")?;
         if self.is_kept {
-            f.write_str(" on a keeper's machine")?;
+            f.write_str(" on a server that holds the group")?;
         } else if !self.is_guarded {
             f.write_str(" on a machine where a voting writer runs")?;
         }

@@ -246,6 +246,7 @@ impl Core {
         }
         self.take(input, out);
         self.review_attempt();
+        self.take_seat(out);
         self.follow_record(out);
         self.tick(out);
         self.settle(out);
@@ -277,6 +278,7 @@ impl Core {
             Input::SnapshotFailed(position) => self.on_snapshot_failed(position),
             Input::LinkUp(peer) => self.on_link_up(peer, out),
             Input::LinkDown(peer) => self.on_link_down(peer),
+            Input::Delayed(peer) => self.on_delayed(peer),
             Input::Discovered(peers) => self.lineages.set_discovered(peers),
             Input::Transfer(to) => self.on_transfer(to),
             Input::Vote(preference) => self.take_part(preference),

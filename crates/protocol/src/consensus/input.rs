@@ -87,6 +87,9 @@ pub enum Input {
     LinkUp(PeerKey),
     /// The last link to this peer is lost, or the peer no longer runs the group.
     LinkDown(PeerKey),
+    /// Part of a large message has just crossed the link to or from this peer, and later messages wait
+    /// behind the rest. Repeat this while the transfer lasts, several times in each heartbeat interval.
+    Delayed(PeerKey),
     /// The other peers that discovery lists in this group. Knowing them helps it form sooner.
     Discovered(Vec<PeerKey>),
     /// Transfer leadership to the given voter, or to the most up-to-date one. Ignored by
@@ -231,6 +234,9 @@ pub enum Output {
     /// A keeper proposes this genesis. Store it in the registry unless the group has a record, and
     /// report the record with [`Input::Keeping`]. Proposals continue until then.
     RecordGenesis(Bytes),
+    /// This incarnation claims its node's seat. Record the claim unless the seat has a claimant, and
+    /// report the claimant with [`Input::Keeping`]. Claims continue until then.
+    ClaimSeat(u64),
 }
 
 /// A committed entry for the driver to apply.

@@ -38,7 +38,7 @@ pub use {
         CommittedEntry, Event, Horizon, Input, NotDone, Outcome, Output, Outputs, Proposal,
         ProposalId, ReadId, ReadOutcome, Write,
     },
-    lineage::{ancestry, guarded::Permit, leaderless::Stall, rival::Generations},
+    lineage::{ancestry, guarded::Permit, leaderless::Stall, rival::Generations, seats::Seating},
     membership::{
         Membership, Preference, Replacement, Standing,
         keepers::{Founding, Keeping},

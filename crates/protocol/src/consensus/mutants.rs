@@ -298,6 +298,15 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "kept-promotes-erased",
         "a learner that becomes a keeper is promoted without a new answer",
     ),
+    (
+        "ignores-delays",
+        "timers run out while a large message holds up the link",
+    ),
+    ("kept-omits-absent", "a genesis leaves an absent keeper out"),
+    (
+        "kept-seats-twice",
+        "a keeper that has lost its disk takes its seat again",
+    ),
     ("kept-shrinks", "dead keepers are removed from the voters"),
     (
         "kept-leaves",

@@ -8,7 +8,7 @@ use {
 };
 
 /// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
-const SIMULATOR_ONLY: [&str; 59] = [
+const SIMULATOR_ONLY: [&str; 62] = [
     "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
@@ -49,6 +49,9 @@ const SIMULATOR_ONLY: [&str; 59] = [
     "kept-adds-beside-the-dead",
     "kept-promotes-erased",
     "kept-spares-expect-votes",
+    "kept-omits-absent",
+    "kept-seats-twice",
+    "ignores-delays",
     "kept-shrinks",
     "kept-leaves",
     "kept-continues-alone",

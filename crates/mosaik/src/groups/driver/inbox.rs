@@ -145,6 +145,8 @@ pub(crate) enum LaneEvent {
         /// Limits how much unprocessed data a peer can queue. Released once the frames are handled.
         permit: OwnedSemaphorePermit,
     },
+    /// A frame is arriving slowly, and holds up the later ones.
+    Delayed,
     /// An incoming lane ended.
     InEnded { violation: Option<String> },
     /// An attempt to open a lane finished.

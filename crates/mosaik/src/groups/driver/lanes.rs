@@ -20,7 +20,7 @@ use {
     },
     core::time::Duration,
     mosaik_primitives::codec::Versioned,
-    mosaik_protocol::consensus::PeerKey,
+    mosaik_protocol::consensus::{Input, PeerKey},
     parking_lot::Mutex,
     std::{
         collections::HashMap,
@@ -152,6 +152,11 @@ impl IncomingLane {
                         return None;
                     }
                 }
+                Some(Ok(Read::Delayed)) => {
+                    if !notify(LaneEvent::Delayed) {
+                        return None;
+                    }
+                }
                 Some(Ok(Read::NeedsProof)) => {
                     // Large frames are accepted only once the peer has proven that it has a group
                     // key. That proof may be in a frame that the driver has not processed yet.
@@ -197,6 +202,13 @@ impl Driver {
             LaneEvent::Frames { frames, permit } => {
                 self.on_frames(peer, lane, frames);
                 drop(permit);
+                return;
+            }
+            LaneEvent::Delayed => {
+                if kind == LaneKind::Main && self.io.peers.is_current(&peer, lane) {
+                    self.io.peers.answer(peer, Frame::Delayed);
+                    self.on_delayed(peer);
+                }
                 return;
             }
             LaneEvent::InEnded { violation } => {
@@ -291,6 +303,10 @@ impl Driver {
                 }
                 Ok(())
             }
+            Frame::Delayed => {
+                self.on_delayed(peer);
+                Ok(())
+            }
             Frame::Unknown(kind) => {
                 tracing::trace!(peer = %peer.fmt_short(), kind, "ignored a frame of an unknown kind");
                 Ok(())
@@ -308,6 +324,20 @@ impl Driver {
         self.dirty.insert(slot);
         let member = self.members.get_mut(&slot);
         Ok(member.map(|member| (&mut **member, &mut self.io)))
+    }
+
+    /// Tells the groups that wait for the peer that a frame holds up a lane to or from it.
+    fn on_delayed(&mut self, peer: PeerId) {
+        let key = peer_key(&peer);
+        for slot in self.io.peers.slots_to_delay(&peer, self.io.now) {
+            if self
+                .members
+                .get(&slot)
+                .is_some_and(|member| member.core.waits_for(&key))
+            {
+                self.with(slot, |member, io| member.handle(Input::Delayed(key), io));
+            }
+        }
     }
 
     /// Tells every group that has or wants a bond with the peer.

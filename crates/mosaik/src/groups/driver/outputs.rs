@@ -57,6 +57,7 @@ impl Member {
                 }
                 Output::SetAside => self.set_aside(io),
                 Output::RecordGenesis(genesis) => self.shared.propose(genesis),
+                Output::ClaimSeat(incarnation) => self.shared.claim_seat(incarnation),
                 Output::AskPermit { permit, token } => io.ask_permit(Request {
                     slot: self.slot,
                     group: *self.config.group_id(),

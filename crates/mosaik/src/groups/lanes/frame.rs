@@ -9,6 +9,7 @@
 //! sync     kind 4 │ slot u32 BE │ a message between state synchronisations
 //! probe    kind 5 │ answer u8 │ proof 32 │ consensus 32 │ machine 32 │ sync 32 │ auth 32
 //! lead     kind 6 │ slot u32 BE
+//! delayed  kind 7
 //! ```
 //!
 //! A slot is the receiver's own id for a group, announced in its hello. Because the
@@ -30,6 +31,7 @@ const BYE: u8 = 3;
 const SYNC: u8 = 4;
 const PROBE: u8 = 5;
 const LEAD: u8 = 6;
+const DELAYED: u8 = 7;
 
 const HELLO_BYTES: usize = 32 + 4 + 8 + 8 + 32 + 4;
 
@@ -107,6 +109,8 @@ pub(crate) enum Frame {
     Lead {
         slot: u32,
     },
+    /// The sender is still reading a frame of the receiver, and so has not seen the later ones.
+    Delayed,
     /// A frame of this unknown kind, without its body.
     Unknown(u8),
 }
@@ -122,7 +126,7 @@ pub(crate) enum FrameError {
 impl Frame {
     /// Returns whether frames of this kind may carry a variable-size payload.
     pub(super) const fn is_payload(kind: u8) -> bool {
-        !matches!(kind, HELLO | REFUSED | BYE | PROBE | LEAD)
+        !matches!(kind, HELLO | REFUSED | BYE | PROBE | LEAD | DELAYED)
     }
 
     /// Decodes a frame without its length prefix. Payloads share the memory of `body`.
@@ -138,6 +142,7 @@ impl Frame {
             HELLO => body.len().max(HELLO_BYTES),
             REFUSED => 32 + 8 + 4,
             LEAD => 4,
+            DELAYED => 0,
             BYE => 4 + 4,
             PROBE => 1 + 5 * 32,
             other => return Ok(Self::Unknown(other)),
@@ -175,6 +180,7 @@ impl Frame {
             LEAD => Self::Lead {
                 slot: body.get_u32(),
             },
+            DELAYED => Self::Delayed,
             BYE => Self::Bye {
                 slot: body.get_u32(),
                 code: body.get_u32(),
@@ -246,6 +252,10 @@ impl Frame {
             }
             Self::Lead { slot } => {
                 put_slotted(bytes, LEAD, slot, 0);
+                None
+            }
+            Self::Delayed => {
+                put_prefix(bytes, DELAYED, 0);
                 None
             }
             Self::Unknown(kind) => {
@@ -380,8 +390,8 @@ mod tests {
             assert!(matches!(Frame::decode(short), Err(FrameError::Length(_))));
         }
         assert_eq!(Frame::decode(Bytes::new()), Err(FrameError::Length(0)));
-        let unknown = Bytes::from_static(&[7, 0]);
-        assert_eq!(Frame::decode(unknown), Ok(Frame::Unknown(7)));
+        let unknown = Bytes::from_static(&[8, 0]);
+        assert_eq!(Frame::decode(unknown), Ok(Frame::Unknown(8)));
     }
 
     proptest! {

@@ -15,7 +15,7 @@ mod writer;
 pub(super) use reader::reparse;
 pub(super) use {
     frame::{ConfigDigests, Frame, Hello, Probe},
-    reader::{Read, Reader, ReaderError},
+    reader::{DELAY_INTERVAL, Read, Reader, ReaderError},
     serve::{Greeting, LaneKind, open, serve},
     writer::{Flushes, LaneSender},
 };

@@ -4,8 +4,10 @@ use {
     super::frame::{CONTROL_BYTES, Frame, FrameError, PREFIX},
     crate::transport::links::RecvStream,
     bytes::{Buf, Bytes, BytesMut},
+    core::time::Duration,
     iroh::endpoint::{ReadError, VarInt},
     mosaik_protocol::consensus::limits,
+    tokio::time::Instant,
 };
 
 /// Maximum chunks per read. Over QUIC, each is one packet's payload.
@@ -19,6 +21,8 @@ const KEPT_BYTES: usize = 64 << 10;
 const UNPROVEN_BYTES: usize = 4 << 10;
 /// The most room that is made for a frame before it has arrived.
 const RESERVED_BYTES: usize = 512 << 10;
+/// How often a frame that takes long to arrive is reported.
+pub(crate) const DELAY_INTERVAL: Duration = Duration::from_millis(25);
 const PAYLOAD_BYTES: usize = limits::MESSAGE_BYTES + 64;
 
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +48,8 @@ impl ReaderError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Frames,
+    /// More of a frame has arrived, which has been incomplete for a while.
+    Delayed,
     /// The next frame is too large to accept until the peer proves that it holds a group key.
     NeedsProof,
     Finished,
@@ -71,6 +77,7 @@ impl Reader {
         frames: &mut Vec<Frame>,
         proven: bool,
     ) -> Result<Read, ReaderError> {
+        let mut partial_since = None;
         loop {
             let complete = self.parser.parse(frames, proven)?;
             if !frames.is_empty() {
@@ -78,6 +85,12 @@ impl Reader {
             }
             if !complete {
                 return Ok(Read::NeedsProof);
+            }
+            if proven
+                && !self.parser.buffer.is_empty()
+                && partial_since.get_or_insert_with(Instant::now).elapsed() >= DELAY_INTERVAL
+            {
+                return Ok(Read::Delayed);
             }
             // This allocates only on the first read. Later reads reuse the same vector.
             self.chunks.resize(CHUNKS, Bytes::new());

@@ -29,14 +29,19 @@ impl Overview {
     }
 
     /// Tells the core of a group under keepers what the registry says, if that has changed.
-    pub(crate) fn keep(&self, keepers: &[Digest], founding: consensus::Founding) {
+    pub(crate) fn keep(
+        &self,
+        keepers: &[Digest],
+        founding: consensus::Founding,
+        seating: Option<consensus::Seating>,
+    ) {
         let Some(kept) = &self.shared.kept else {
             return;
         };
         let keepers: Vec<_> = keepers.iter().map(|id| PeerKey(*id.as_bytes())).collect();
         let mut known = kept.keeping.lock();
-        if (&known.keepers, &known.founding) != (&keepers, &founding) {
-            (known.keepers, known.founding) = (keepers, founding);
+        if (&known.keepers, &known.founding, known.seating) != (&keepers, &founding, seating) {
+            (known.keepers, known.founding, known.seating) = (keepers, founding, seating);
             self.act(Action::Keep);
         }
     }

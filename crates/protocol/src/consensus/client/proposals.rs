@@ -8,9 +8,11 @@ use {
         config::{Config, limits},
         ids::{Index, Member, Origin, Term},
         input::{NotDone, Outcome, Output, Outputs, Proposal, ProposalId},
+        replication::delays::Deadline,
         window::{Seen, Window},
     },
     bytes::Bytes,
+    core::time::Duration,
     mosaik_primitives::time::Instant,
     std::collections::VecDeque,
 };
@@ -39,7 +41,7 @@ pub(crate) struct Pending {
     pub(crate) first: u64,
     pub(crate) commands: Vec<Bytes>,
     pub(crate) bytes: usize,
-    pub(crate) deadline: Instant,
+    deadline: Deadline,
     pub(crate) state: State,
     /// Whether a leader may have received the proposal. If so, it might still be committed and
     /// must not be reported as `Outcome::NotDone`.
@@ -83,10 +85,21 @@ impl Proposals {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let expiry = self.pending.front().map(|pending| pending.deadline);
+        let expiry = self.pending.front().map(|pending| pending.deadline.at);
         let retry = self.retry_at.filter(|_| !self.pending.is_empty());
         let resend = self.resend_at.filter(|_| !self.pending.is_empty());
         [expiry, retry, resend].into_iter().flatten().min()
+    }
+
+    /// Restarts the waits for answers and outcomes, because a slow link has held those up.
+    pub(crate) fn delay(&mut self, now: Instant, timeout: Duration) {
+        for pending in &mut self.pending {
+            pending.deadline.extend_to(now + timeout);
+            if let State::Sent(at) = &mut pending.state {
+                *at = now;
+            }
+        }
+        self.resend_at = None;
     }
 
     /// Queues all proposals again for a new leader.
@@ -121,7 +134,7 @@ impl Proposals {
         while self
             .pending
             .front()
-            .is_some_and(|pending| pending.deadline <= now)
+            .is_some_and(|pending| pending.deadline.at <= now)
         {
             let pending = self.remove_front().expect("the queue is not empty");
             out.push(Output::Proposal(pending.id, lost(&pending)));
@@ -200,7 +213,7 @@ impl Proposals {
             first,
             commands,
             bytes,
-            deadline: now + config.forward_timeout,
+            deadline: Deadline::new(now + config.forward_timeout),
             state: State::Queued,
             exposed: false,
             accepted: false,

@@ -12,7 +12,7 @@ use {
         input::{Output, Outputs, ReadId, ReadOutcome},
         message::Body,
         mutants::mutant,
-        replication::leader::electorate,
+        replication::{delays::Deadline, leader::electorate},
     },
     mosaik_primitives::time::Instant,
     std::collections::VecDeque,
@@ -25,7 +25,7 @@ const MAX_IN_FLIGHT: usize = 4;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waiting {
     id: ReadId,
-    deadline: Instant,
+    deadline: Deadline,
 }
 
 /// Strong reads of this member's callers.
@@ -84,14 +84,22 @@ impl Reads {
 
     /// Returns when the next read times out or, if `can_ask`, a request to the leader is resent.
     pub(crate) fn deadline(&self, can_ask: bool) -> Option<Instant> {
-        let queue = self.queue.front().map(|waiting| waiting.deadline);
+        let queue = self.queue.front().map(|waiting| waiting.deadline.at);
         let asked = self.asked.front().and_then(|(_, waiting, retry)| {
-            let expiry = waiting.first().map(|waiting| waiting.deadline);
+            let expiry = waiting.first().map(|waiting| waiting.deadline.at);
             let retry = can_ask.then_some(*retry);
             expiry.into_iter().chain(retry).min()
         });
-        let ready = self.ready.front().map(|(_, waiting)| waiting.deadline);
+        let ready = self.ready.front().map(|(_, waiting)| waiting.deadline.at);
         [queue, asked, ready].into_iter().flatten().min()
+    }
+
+    pub(crate) fn delay_to(&mut self, time: Instant) {
+        let asked = self.asked.iter_mut().flat_map(|(_, waiting, _)| waiting);
+        let ready = self.ready.iter_mut().map(|(_, waiting)| waiting);
+        for waiting in self.queue.iter_mut().chain(asked).chain(ready) {
+            waiting.deadline.extend_to(time);
+        }
     }
 
     /// Queues the unanswered reads again for a new leader.
@@ -121,7 +129,7 @@ impl Reads {
 
     pub(crate) fn expire(&mut self, now: Instant, out: &mut Outputs) {
         let mut offline = |waiting: &Waiting| {
-            let live = waiting.deadline > now;
+            let live = waiting.deadline.at > now;
             if !live {
                 out.push(Output::Read(waiting.id, ReadOutcome::Offline));
             }
@@ -130,21 +138,21 @@ impl Reads {
         if self
             .queue
             .front()
-            .is_some_and(|waiting| waiting.deadline <= now)
+            .is_some_and(|waiting| waiting.deadline.at <= now)
         {
             self.queue.retain(&mut offline);
         }
         if self
             .ready
             .front()
-            .is_some_and(|(_, waiting)| waiting.deadline <= now)
+            .is_some_and(|(_, waiting)| waiting.deadline.at <= now)
         {
             self.ready.retain(|(_, waiting)| offline(waiting));
         }
         for (_, waiting, _) in &mut self.asked {
             if waiting
                 .first()
-                .is_some_and(|waiting| waiting.deadline <= now)
+                .is_some_and(|waiting| waiting.deadline.at <= now)
             {
                 waiting.retain(&mut offline);
             }
@@ -189,7 +197,7 @@ impl Core {
             out.push(Output::Read(id, ReadOutcome::Overloaded));
             return;
         }
-        let deadline = self.now + self.config.query_timeout;
+        let deadline = Deadline::new(self.now + self.config.query_timeout);
         self.reads.queue.push_back(Waiting { id, deadline });
         self.wake();
         self.rouse(out);

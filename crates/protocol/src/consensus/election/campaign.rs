@@ -14,6 +14,7 @@ use {
         message::{Body, Message, Strength},
         mutants::mutant,
         replication::{
+            delays::Excuse,
             fetches::Purpose,
             leader::{Leader, electorate},
         },
@@ -29,6 +30,7 @@ use {
 pub(crate) struct Following {
     pub(crate) leader: Option<Member>,
     pub(crate) heard: Instant,
+    pub(crate) excuse: Excuse,
     /// When to campaign, unless the leader is heard first.
     election_at: Instant,
     /// Whether the leader has paused its heartbeats because the group is idle.

@@ -16,6 +16,7 @@ mod recorded;
 mod recovery;
 pub(super) mod resubmit;
 pub(super) mod rival;
+pub(super) mod seats;
 pub(super) mod survey;
 
 use {
@@ -47,7 +48,7 @@ pub(super) struct Lineages {
     stall: Option<Stall>,
     bar: Option<crate::founding::Bar>,
     attempt: Attempt,
-    /// When this keeper may propose a genesis again.
+    /// When this keeper may propose a genesis or claim its seat again.
     propose_at: Instant,
     age: Age,
     fork: Option<Box<Fork>>,

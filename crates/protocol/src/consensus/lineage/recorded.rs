@@ -8,7 +8,7 @@ use {
         Founding,
         core::{Core, Role},
         entry::EntryBody,
-        ids::{Member, Term},
+        ids::{Member, PeerKey, Term},
         input::{Event, Output, Outputs},
         lineage::leaderless::Stall,
         membership::Membership,
@@ -38,17 +38,22 @@ impl Core {
         out.push(Output::Event(Event::Reset));
     }
 
-    /// Proposes a genesis whose voters are the keepers among `able`, which are fresh and connected.
+    /// Proposes a genesis once most keepers are among `able`, which are fresh and connected. The other
+    /// keepers get seats.
     pub(super) fn propose_genesis(&mut self, mut able: Vec<Member>, out: &mut Outputs) {
         let (Some(keeping), Role::Fresh(fresh)) = (&self.keeping, &self.role) else {
             return;
         };
         able.retain(|member| keeping.lists(member));
         let waited = self.now.since(fresh.since);
-        // A genesis without all keepers tolerates fewer failures, so wait briefly for the others.
+        // A seat costs a further write to the registry, so wait briefly for the other keepers.
         let is_enough = able.len() == keeping.keepers.len()
             || (2 * able.len() > keeping.keepers.len() || mutant!("kept-founds-with-few"))
                 && waited >= self.config.heartbeat_interval * 2;
+        let is_absent = |keeper: &&PeerKey| able.iter().all(|member| member.peer != **keeper);
+        let absent = keeping.keepers.iter().filter(is_absent);
+        let seats = Vec::from_iter(absent.filter_map(|keeper| keeping.seat_of(*keeper)));
+        able.extend(seats);
         let voters = Membership::new(able, Vec::new(), Vec::new()).ok();
         let Some(voters) = voters.filter(|it| it.is_voter(&self.me()) && !self.is_in_doubt())
         else {

@@ -8,6 +8,7 @@ use {
         config::limits,
         core::{Core, Role},
         ids::{Member, PeerKey},
+        lineage::seats::Seating,
         membership::{Membership, Preference, Standing},
         mutants::mutant,
     },
@@ -27,6 +28,8 @@ pub struct Keeping {
     pub registry_of: Option<u32>,
     /// Whether the group may be founded.
     pub founding: Founding,
+    /// Without this, a genesis leaves absent keepers out.
+    pub seating: Option<Seating>,
 }
 
 /// The registry's record of how a group began.

@@ -98,18 +98,23 @@ impl Core {
         }
         let was = self.me();
         let incarnation = next_incarnation(&self.config, before, &mut self.rng);
+        self.storing.change().vote = None;
+        let now = Member::new(was.peer, incarnation);
+        out.push(Output::Event(Event::Reborn { was, now }));
+        self.continue_as(incarnation, out);
+    }
+
+    /// Changes the incarnation of a member that does not lead, and keeps its log and its vote.
+    pub(crate) fn continue_as(&mut self, incarnation: u64, out: &mut Outputs) {
         let hard = self.storing.change();
         hard.member.incarnation = incarnation;
         hard.history.outvotes = None;
-        hard.vote = None;
-        let now = hard.member;
         self.storing.drop_held();
         self.ask_at = self.now;
         self.reads.requeue();
         // Pending proposals were numbered under the old incarnation. Renumber the unsent ones, and
         // report the outcome of the others as unknown.
         self.proposals.change_lineage(out);
-        out.push(Output::Event(Event::Reborn { was, now }));
         if let Role::Fresh(fresh) = &mut self.role {
             fresh.say_hello_at(self.now);
             return;
@@ -133,7 +138,10 @@ impl Core {
     /// Handles a peer's report that it knows this node under a higher incarnation number. The
     /// numbers derive from start times, so either a clock was wrong or another process has our key.
     pub(crate) fn on_outlived(&mut self, incarnation: u64, surely: bool, out: &mut Outputs) {
-        if incarnation < self.me().incarnation || incarnation > u64::MAX / 4 {
+        if incarnation < self.me().incarnation
+            || incarnation > u64::MAX / 4
+            || self.may_get_seat(incarnation)
+        {
             return;
         }
         let is_member = self.log.membership().standing(&self.me()).is_some();

@@ -624,7 +624,10 @@ impl Core {
             progress.knows_commit = progress.knows_commit.max(sent.commit);
         }
         match progress.mode {
-            Mode::Probe { waiting: true } => progress.mode = Mode::Probe { waiting: false },
+            // A slow link releases many heartbeats at once, and each answer would repeat the probe.
+            Mode::Probe { waiting: true } if round > progress.probed_after => {
+                progress.mode = Mode::Probe { waiting: false };
+            }
             // Entries sent before this heartbeat were lost or reordered, so send them again.
             Mode::Replicate if round == sent.round && matched < sent.upto => {
                 progress.probe(matched.max(progress.matched).next());

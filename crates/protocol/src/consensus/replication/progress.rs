@@ -4,6 +4,7 @@ use {
     crate::consensus::{
         config::Config,
         ids::{LogIndex, Position},
+        replication::delays::Excuse,
     },
     core::time::Duration,
     mosaik_primitives::time::Instant,
@@ -47,6 +48,7 @@ pub(crate) struct Progress {
     inflight: VecDeque<(LogIndex, usize)>,
     inflight_bytes: usize,
     pub(crate) heard: Instant,
+    pub(crate) excuse: Excuse,
     /// How long the follower last took to answer a heartbeat. Zero until that is known.
     pub(crate) round_trip: Duration,
     /// The heartbeat round whose answer is being timed, and when it was sent.
@@ -59,6 +61,8 @@ pub(crate) struct Progress {
     pub(crate) acked_round: u64,
     /// The latest heartbeat sent to the follower.
     pub(crate) round_sent: Sent,
+    /// The latest heartbeat round before the latest probe. Its answer says nothing about that probe.
+    pub(crate) probed_after: u64,
     /// The latest commit index sent to the follower.
     pub(crate) commit_sent: LogIndex,
     /// The commit index that the follower has confirmed receiving.
@@ -92,12 +96,14 @@ impl Progress {
             inflight: VecDeque::new(),
             inflight_bytes: 0,
             heard,
+            excuse: Excuse::default(),
             round_trip: Duration::ZERO,
             timed: None,
             first_round: 0,
             listed_round: 0,
             acked_round: 0,
             round_sent: Sent::default(),
+            probed_after: 0,
             knows_commit: LogIndex::ZERO,
             commit_sent: LogIndex::ZERO,
             quiesced: false,
@@ -152,6 +158,12 @@ impl Progress {
         self.next = last.next();
         self.inflight.push_back((last, bytes));
         self.inflight_bytes += bytes;
+    }
+
+    /// Records that an append was sent to find out where the follower's log matches.
+    pub(crate) const fn sent_probe(&mut self) {
+        self.mode = Mode::Probe { waiting: true };
+        self.probed_after = self.round_sent.round;
     }
 
     /// Records an acknowledgement up to `matched`. Returns whether the match index advanced.

@@ -62,7 +62,7 @@ pub(crate) fn replicate_to(
             out,
         );
         if probing {
-            progress.mode = Mode::Probe { waiting: true };
+            progress.sent_probe();
         } else if let Some(last) = last {
             progress.sent(last, bytes);
         }
@@ -185,7 +185,7 @@ impl Core {
         cx.storing.send(member, append, out);
         progress.commit_sent = commit;
         if probing {
-            progress.mode = Mode::Probe { waiting: true };
+            progress.sent_probe();
         } else {
             progress.mode = Mode::Replicate;
             progress.sent(last, bytes);

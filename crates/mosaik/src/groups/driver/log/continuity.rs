@@ -64,22 +64,26 @@ impl Member {
             is_kept: self.shared.kept.is_some(),
             role: self.core.status().role.into(),
             is_damaged: self.core.abstains_for().is_some(),
+            lacks_keeper: false,
         });
         self.report_stall(io);
     }
 
-    /// Returns the stall to show. Servers that are all connected are only late, and recovering would fork their group.
+    /// Returns the stall to show. Servers whose majority is connected are only late, and recovering would fork their group.
     fn judged_stall(&self) -> Option<Stall> {
         let mut stall = self.log.stall.clone().filter(|_| !self.is_denied())?;
-        if stall.is_kept
-            && stall.restarted == 0
-            && !stall.is_damaged
-            && stall.restore_conflict.is_none()
-            && stall
-                .missing
-                .iter()
-                .all(|voter| self.is_connected_voter(&peer_key(voter)))
-        {
+        let Some(kept) = &self.shared.kept else {
+            return Some(stall);
+        };
+        let status = self.core.status();
+        let is_absent = |keeper| keeper != status.me.peer && self.membership.up(&keeper).is_none();
+        stall.lacks_keeper = kept.keeping.lock().keepers.iter().copied().any(is_absent);
+        let is_gone = |voter: &&PeerId| !self.is_connected_voter(&peer_key(voter));
+        let gone = stall.missing.iter().filter(is_gone).count() + stall.restarted;
+        // During a replacement, an election also needs a majority of the earlier voters.
+        let has_majority =
+            gone == 0 || 2 * gone < stall.voters && status.membership.replacement().is_none();
+        if has_majority && !stall.is_damaged && stall.restore_conflict.is_none() {
             stall.missing.clear();
         }
         Some(stall)
@@ -140,6 +144,7 @@ impl Member {
                 lacks_ticket: false,
                 refusal: None,
                 is_damaged: false,
+                lacks_keeper: false,
                 is_guarded: io.warden.is_some(),
                 is_kept: self.shared.kept.is_some(),
                 role: self.core.status().role.into(),

@@ -2,13 +2,15 @@
 //!
 //! The consensus core's writes are essential batches, which may use the store's reserve and never
 //! fail for lack of space. To make the reserve last, members refuse new commands, and leaders hand
-//! over to other voters. Elections, joins and strong reads continue. If the reserve runs out too,
+//! over to other voters. Elections, joins and strong reads continue, and so do the commands by which
+//! the registry lets other servers take over. If the reserve runs out too,
 //! the writes wait, and a follower cuts itself off so that its group counts it as missing. So does a
 //! follower that needs a snapshot, which would otherwise stay online with ever older data.
 
 use {
     crate::groups::{
         driver::{io::Io, member::Member, run::Driver, timers::Timer},
+        keeping::HostingMode,
         store::{Disk, Store},
     },
     core::time::Duration,
@@ -81,6 +83,14 @@ impl Member {
             && !matches!(self.core.status().role, RoleName::Leader | RoleName::Fresh)
     }
 
+    /// Returns whether this member takes no commands, for lack of space.
+    pub(crate) fn refuses_commands(&self) -> bool {
+        let is_registry = matches!(self.config.hosting_mode, HostingMode::Registry(_));
+        self.log
+            .low_space
+            .is_some_and(|shortage| shortage.is_blocked || !is_registry)
+    }
+
     /// Notes a message that was dropped for lack of space.
     pub(crate) fn note_dropped(&mut self, message: &Message) {
         self.log.lacks_snapshot |= matches!(message.body, Body::Snapshot(_))
@@ -89,10 +99,11 @@ impl Member {
 
     /// Returns whether a message must be dropped for lack of space. Its sender will repeat it.
     pub(crate) fn lacks_space_for(&self, body: &Body) -> bool {
-        let brings_data = matches!(
-            body,
-            Body::Forward(_) | Body::Resubmit(_) | Body::Snapshot(_) | Body::CopySnapshot(_)
-        );
+        let brings_data = match body {
+            Body::Forward(_) => self.refuses_commands(),
+            Body::Resubmit(_) | Body::Snapshot(_) | Body::CopySnapshot(_) => true,
+            _ => false,
+        };
         self.log.low_space.is_some() && (brings_data || self.is_cut_off())
     }
 }

@@ -10,7 +10,7 @@ use {
                 io::backoff,
                 timers::{Timer, Timers},
             },
-            lanes::{self, Flushes, Frame, LaneKind, LaneSender},
+            lanes::{self, DELAY_INTERVAL, Flushes, Frame, LaneKind, LaneSender},
             link::Link,
         },
         peer::SignedPeerEntry,
@@ -80,6 +80,8 @@ pub(crate) struct Peer {
     probes: BTreeSet<(Slot, bool)>,
     /// The start of the rate-limit window, and the number of probes received in it.
     probed: (Instant, u32),
+    /// When the groups last heard that a frame holds up a lane.
+    delayed_at: Instant,
 }
 
 impl Peer {
@@ -97,6 +99,7 @@ impl Peer {
             stash: Vec::new(),
             probes: BTreeSet::new(),
             probed: (Instant::ZERO, 0),
+            delayed_at: Instant::ZERO,
         }
     }
 
@@ -189,6 +192,17 @@ impl Peers {
         self.table
             .get(peer)
             .map_or_default(|peer| peer.slots.iter().copied().collect())
+    }
+
+    /// Like [`Self::slots`], but empty if the previous call was just now. A peer can report delays at any rate.
+    pub(crate) fn slots_to_delay(&mut self, peer: &PeerId, now: Instant) -> Vec<Slot> {
+        match self.table.get_mut(peer) {
+            Some(entry) if now.since(entry.delayed_at) >= DELAY_INTERVAL / 2 => {
+                entry.delayed_at = now;
+                self.slots(peer)
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Returns those of the `given` groups that use `peer`.

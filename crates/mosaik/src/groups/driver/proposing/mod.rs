@@ -126,7 +126,7 @@ impl Member {
             propose.reply.send(Outcome::NotDone(NotDone::Stopped));
             return;
         }
-        if self.log.lacks_space() || self.is_suspended() {
+        if self.refuses_commands() || self.is_suspended() {
             propose.reply.send(Outcome::NotDone(NotDone::Offline));
             return;
         }
