@@ -19,6 +19,7 @@ use {
     },
     serde_json::json,
     std::{
+        collections::BTreeMap,
         io::{self, Write},
         path::PathBuf,
     },
@@ -242,12 +243,13 @@ impl Asked {
             let what = match (it.is_listed, self.is_holder(it.node.id)) {
                 (true, _) => "keeper",
                 (false, true) => "holder",
+                (false, false) if self.is_retired(it.node.id) => "retired",
                 (false, false) => "spare",
             };
             let state = if it.is_running { "running" } else { "missing" };
             writeln!(
                 out,
-                "{what:6}  {}  {state:11}  {}",
+                "{what:7} {}  {state:11}  {}",
                 it.node.id.short(),
                 safe(&it.node.name)
             )?;
@@ -430,6 +432,11 @@ impl Asked {
         Ok(())
     }
 
+    fn is_retired(&self, id: Digest) -> bool {
+        let mut servers = self.registry.plan.iter().flat_map(|plan| &plan.servers);
+        servers.any(|server| server.id == id && server.is_retired)
+    }
+
     fn is_kept(&self, id: Digest) -> bool {
         self.registry
             .groups
@@ -471,6 +478,7 @@ impl Asked {
             );
         }
         if stalled.is_empty() {
+            self.check_other_holders()?;
             return Err(Failure::new("no group needs recovery. Nothing was changed"));
         }
         if let Some((id, why)) = stalled
@@ -483,9 +491,9 @@ impl Asked {
             )));
         }
         say!(
-            "{} groups have no majority. Writes that only the lost keepers had stored will be lost. If \
+            "there is no majority in {}. Writes that only the lost keepers had stored will be lost. If \
              those keepers still run elsewhere, the groups will exist twice.",
-            stalled.len()
+            crate::io::units::counted(stalled.len(), "group")
         );
         if has_majority {
             say!("the registry has a majority, and stays as it is. This keeper continues:");
@@ -509,6 +517,33 @@ impl Asked {
             "Replace those that have lost their identity with `mosaik keeper replace`"
         };
         say!("the groups continue from this keeper. {advice}");
-        Ok(())
+        Self::find(args, self.node.node)
+            .await?
+            .check_other_holders()
+    }
+
+    /// Fails, and names them, if objects have stalled that only other servers could continue.
+    fn check_other_holders(&self) -> Result<(), Failure> {
+        let mut by_survivor = BTreeMap::<_, Vec<_>>::new();
+        for stalled in &self.registry.stalled_elsewhere {
+            let names = by_survivor.entry(stalled.survivors.first()).or_default();
+            names.push(stalled.object.label());
+        }
+        for (survivor, names) in &by_survivor {
+            let names = safe(&names.join(", ")).to_string();
+            match survivor {
+                Some(server) => say!(
+                    "run `mosaik keeper recover` on {} for: {names}",
+                    safe(server)
+                ),
+                None => say!("start a server that holds these, or restore a backup: {names}"),
+            }
+        }
+        match self.registry.stalled_elsewhere.len() {
+            0 => Ok(()),
+            count => Err(Failure::new(format!(
+                "other servers' objects still have no majority: {count}"
+            ))),
+        }
     }
 }

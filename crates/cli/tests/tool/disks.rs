@@ -3,7 +3,7 @@
 use {
     crate::{
         map::{Shell, says},
-        servers::{get, program, server, server_command, succeeds, wait_kept},
+        servers::{get, losses, program, server, server_command, succeeds, wait_kept},
         tool::Place,
     },
     core::time::Duration,
@@ -309,4 +309,41 @@ fn items_need_a_majority_with_room_and_clients_learn_why() {
         fs::remove_file(shell.0.file(name).join("filler")).unwrap();
     }
     until("the problem ends", || node.inspect().is_healthy());
+}
+
+// Guarantees: R7
+#[test]
+fn empty_servers_take_over_from_servers_that_are_all_full() {
+    if !may_mount("empty_servers_take_over_from_servers_that_are_all_full") {
+        return;
+    }
+    let shell = Shell(Place::new());
+    let start = |name| losses::start(&shell, name, "--role server:2 --replace-after 2s");
+    let full = ["a", "b"].map(|name| {
+        mount(&shell, name, "-t tmpfs -o size=300m,mode=700");
+        start(name)
+    });
+    let set = |value: &str| {
+        let line = format!("map set -n shop --role client --timeout 3 prices {value} {value}");
+        shell.start(&line).wait(testkit::seconds(60)).success()
+    };
+    until("the servers take a write", || set("tea"));
+    for name in ["a", "b"] {
+        leave_free(&shell, name, 0);
+    }
+    // A store notices only when it needs more room.
+    let mut count = 0;
+    until("the servers refuse writes", || {
+        count += 1;
+        !set(&format!("{count}{}", "x".repeat(60_000)))
+    });
+    for server in &full {
+        says(server, "is full");
+    }
+    let _empty = ["c", "d"].map(start);
+    until("the new servers take a write", || set("milk"));
+    assert_eq!(
+        shell.output("map get -n shop --role client prices tea"),
+        ["\"tea\""]
+    );
 }

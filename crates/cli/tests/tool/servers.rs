@@ -4,6 +4,7 @@ mod churn;
 mod credentials;
 mod http;
 mod levels;
+pub(crate) mod losses;
 mod many;
 mod moves;
 mod objects;

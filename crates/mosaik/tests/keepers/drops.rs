@@ -110,18 +110,29 @@ async fn a_keeper_that_was_down_or_is_restored_erases_what_was_dropped() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_kind_serves_apart_from_the_registry_and_a_drop_outlasts_such_servers() {
     let site = Site::new().await;
-    let start = |names: &'static [&str]| {
-        join_all(
-            names
-                .iter()
-                .map(|name| Running::start(site.keeper(name, 5), Server::new())),
-        )
-    };
-    let mut servers = start(&["a", "b", "c", "d", "e"]).await;
-    join_all(servers.drain(3..).map(Running::stop)).await;
+    let mut servers = super::three(&site).await;
     let client = site.client().await;
     let kinds = Kinds::all(&client);
     kinds.write("first").await;
+    // Keepers that run no server open no object, and so vote only in the registry.
+    let further = join_all(["d", "e"].map(|name| start_node(site.keeper(name, 5)))).await;
+    for keeper in &further {
+        super::problem(keeper, "so it gains no vote").await;
+        let cluster = Cluster::new(&client);
+        succeeds(
+            "a further keeper",
+            cluster.add_server(keeper.inspect().node.id),
+        )
+        .await;
+    }
+    for node in servers.iter().map(|server| &*server.node).chain(&further) {
+        until("the registry has five voters", || {
+            let mut groups = node.inspect().groups.into_iter();
+            groups.any(|group| group.can_lose == Some(2))
+        })
+        .await;
+    }
+    join_all(further.into_iter().map(async |keeper| keeper.close().await)).await;
 
     servers.pop().unwrap().stop().await;
     for server in &servers {

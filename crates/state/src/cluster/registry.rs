@@ -154,6 +154,30 @@ pub enum Command {
         topics: Vec<(GroupId, Generation)>,
         is_last: bool,
     },
+    /// Awards a keeper's seat in a group's genesis to this incarnation, unless another has claimed it.
+    Claim {
+        group: GroupId,
+        keeper: Digest,
+        incarnation: u64,
+    },
+}
+
+impl Command {
+    /// Returns whether a server with a full disk still proposes the command, from its store's reserve.
+    /// These are small and rare, and further servers cannot take over without them.
+    pub const fn is_vital(&self) -> bool {
+        matches!(
+            self,
+            Self::Enrol { .. }
+                | Self::Change { .. }
+                | Self::Begin { .. }
+                | Self::Superseded(_)
+                | Self::Recovered { .. }
+                | Self::Raise(_)
+                | Self::Roster(_)
+                | Self::Claim { .. }
+        )
+    }
 }
 
 /// How far a keeper has erased its files.
@@ -256,7 +280,12 @@ pub struct State {
     pub logs: Logs,
     #[serde(skip)]
     pub placement: Placement,
+    #[serde(skip)]
+    pub claims: Claims,
 }
+
+/// For each group, the incarnations that have got the seats of keepers which missed its founding.
+pub type Claims = BTreeMap<GroupId, BTreeMap<Digest, u64>>;
 
 /// Returns the hash of the kind and name in a description.
 pub fn name_of(description: &[u8]) -> Digest {
@@ -451,7 +480,11 @@ impl State {
             &self.logs,
             &self.placement,
         );
-        postcard::to_extend(&parts, RAISED.to_vec())
+        let bytes = postcard::to_extend(&parts, RAISED.to_vec())?;
+        if self.claims.is_empty() {
+            return Ok(bytes);
+        }
+        postcard::to_extend(&self.claims, bytes)
     }
 
     /// Returns a snapshot's level. Check it before decoding, because a later level may have another format.
@@ -465,6 +498,7 @@ impl State {
             let ((level, state, directory, tentative, grants, roster), rest) =
                 postcard::take_from_bytes::<(_, Self, Directory, _, _, _)>(bytes)?;
             let (logs, rest) = take_optional(rest)?;
+            let (placement, rest) = take_optional(rest)?;
             return Ok(Self {
                 directory: Directory {
                     tentative,
@@ -474,7 +508,8 @@ impl State {
                 level,
                 roster,
                 logs,
-                placement: take_optional(rest)?.0,
+                placement,
+                claims: take_optional(rest)?.0,
                 ..state
             });
         }
@@ -500,6 +535,16 @@ impl State {
 
     pub fn is_enrolled(&self, node: &Digest) -> bool {
         self.nodes.iter().any(|(id, _)| id == node)
+    }
+
+    /// Returns whether `group` has been founded or adopted, or is a topic in a shared log.
+    pub fn exists(&self, group: &GroupId) -> bool {
+        self.origins.contains_key(group) || self.logs.homes.contains_key(group)
+    }
+
+    /// Returns the incarnation that has got the seat of `keeper` in `group`.
+    pub fn claimant(&self, group: &GroupId, keeper: &Digest) -> Option<u64> {
+        self.claims.get(group)?.get(keeper).copied()
     }
 
     pub fn target(&self, group: &GroupId) -> Option<Target> {
@@ -647,6 +692,15 @@ impl State {
                 }
             }
             Command::Found(group, genesis) => self.record(group, Some(genesis)),
+            Command::Claim {
+                group,
+                keeper,
+                incarnation,
+            } => {
+                self.origins.get(&group)?;
+                let claims = self.claims.entry(group).or_default();
+                claims.entry(keeper).or_insert(incarnation);
+            }
             Command::Describe {
                 group,
                 description,
@@ -885,6 +939,7 @@ impl State {
     fn remove(&mut self, group: &GroupId) {
         self.unplace(group);
         self.origins.remove(group);
+        self.claims.remove(group);
         self.descriptions.remove(group);
         self.directory.recoveries.remove(group);
         self.placement.recovered.remove(group);

@@ -331,7 +331,7 @@ impl CollectionHost for CollectionServer {
                     .get(&group)
                     .map(|_| Refusal::temporary("the server is starting")),
             };
-            let due = refusal.filter(|_| !self.keeper.is_new(&state, &group));
+            let due = refusal.filter(|_| !self.keeper.record(&state, &group).is_new());
             Some(Vec::from_iter(due.map(|refusal| Refusal {
                 detail: format!("group {} is not open: {}", group.short(), refusal.detail),
                 ..refusal

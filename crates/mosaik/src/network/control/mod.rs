@@ -36,7 +36,7 @@ pub use {
     super::{
         identity::stored_id,
         keepers::{
-            KeeperNode, KeepersOverview, KeptGroup,
+            KeeperNode, KeepersOverview, KeptGroup, StalledObject,
             offsite::{Membership, Offsite, Owner},
             revocations::Rights,
         },

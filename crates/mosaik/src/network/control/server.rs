@@ -325,7 +325,10 @@ impl Control {
             keeper.resume().await.map_err(Refused::new)?;
         }
         keeper.update_plan().await;
-        Ok(keeper.overview())
+        Ok(KeepersOverview {
+            stalled_elsewhere: keeper.stalled_elsewhere().await,
+            ..keeper.overview()
+        })
     }
 
     fn check_topics(&self) -> Result<(), Refused> {

@@ -38,7 +38,7 @@ pub(super) use {
     wire::function,
 };
 pub use {
-    operator::{KeeperNode, KeepersOverview, KeptGroup},
+    operator::{KeeperNode, KeepersOverview, KeptGroup, StalledObject},
     role::{Role, RoleError},
     server::{ClusterId, FeatureLevel, ServerLevel},
 };

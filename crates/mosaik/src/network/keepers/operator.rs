@@ -32,6 +32,19 @@ pub struct KeepersOverview {
     /// How the servers are repairing themselves, if this one has the role `server:N`.
     #[serde(default)]
     pub plan: Option<Plan>,
+    /// The objects without a majority that only other servers hold.
+    #[serde(default)]
+    pub stalled_elsewhere: Vec<StalledObject>,
+}
+
+/// An object whose group has no leader, because most of its servers are missing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StalledObject {
+    /// The object's id and name.
+    pub object: Subject,
+    /// The names of its servers that are running.
+    pub survivors: Vec<String>,
 }
 
 /// A node that has the role of a keeper.

@@ -75,6 +75,7 @@ fn apply(state: &mut State, command: Command, now: u64, changes: &Changes) {
         | Command::Place { group, .. }
         | Command::Redescribe { group, .. }
         | Command::Found(group, _)
+        | Command::Claim { group, .. }
         | Command::Record { group, .. }
         | Command::Keep { group, .. }
         | Command::Bind { group, .. } => Some(*group),
@@ -173,7 +174,7 @@ impl StateMachine for Registry {
     }
 }
 
-crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants, mosaik_state::cluster::logs::Logs, mosaik_state::cluster::placement::Placement);
+crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants, mosaik_state::cluster::logs::Logs, mosaik_state::cluster::placement::Placement, mosaik_state::cluster::registry::Claims);
 
 #[cfg(test)]
 mod tests {
@@ -203,6 +204,28 @@ mod tests {
                     stops
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_seat_has_one_claimant_until_its_group_is_removed() {
+        let [group, keeper] = ["group", "keeper"].map(Digest::from);
+        let claim = |incarnation| Command::Claim {
+            group,
+            keeper,
+            incarnation,
+        };
+        let mut state = State::default();
+        for (command, claimant) in [
+            (claim(1), None),
+            (Command::Adopt(vec![group]), None),
+            (claim(2), Some(2)),
+            (claim(3), Some(2)),
+            (Command::Evict(vec![group]), None),
+        ] {
+            state.apply(command, 1);
+            state = decode(&state.encode().unwrap()).unwrap();
+            assert_eq!(state.claimant(&group, &keeper), claimant);
         }
     }
 

@@ -10,6 +10,7 @@
 
 mod balancing;
 mod candidates;
+mod facts;
 mod holding;
 mod layout;
 mod obstacles;
@@ -27,6 +28,7 @@ use {
     timers::Trouble,
 };
 pub use {
+    facts::{Facts, Record, Sighting, Support},
     holding::{Holding, Inventory, fingerprint},
     placing::{ADMISSION_TIME, Placing, SPARE_TIME},
     report::{Placed, Report},

@@ -82,6 +82,23 @@ impl View<'_> {
             .filter(|id| !self.state.is_in_service(id) && self.check_holder(id).is_ok())
     }
 
+    /// Returns the retired servers that would copy all data, like any spare, unless the cluster is spread.
+    fn running_retirees(&self) -> impl Iterator<Item = &Digest> {
+        let retired = &self.state.roster.retired;
+        self.spares()
+            .filter(|id| retired.contains(id) && !planted("feeds-retirees"))
+    }
+
+    /// Returns whether the listed servers are whole, apart from full disks, which spreading relieves.
+    fn may_spread(&self) -> bool {
+        let serves = |id| self.reports.get(id).is_some_and(|own| !own.is_broken);
+        self.check_whole().is_ok()
+            || self.listed().any(|(_, own)| own.is_full)
+                && self.state.keepers.iter().all(serves)
+                && self.check_moved().is_ok()
+                && !planted("spreads-only-with-room")
+    }
+
     fn admission(&self, timers: &Timers) -> Option<Decision> {
         let (state, known) = (self.state, &self.state.placement.servers);
         let unknown = state.keepers.iter().filter(|id| !known.contains_key(*id));
@@ -90,11 +107,13 @@ impl View<'_> {
         let new = self.applicants().filter(|id| timers.of(id).is_none());
         let new: Vec<_> = new.take(room).collect();
         if !state.is_spread() {
-            let has_waited = new.len() > 1 || timers.spare_for() >= SPARE_TIME;
+            let stepped_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
+            let lingers = self.running_retirees().next().is_some()
+                && self.now >= stepped_at.saturating_add(SPARE_TIME);
+            let has_waited = new.len() > 1 || !new.is_empty() && timers.spare_for() >= SPARE_TIME;
             let has_units = !state.descriptions.is_empty() && !state.has_own_groups();
             let is_leaving = |id| self.departure(id).is_some();
-            if new.is_empty()
-                || !(has_waited && has_units && self.check_whole().is_ok())
+            if !((has_waited || lingers) && has_units && self.may_spread())
                 || state.keepers.iter().any(is_leaving)
             {
                 return None;
@@ -106,6 +125,10 @@ impl View<'_> {
             old.filter(|(id, at)| known.get(id) != Some(at)).collect();
         let reason = match &new[..] {
             [] if changes.is_empty() => return None,
+            [] if !state.is_spread() => format!(
+                "{} is retired but still runs, so only the other servers hold the data",
+                self.names(self.running_retirees())
+            ),
             [] => format!("the location of {} is recorded", self.names(changes.keys())),
             new => format!(
                 "there are more servers than copies, so data spreads to {}",
@@ -299,6 +322,7 @@ impl View<'_> {
         (are_same(&servers, &state.keepers)
             && is_settled
             && placement.splits.is_empty()
+            && self.running_retirees().next().is_none()
             && layout.items.iter().all(is_gathered))
         .then(|| {
             let reason = "there are as many servers as copies, so each holds everything";

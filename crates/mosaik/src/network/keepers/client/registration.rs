@@ -262,7 +262,7 @@ impl Registrar {
         let exists = || shared.has_history() || self.copies.stored.lock().contains(&id);
         let reply = self.ask_about(&group, kept, exists()).await;
         if (1..=MAX_KEEPERS as usize).contains(&reply.keepers.len()) {
-            group.keep(&reply.keepers, Founding::Forbidden);
+            group.keep(&reply.keepers, Founding::Forbidden, None);
         }
         let has_leader = shared.leadership.borrow().leader.is_some();
         let is_excluded = reply

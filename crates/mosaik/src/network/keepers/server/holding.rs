@@ -6,10 +6,14 @@ use {
     crate::{
         groups::{naming::HOLDINGS, sweep::Scope},
         network::keepers::{
+            StalledObject,
             positional::{Caller, Received, ask, pack},
             refusals::not_a_server,
         },
-        util::{GroupId, PeerId, inspection::node},
+        util::{
+            GroupId, PeerId,
+            inspection::{node, report::Subject},
+        },
     },
     core::time::Duration,
     futures::future::join_all,
@@ -299,6 +303,44 @@ impl Keeper {
             )
         });
         answers.into_iter().flatten().chain(own).collect()
+    }
+
+    /// Returns the objects of other servers that have no leader, and at most half of their holders.
+    pub(crate) async fn stalled_elsewhere(&self) -> Vec<StalledObject> {
+        let running = self.running();
+        let survivors = |holders: &[Digest]| {
+            Vec::from_iter(holders.iter().copied().filter(|id| running.contains(id)))
+        };
+        let mut stalled = BTreeSet::new();
+        for unit in self.state.borrow().placement.units.values() {
+            let holders = &unit.holders;
+            if !holders.contains(&self.id) && 2 * survivors(holders).len() <= holders.len() {
+                stalled.extend(&unit.groups);
+            }
+        }
+        if stalled.is_empty() {
+            return Vec::new();
+        }
+        let question = |_: &Digest| Some(Question::Groups(Some(stalled.clone())));
+        for (group, copy) in self.ask_holdings(question).await.into_values().flatten() {
+            if copy.leads {
+                stalled.remove(&group);
+            }
+        }
+        let state = self.state.borrow();
+        let objects = state.descriptions.keys();
+        let objects = objects.filter(|id| stalled.contains(&state.group_of(id)));
+        let described = objects.filter_map(|id| {
+            let survivors = survivors(state.holders(id));
+            Some(StalledObject {
+                object: Subject {
+                    id: *id,
+                    name: state.target(id)?.label().to_owned(),
+                },
+                survivors: survivors.iter().map(|id| label(&state, id)).collect(),
+            })
+        });
+        described.collect()
     }
 
     /// Fetches the sizes that count towards limits. An object whose holders are silent keeps its last.

@@ -29,7 +29,7 @@ use {
         time::Duration,
     },
     mosaik_primitives::Digest,
-    mosaik_protocol::consensus::Founding,
+    mosaik_protocol::consensus::{Founding, Seating},
     mosaik_state::cluster::{Fate, Generation, Level, registry::Standing},
     parking_lot::Mutex,
     std::{
@@ -202,8 +202,7 @@ impl Keeper {
 
     /// Returns whether `group` has been founded or adopted, or is a topic in a shared log.
     pub(crate) fn exists(&self, group: &GroupId) -> bool {
-        let state = self.state.borrow();
-        state.origins.contains_key(group) || state.logs.homes.contains_key(group)
+        self.state.borrow().exists(group)
     }
 
     /// Resolves with the cause when the registry has stopped on this node, which only a restart
@@ -246,10 +245,40 @@ impl Keeper {
 
     /// Like [`Self::execute`], at any level.
     pub(super) async fn commit(&self, command: Command) -> Result<(), Refusal> {
+        if !command.is_vital() && self.lacks_space() {
+            return Err(Refusal::temporary(
+                "a write to the keepers' registry failed: this server's disk is full",
+            ));
+        }
         let done = self.registry.execute(command).await;
         done.map(drop).map_err(|error| {
             Refusal::temporary(format!("a write to the keepers' registry failed: {error}"))
         })
+    }
+
+    fn lacks_space(&self) -> bool {
+        let shared = self.registry.shared();
+        let status = shared.status.lock();
+        status
+            .stall
+            .as_ref()
+            .is_some_and(|stall| stall.needed_bytes.is_some())
+    }
+
+    /// Claims this server's seats in the groups that were founded in its absence.
+    async fn claim_seats(&self, scope: &Scope) -> Result<(), Refusal> {
+        let claims = kept_of(&self.node.groups, scope)
+            .into_iter()
+            .filter_map(|group| {
+                Some(self.execute(Command::Claim {
+                    group: *group.config.group_id(),
+                    keeper: self.id,
+                    incarnation: group.shared.kept.as_ref()?.claim.lock().take()?,
+                }))
+            });
+        futures::future::try_join_all(Vec::from_iter(claims))
+            .await
+            .map(drop)
     }
 
     /// Records that `groups` exist.
@@ -306,7 +335,7 @@ impl Keeper {
             let pause = (groups.len() > 4 * WAKING).then(|| PAUSE_PER_GROUP * groups.len() as u32);
             for group in &groups {
                 if self.awaits_listing(group) {
-                    group.keep(&keepers, Founding::Forbidden);
+                    group.keep(&keepers, Founding::Forbidden, None);
                     sweep.again(*group.config.group_id());
                     self.signals.proposed.notify_one();
                     continue;
@@ -367,7 +396,15 @@ impl Keeper {
             is_dormant,
             ..self.peer_policy(group)
         });
-        group.keep(&holders, founding);
+        group.keep(&holders, founding, self.seating(id));
+    }
+
+    fn seating(&self, group: &GroupId) -> Option<Seating> {
+        let state = self.state.borrow();
+        (group != self.registry.id()).then(|| Seating {
+            epoch_time: state.directory.epoch.time,
+            claimant: state.claimant(group, &self.id),
+        })
     }
 
     /// Finds the stored collections that have the group's name and a compatible type, so that this
@@ -495,6 +532,7 @@ impl Keeper {
             self.execute(Command::Superseded(time)).await?;
         }
         let scope = sweep.next(&self.node.groups);
+        self.claim_seats(&scope).await?;
         let (existing, commands) = self.unrecorded(&scope).await;
         if self.check_room().is_ok() {
             self.adopt(&existing).await?;

@@ -146,7 +146,7 @@ impl Keeper {
         })
     }
 
-    /// Returns whether more than N servers may start together. They could form two registries, but
+    /// Returns whether twice N servers or more may start together. They could form two registries, but
     /// only one would serve.
     pub(super) fn location_chooses_cluster(&self) -> bool {
         self.offsite.is_some() && self.role.copies().is_some()

@@ -136,6 +136,7 @@ impl Keeper {
             is_superseded,
             registry: Some(*self.registry.id()),
             plan,
+            stalled_elsewhere: Vec::new(),
         }
     }
 

@@ -216,7 +216,7 @@ impl Keeper {
         let misplaced = problems.filter(|problems| !problems.is_empty()).map(|problems| {
             Refusal::unavailable(
                 problems,
-                "Start the missing servers, or further ones with the room, tag or location. Retire those that are gone for good. A tag must match exactly, including case and spaces; `mosaik cluster place --anywhere` removes a rule.",
+                "Start the missing servers, or further ones with the room, tag or location. If they are gone for good, first run `mosaik keeper recover` on a surviving server of each object without a majority, and then retire them. A tag must match exactly, including case and spaces; `mosaik cluster place --anywhere` removes a rule.",
             )
         });
         show(registry, problem_kind::MISPLACED_DATA, true, misplaced);

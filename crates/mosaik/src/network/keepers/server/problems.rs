@@ -212,6 +212,10 @@ impl Keeper {
                 peer.fmt_short()
             ),
             None if self.location_chooses_cluster() => return None,
+            // Each server joins one registry, which takes N of them, so fewer than 2N cannot form two.
+            None if self.role.copies().is_some() && peers.len() + 1 < 2 * of as usize => {
+                return None;
+            }
             None if peers.len() >= of as usize => format!(
                 "{} keepers are running, but their role declares {of}",
                 peers.len() + 1
@@ -221,7 +225,7 @@ impl Keeper {
         Some(Refusal::unavailable(
             detail,
             if self.role.copies().is_some() {
-                "Start exactly N servers, each with the role server:N. Add spares once they are ready."
+                "Start fewer than twice N servers, each with the role server:N. Add the others once those are ready."
             } else {
                 "Start exactly N keepers, each with the role keeper:N."
             },

@@ -17,7 +17,7 @@ use {
     },
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     mosaik_primitives::ShortFmtExt,
-    mosaik_state::cluster::registry::Standing,
+    mosaik_state::cluster::planner::Record,
     parking_lot::Mutex,
     std::collections::BTreeMap,
     tokio::time::Instant,
@@ -29,8 +29,6 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LOGGED: usize = 64;
 const ELECTION_GRACE: Duration = Duration::from_secs(10);
 const START_CHECKS: u32 = 10;
-/// How long a running server has to open and found a new object.
-const FOUNDING_MS: u64 = 10_000;
 /// The errors that a client or a stranger can cause on all servers at once, and that no restart
 /// changes.
 const NOT_THE_SERVERS: [&str; 16] = [
@@ -192,7 +190,9 @@ impl Keeper {
         let own = listed.err().into_iter().chain(self.host_failure());
         let of_groups = core::iter::once_with(move || {
             self.find(&self.readiness, limit, |group| {
-                let is_founding = self.is_founding(&self.state.borrow(), group.config.group_id());
+                let is_founding = self
+                    .record(&self.state.borrow(), group.config.group_id())
+                    .is_founding;
                 Some(self.causes_in(group)).filter(|causes| !causes.is_empty() || is_founding)
             })
         });
@@ -201,26 +201,8 @@ impl Keeper {
             .chain(self.cause_in_cluster().map(|why| (String::new(), why)))
     }
 
-    /// Returns whether an object has no data yet, or a client has only just created it.
-    pub(crate) fn is_new(&self, state: &super::registry::State, group: &GroupId) -> bool {
-        let object = state.directory.objects.get(group);
-        object.is_some_and(|object| object.standing == Standing::Unwritten)
-            || self.is_founding(state, group)
-    }
-
-    /// Returns whether an object is too new to count as missing. One that predates the latest
-    /// change of servers always counts, because a departing server may have its only copy. So does
-    /// a machine, which no client can create.
-    pub(super) fn is_founding(&self, state: &super::registry::State, group: &GroupId) -> bool {
-        let changed_at = state.roster.steps.back().map_or(0, |(at, _)| *at);
-        let object = state.directory.objects.get(group);
-        let created_at = object.map(|object| object.created_at);
-        let created_at = created_at.or_else(|| Some(state.logs.all.get(group)?.created_at));
-        created_at.is_some_and(|created_at| {
-            created_at > self.started_at.max(changed_at)
-                && wall_clock() < created_at + FOUNDING_MS
-                && !state.is_machine(group)
-        })
+    pub(crate) fn record(&self, state: &super::registry::State, group: &GroupId) -> Record {
+        Record::of(state, group, self.started_at, wall_clock())
     }
 
     /// Returns whether a group waits for the client that has brought it.
@@ -296,7 +278,7 @@ impl Keeper {
         if self.waits_for_client(id, &status) {
             return Vec::new();
         }
-        let is_due = !self.is_new(&self.state.borrow(), id);
+        let is_due = !self.record(&self.state.borrow(), id).is_new();
         let is_online = group.shared.leadership.borrow().online;
         let is_online = is_online || group.shared.is_changing_leader();
         let errors = status
