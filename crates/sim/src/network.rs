@@ -4,9 +4,13 @@
 //! A link needs both paths (see [`Network::connected`]), so cutting either one causes the link to
 //! be reported as lost after a delay.
 
-use crate::{
-    queue::{MILLI, Nanos},
-    rng::Rng,
+use {
+    crate::{
+        queue::{MILLI, Nanos},
+        rng::Rng,
+    },
+    core::ops::Range,
+    std::collections::BTreeMap,
 };
 
 /// The loss, duplication and delay on all paths that are not cut.
@@ -62,6 +66,9 @@ pub struct Network {
     last_arrival: Vec<Vec<Nanos>>,
     /// The loss, duplication and delay on working paths.
     pub weather: Weather,
+    /// How long a large command takes to cross a path, and until when each path is busy with those.
+    pub(crate) transfer_time: Nanos,
+    busy_until: BTreeMap<(usize, usize), Nanos>,
 }
 
 impl Network {
@@ -71,6 +78,8 @@ impl Network {
             cut: vec![vec![false; len]; len],
             last_arrival: vec![vec![0; len]; len],
             weather: Weather::CALM,
+            transfer_time: 0,
+            busy_until: BTreeMap::new(),
         }
     }
 
@@ -140,6 +149,19 @@ impl Network {
     /// Whether messages pass both ways.
     pub fn connected(&self, one: usize, other: usize) -> bool {
         self.passes(one, other) && self.passes(other, one)
+    }
+
+    /// Queues a message with this many large commands, and returns when its path transfers it.
+    pub(crate) fn enqueue(&mut self, now: Nanos, path: (usize, usize), large: u64) -> Range<Nanos> {
+        let start = self
+            .busy_until
+            .get(&path)
+            .map_or(now, |until| now.max(*until));
+        let end = start + large * self.transfer_time;
+        if large > 0 {
+            self.busy_until.insert(path, end);
+        }
+        start..end
     }
 
     /// Returns the arrival times of a message sent `now`: none if lost, two if duplicated.

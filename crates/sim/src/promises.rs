@@ -1,7 +1,7 @@
 //! [`Promises`]: checks that a group has one history, across all of its lineages.
 
 use {
-    crate::{failure::Failure, history::Call, invariants, world::World},
+    crate::{failure::Failure, history::Call, invariants, queue::Nanos, world::World},
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -18,10 +18,27 @@ impl Promises {
     /// Proposes a command, and returns its tag.
     pub(crate) fn propose(&mut self, world: &mut World, node: usize) -> Result<u64, Failure> {
         let value = world.number();
+        self.swap(world, node, value)
+    }
+
+    fn swap(&mut self, world: &mut World, node: usize, value: u64) -> Result<u64, Failure> {
         world.propose(node, &[(0, Call::Swap(value))], None)?;
         let (&tag, _) = world.tags.last_key_value().expect("it was proposed");
         self.pending.insert(tag, self.promised.len());
         Ok(tag)
+    }
+
+    /// Like [`Self::propose`], for a command that takes this long to cross a path.
+    pub(crate) fn propose_large(
+        &mut self,
+        world: &mut World,
+        node: usize,
+        transfer_time: Nanos,
+    ) -> Result<u64, Failure> {
+        world.network.transfer_time = transfer_time;
+        let value = world.number();
+        world.large.insert(value);
+        self.swap(world, node, value)
     }
 
     pub(crate) fn check(&mut self, world: &World) -> Result<(), Failure> {

@@ -22,7 +22,7 @@ use {
         world::{Habits, World},
     },
     core::ops::Range,
-    mosaik_protocol::consensus::{Config, Keeping},
+    mosaik_protocol::consensus::{Config, Keeping, Member},
     oracle::Oracle,
     registry::Registry,
 };
@@ -132,6 +132,8 @@ impl Run {
     fn expect_voters(&mut self, voters: &[usize]) -> Result<(), Failure> {
         let is_settled = |run: &Self| {
             let nodes = &run.world.nodes;
+            // A keeper that has never started has a seat.
+            let has_run = |voter: &&Member| nodes[Node::of_key(voter.peer)].life > 0;
             let leader = nodes
                 .iter()
                 .find(|node| node.leads())
@@ -145,7 +147,7 @@ impl Run {
                         && status.leader.zip(Some(status.commit)) == leader
                         && status.membership_index <= status.commit
                         && status.membership.standing(&status.me).is_some()
-                        && status.membership.counted().count() == voters.len()
+                        && status.membership.counted().filter(has_run).count() == voters.len()
                         && voters
                             .iter()
                             .all(|id| status.membership.is_voter(&nodes[*id].member))

@@ -2,13 +2,15 @@
 
 use {
     crate::{failure::Failure, node::Node, rng::Rng, world::World},
-    mosaik_protocol::consensus::{Founding, Input, Keeping},
+    mosaik_protocol::consensus::{Founding, Input, Keeping, Seating},
     std::collections::BTreeMap,
 };
 
 pub(crate) struct Registry {
     pub(super) keepers: Vec<usize>,
     pub(super) record: Option<Founding>,
+    /// The incarnation that has got each node's seat. `None` gives geneses as 0.8.0 has stored them.
+    claimants: Option<BTreeMap<usize, u64>>,
     pub(super) is_adopting: bool,
     pub(super) is_always_reached: bool,
     /// What each node was last told, and in which of its processes.
@@ -21,6 +23,7 @@ impl Registry {
         Self {
             keepers,
             record: None,
+            claimants: Rng::split(seed, "seats").chance(800).then(BTreeMap::new),
             is_adopting: false,
             is_always_reached: false,
             told: BTreeMap::new(),
@@ -42,6 +45,14 @@ impl Registry {
                 self.record.get_or_insert(Founding::Recorded(genesis));
             }
         }
+        for (node, incarnation) in core::mem::take(&mut world.claims) {
+            if self.is_reached_by(node, world)
+                && self.rng.chance(800)
+                && let Some(claimants) = &mut self.claimants
+            {
+                claimants.entry(node).or_insert(incarnation);
+            }
+        }
         for (node, mut keeping) in world.roles.clone() {
             let state = &world.nodes[node];
             if !state.is_up() || !self.rng.chance(150) || !self.is_reached_by(node, world) {
@@ -59,6 +70,10 @@ impl Registry {
             } else if !keeping.is_client {
                 let open = (!self.is_adopting).then_some(Founding::Open);
                 keeping.founding = self.record.clone().or(open).unwrap_or_default();
+                keeping.seating = self.claimants.as_ref().map(|claimants| Seating {
+                    epoch_time: 1,
+                    claimant: claimants.get(&node).copied(),
+                });
             }
             let told = (state.life, keeping.clone());
             if self.told.insert(node, told.clone()) != Some(told) {

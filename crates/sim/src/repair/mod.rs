@@ -1,6 +1,6 @@
 //! Randomized runs of servers that repair themselves, which check the guarantees R7 to R9.
 //!
-//! Each machine runs the real consensus core in three groups, the real state of the registry, and the real planner.
+//! Each machine runs the real consensus core in three groups, the real state of the registry, and the real survey and planner.
 //! `registry`, `survey` and `planning` mirror the library's drivers. Disk space and a topic's items are only numbers.
 //! The runs of [`placement`] add objects, and more servers than copies.
 
@@ -160,7 +160,11 @@ impl Run {
     }
 
     fn wall_clock(&self) -> u64 {
-        1_700_000_000_000 + self.now() / MILLI
+        Self::wall_clock_at(self.now())
+    }
+
+    const fn wall_clock_at(time: Nanos) -> u64 {
+        1_700_000_000_000 + time / MILLI
     }
 
     fn tell(&mut self, text: impl FnOnce() -> String) {

@@ -240,11 +240,14 @@ impl Run {
 
     /// A voter that fails after it has answered the questions of `asked_at` counts as failing after the server is ready.
     pub(super) fn judge_readiness(&self, id: usize, asked_at: Nanos) -> Checked {
-        // Nothing is promised for a group that has yet to get its first copies.
-        let (direct, objects) = self.oracle.logs.split_at(GROUPS.len());
-        let mut logs = direct
-            .iter()
-            .chain(objects.iter().filter(|log| log.whole_at > 0));
+        // Nothing is promised for a group that is new, or has yet to get its first copies.
+        let objects = self
+            .object_groups()
+            .filter(|group| self.oracle.logs[*group].whole_at > 0 && !self.is_new(*group));
+        let mut logs = GROUPS
+            .into_iter()
+            .chain(objects)
+            .map(|group| &self.oracle.logs[group]);
         let was_whole = logs.all(|log| {
             let voters = log.membership.voters().iter();
             let answered = voters.filter(|voter| log.complete_at.get(*voter) >= Some(&asked_at));

@@ -156,7 +156,7 @@ impl Run {
         planning.may_stop = is_leaving && self.is_leaving(id) && view.may_stop(&local);
         let gets_ready = !process.is_ready
             && process.signalled_at.is_none()
-            && process.facts.iter().all(|facts| facts.is_online)
+            && process.surveyed.iter().all(|group| group.is_online)
             && view.check_first_readiness(&local).is_ok();
         let placing = inventory
             .as_ref()

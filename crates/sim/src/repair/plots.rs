@@ -40,7 +40,7 @@ pub(super) const THREE: &[usize] = &[3];
 const TOLERANT: &[usize] = &[3, 3, 3, 3, 3, 3, 4, 5];
 const ANY: &[usize] = &[1, 2, 3, 3, 3, 5];
 
-pub(super) const ALL: [Plot; 26] = [
+pub(super) const ALL: [Plot; 27] = [
     plot(Run::random, THREE, &[]),
     plot(Run::random, THREE, &[]),
     plot(Run::random, TOLERANT, &[]),
@@ -131,6 +131,7 @@ pub(super) const ALL: [Plot; 26] = [
         TOLERANT,
         &["kept-spares-expect-votes"],
     ),
+    plot(Run::slow_links, TOLERANT, &["ignores-delays"]),
 ];
 
 impl Run {
@@ -493,6 +494,56 @@ impl Run {
         self.expect_repair()
     }
 
+    /// Values take longer to cross a link than any timeout lasts.
+    fn slow_links(&mut self) -> Checked {
+        self.pass(NOTICED)?;
+        let leader = self.leader(TOPIC)?;
+        let term = self.groups[TOPIC].nodes[leader].view.term;
+        for id in self.shuffled() {
+            let before = self.groups[TOPIC].large_transfers;
+            let tag = self.write_large(TOPIC, id)?;
+            self.expect("a large write succeeds", |run| {
+                run.groups[TOPIC].acknowledged.contains_key(&tag)
+            })?;
+            self.pass(NOTICED)?;
+            let group = &self.groups[TOPIC];
+            self.require(
+                group.large_transfers - before == (self.copies - usize::from(id == leader)) as u64,
+                "a large command crosses each path once",
+            )?;
+            self.require(
+                group.nodes[leader].leads() && group.nodes[leader].view.term == term,
+                "a slow link causes no election",
+            )?;
+        }
+        // The leader probes a follower that has missed an entry, and gets many late answers meanwhile.
+        let follower = self
+            .listed()
+            .into_iter()
+            .find(|id| *id != leader)
+            .expect("there are several");
+        let before = self.groups[TOPIC].large_transfers;
+        self.withhold_entries(follower);
+        self.write(TOPIC, leader)?;
+        self.pass(SECOND / 10)?;
+        for group in &mut self.groups {
+            group.filters.clear();
+        }
+        self.write_large(TOPIC, leader)?;
+        self.pass(6 * NOTICED)?;
+        // Besides the probe, the first late answer and the last can each cause one repeat.
+        self.require(
+            self.groups[TOPIC].large_transfers - before <= self.copies as u64 + 2,
+            "late answers do not multiply a large command",
+        )?;
+        self.expect_repair()
+    }
+
+    pub(super) fn write_large(&mut self, group: usize, id: usize) -> Checked<u64> {
+        let transfer_time = self.rng.between(SECOND, 8 * SECOND);
+        self.promises[group].propose_large(&mut self.groups[group], id, transfer_time)
+    }
+
     /// A platform scales from six servers to three, and picks the voters.
     fn voters_stop_at_once(&mut self) -> Checked {
         for _ in 0..self.copies {
@@ -690,7 +741,7 @@ impl Run {
         }
     }
 
-    fn shuffled(&mut self) -> Vec<usize> {
+    pub(super) fn shuffled(&mut self) -> Vec<usize> {
         let mut listed = self.listed();
         self.rng.shuffle(&mut listed);
         listed

@@ -11,7 +11,7 @@ use {
         queue::{Nanos, SECOND},
     },
     mosaik_primitives::Digest,
-    mosaik_protocol::consensus::{Founding, Input, Keeping, Lineage},
+    mosaik_protocol::consensus::{Founding, Input, Keeping, Lineage, Seating},
     mosaik_state::{
         cluster::{
             Level,
@@ -116,10 +116,11 @@ impl Run {
             replica.steered = replica.keepers().to_vec();
         }
         let (now, process) = (self.now(), self.process(id));
-        if process.facts[REGISTRY].is_online
+        if process.surveyed[REGISTRY].is_online
             && process.replica.pending.is_none_or(|(_, until)| until < now)
             && let Some(command) = self
                 .founding(id)
+                .or_else(|| self.claim(id))
                 .or_else(|| self.unrecorded(id))
                 .or_else(|| self.transfer(id))
         {
@@ -205,6 +206,10 @@ impl Run {
             Some(None) => Founding::Adopted,
             None => Founding::Open,
         };
+        keeping.seating = (group != REGISTRY).then(|| Seating {
+            epoch_time: replica.state.directory.epoch.time,
+            claimant: replica.state.claimant(&group_id(group), &digest(id)),
+        });
         keeping
     }
 
@@ -215,6 +220,18 @@ impl Run {
                 .extract_if(.., |(founder, _)| *founder == id)
                 .last()?;
             Some(Command::Found(group_id(group), genesis.into()))
+        })
+    }
+
+    fn claim(&mut self, id: usize) -> Option<Command> {
+        (TOPIC..self.groups.len()).find_map(|group| {
+            let claims = &mut self.groups[group].claims;
+            let (_, incarnation) = claims.extract_if(.., |(node, _)| *node == id).last()?;
+            Some(Command::Claim {
+                group: group_id(group),
+                keeper: digest(id),
+                incarnation,
+            })
         })
     }
 
@@ -249,7 +266,7 @@ impl Run {
         } else {
             let direct = [TOPIC, PROGRAM]
                 .into_iter()
-                .filter(|group| process.facts[*group].is_online);
+                .filter(|group| process.surveyed[*group].is_online);
             let objects = self
                 .open_groups(id)
                 .filter(|group| process.members.is_online(*group));

@@ -3,7 +3,7 @@
 use {
     super::{
         PROGRAM, REGISTRY, Run, TOPIC, placement::Members, planning::Planning, registry::Replica,
-        survey::Facts,
+        survey::Surveyed,
     },
     crate::{node::Node, queue::Nanos},
     mosaik_primitives::Digest,
@@ -77,7 +77,7 @@ pub(super) struct Process {
     pub(super) signalled_at: Option<Nanos>,
     pub(super) ends_at: Option<Nanos>,
     pub(super) replica: Replica,
-    pub(super) facts: [Facts; 3],
+    pub(super) surveyed: [Surveyed; 3],
     pub(super) members: Members,
     pub(super) planning: Planning,
 }

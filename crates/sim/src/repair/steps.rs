@@ -108,6 +108,9 @@ impl Run {
                 .iter()
                 .all(|listed| steps.pasts[index(listed)].ran_at >= asked_at);
             self.require(have_run, "R9: the plan shows that a server is missing")?;
+            if process.replica.applied == steps.applied {
+                self.judge_steadiness()?;
+            }
         }
         let is_current = *keepers == steps.state.keepers;
         if planning.may_stop && is_current {

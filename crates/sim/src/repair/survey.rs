@@ -1,4 +1,4 @@
-//! Compiles a server's report from what its own cores tell it, as the library's survey does.
+//! Compiles a server's report from what its own cores tell it, with the rules that the library uses.
 
 use {
     super::{
@@ -11,52 +11,43 @@ use {
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Core, Member, RoleName, Standing},
-    mosaik_state::cluster::planner::Report,
+    mosaik_state::cluster::planner::{Facts, Record, Report, Sighting, Support},
 };
 
 /// How long a server takes to notice that its disk hangs.
 pub(super) const HANG_NOTICED: Nanos = 5 * SECOND;
 
-/// What one group adds to the report.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Facts {
+/// What a server knows about its member of one group.
+#[derive(Clone, Default)]
+pub(super) struct Surveyed {
     leader: Option<Member>,
     is_settled: bool,
     pub(super) is_online: bool,
-    pub(super) is_copied: bool,
-    is_behind: bool,
-    pub(super) is_moving: bool,
-    pub(super) is_voting: bool,
-    pub(super) is_weak: bool,
     pub(super) has_recovery: bool,
+    pub(super) facts: Facts,
 }
 
-impl Facts {
-    /// The facts of a group that the server has yet to open.
-    pub(super) const UNOPENED: Self = Self {
-        leader: None,
-        is_settled: false,
-        is_online: false,
-        is_copied: false,
-        is_behind: true,
-        is_moving: false,
-        is_voting: false,
-        is_weak: false,
-        has_recovery: false,
-    };
+impl Surveyed {
+    /// Stands for a group that the server has yet to open.
+    pub(super) fn unopened() -> Self {
+        Self {
+            facts: Facts::missing(),
+            ..Self::default()
+        }
+    }
 }
 
 impl Run {
     pub(super) fn look(&mut self, id: usize) {
         let process = self.process(id);
-        self.process_mut(id).facts = GROUPS.map(|group| {
+        self.process_mut(id).surveyed = GROUPS.map(|group| {
             let core = self.groups[group].nodes[id].core.as_ref();
-            core.map_or_else(Facts::default, |core| {
-                self.facts(
+            core.map_or_else(Surveyed::default, |core| {
+                self.survey(
                     id,
                     group,
                     core,
-                    process.facts[group],
+                    &process.surveyed[group],
                     &process.replica.steered,
                 )
             })
@@ -64,19 +55,16 @@ impl Run {
         self.look_at_members(id);
     }
 
-    pub(super) fn facts(
+    pub(super) fn survey(
         &self,
         id: usize,
         group: usize,
         core: &Core,
-        before: Facts,
+        before: &Surveyed,
         keepers: &[Digest],
-    ) -> Facts {
+    ) -> Surveyed {
         let (state, status) = (&self.process(id).replica.state, core.status());
         let has_history = !status.commit.is_zero();
-        if !has_history && !state.origins.contains_key(&group_id(group)) {
-            return Facts::default();
-        }
         let (standing, voters) = (
             status.membership.standing(&status.me),
             status.membership.voters(),
@@ -96,41 +84,43 @@ impl Run {
         let is_online = status.leader.is_some()
             && (has_caught_up || before.is_online && before.leader == status.leader);
         let has_recovery = has_history && status.term.epoch() >= state.recoveries(&group_id(group));
-        let is_copied = is_online
-            && has_recovery
-            && (group != TOPIC || self.has_items(id))
-            && self.has_objects(id, group);
-        let has_keepers = voters.len() == keepers.len()
-            && voters
-                .iter()
-                .all(|voter| keepers.contains(&Digest::from_bytes(voter.peer.0)));
-        let is_confirmed = before.is_copied && !before.is_moving && !before.is_weak
-            || status.strength.is_some_and(|strength| {
-                strength.spare as usize >= keepers.len().saturating_sub(1) / 2
-            });
         let live = voters.iter().filter(|voter| {
             **voter == status.me || self.groups[group].links.is_up(id, Node::of_key(voter.peer))
         });
-        Facts {
+        let servers = |members: &[Member]| {
+            Vec::from_iter(
+                members
+                    .iter()
+                    .map(|member| Digest::from_bytes(member.peer.0)),
+            )
+        };
+        let member = Sighting {
+            has_history,
+            waits_for_client: false,
+            is_online,
+            is_changing_leader: false,
+            has_recovery,
+            has_items: (group != TOPIC || self.has_items(id)) && self.has_objects(id, group),
+            voters: servers(voters),
+            is_voter: voters.contains(&status.me),
+            is_changing_voters: status.membership.replacement().is_some()
+                || status.membership_index > status.commit,
+            has_lost_voters: core.lost_voters().next().is_some(),
+            support: (status.role == RoleName::Leader).then(|| Support {
+                live_voters: live.count(),
+                can_lose: status.strength.map(|strength| strength.spare),
+                has_stuck_voter: !core.stuck_voters().is_empty(),
+            }),
+            stall: core.stall().map(|stall| servers(&stall.missing)),
+        };
+        let started_at = Self::wall_clock_at(self.process(id).started_at);
+        let record = Record::of(state, &group_id(group), started_at, self.wall_clock());
+        Surveyed {
             leader: status.leader,
             is_settled,
             is_online,
-            is_copied,
-            is_behind: !is_copied,
-            is_moving: !has_keepers
-                || status.membership.replacement().is_some()
-                || status.membership_index > status.commit
-                || core.lost_voters().next().is_some(),
-            is_voting: has_history
-                && (voters.contains(&status.me)
-                    || before.is_voting
-                        && (status.membership.replacement().is_some()
-                            || status.membership_index > status.commit)),
-            is_weak: status.role == RoleName::Leader
-                && (!is_confirmed
-                    || !core.stuck_voters().is_empty()
-                    || live.count() < keepers.len()),
             has_recovery,
+            facts: Facts::of(member, record, keepers, &before.facts),
         }
     }
 
@@ -140,19 +130,10 @@ impl Run {
             &process.replica.steered[..],
             &process.replica.state.directory.recoveries,
         );
-        let facts = || process.facts.iter().chain(process.members.unplaced_facts());
-        let count = |holds: fn(&&Facts) -> bool| facts().filter(holds).count() as u32;
-        let groups = self.groups.iter().enumerate();
-        let stalls = groups
-            .filter(|(group, _)| !process.members.is_placed(*group))
-            .filter_map(|(_, group)| group.nodes[id].core.as_ref()?.stall());
-        let awaited = stalls
-            .flat_map(|stall| &stall.missing)
-            .map(|voter| Digest::from_bytes(voter.peer.0));
         let is_unrecovered = |group: &usize| {
-            recoveries.contains_key(&group_id(*group)) && !process.facts[*group].has_recovery
+            recoveries.contains_key(&group_id(*group)) && !process.surveyed[*group].has_recovery
         };
-        Report {
+        let mut report = Report {
             keepers: keepers.to_vec(),
             reaches: (0..self.servers.len())
                 .filter(|other| self.is_linked(id, *other))
@@ -175,17 +156,17 @@ impl Run {
             is_full: server.is_full(),
             used_bytes: server.used_bytes(),
             free_bytes: Some(server.free_bytes()),
-            copied: count(|facts| facts.is_copied),
-            behind: count(|facts| facts.is_behind),
-            moving: count(|facts| facts.is_moving),
-            voting: count(|facts| facts.is_voting),
-            weak: count(|facts| facts.is_weak),
             unrecovered: GROUPS.into_iter().filter(is_unrecovered).count() as u32,
-            awaited: awaited.filter(|voter| keepers.contains(voter)).collect(),
             location: server.location.clone(),
             tags: server.tag.map(Digest::from).into_iter().collect(),
             placed: process.members.counts(id),
             unplaced: process.planning.unplaced.clone(),
+            ..Report::default()
+        };
+        for group in &process.surveyed {
+            report.add(&group.facts);
         }
+        process.members.add_unplaced(&mut report);
+        report
     }
 }

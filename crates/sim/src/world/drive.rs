@@ -5,6 +5,7 @@ use {
     crate::{
         disk::{Record, Snapshot},
         failure::Failure,
+        history::Call,
         invariants::{Fact, node_name},
         machine::{Command, Machine},
         nemesis::Unsynced,
@@ -13,9 +14,10 @@ use {
         rng::splitmix64,
         story,
     },
+    bytes::Bytes,
     mosaik_protocol::consensus::{
-        CommittedEntry, EntryBody, Event as CoreEvent, HardState, Input, Lineage, LogIndex, Member,
-        Message, Output, Preference, SnapshotMeta, Token, Write,
+        Body, CommittedEntry, EntryBody, Event as CoreEvent, HardState, Input, Lineage, LogIndex,
+        Member, Message, Output, Preference, SnapshotMeta, Token, Write,
     },
 };
 
@@ -90,6 +92,7 @@ impl World {
                 }
                 Output::SetAside => self.schedule_input(node, 20 * MILLI, Input::SetAside),
                 Output::RecordGenesis(genesis) => self.geneses.push((node, genesis)),
+                Output::ClaimSeat(incarnation) => self.claims.push((node, incarnation)),
                 Output::AskPermit { permit, token } => self.permits.push((node, permit, token)),
                 other => {
                     return Err(self.failure("all outputs are handled", format!("{other:?}")));
@@ -183,8 +186,32 @@ impl World {
             return Ok(());
         }
         let end = self.end_of(node, to);
-        self.transmit(node, end, story::kind(&message.body), bytes);
+        self.transmit(
+            node,
+            end,
+            story::kind(&message.body),
+            bytes,
+            self.count_large(&message.body),
+        );
         Ok(())
+    }
+
+    fn count_large(&self, body: &Body) -> u64 {
+        let is_large = |command: Bytes| matches!(Command::decode(command).call, Call::Swap(value) if self.large.contains(&value));
+        let count =
+            |commands: &mut dyn Iterator<Item = Bytes>| commands.map(is_large).map(u64::from).sum();
+        match body {
+            _ if self.large.is_empty() => 0,
+            Body::Forward(forward) => count(&mut forward.commands.iter().cloned()),
+            Body::Append { entries, .. } => entries
+                .iter()
+                .map(|entry| match entry.decode() {
+                    Ok(EntryBody::Commands(commands)) => count(&mut commands.iter()),
+                    _ => 0,
+                })
+                .sum(),
+            _ => 0,
+        }
     }
 
     fn persist(&mut self, node: usize, token: Token, writes: Vec<Write>) -> Result<(), Failure> {

@@ -12,6 +12,9 @@ use {
     mosaik_protocol::consensus::{Input, Preference},
 };
 
+/// How often both ends learn that a large command is on its way.
+const DELAY_INTERVAL: Nanos = 100 * MILLI;
+
 /// A scenario's rule that drops or holds matching messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter {
@@ -216,8 +219,15 @@ impl World {
         Ok(())
     }
 
-    /// Sends an encoded message, unless a filter drops or holds it.
-    pub(crate) fn transmit(&mut self, from: usize, to: usize, kind: &str, bytes: Bytes) {
+    /// Sends an encoded message, unless a filter drops or holds it. It has this many `large` commands.
+    pub(crate) fn transmit(
+        &mut self,
+        from: usize,
+        to: usize,
+        kind: &str,
+        bytes: Bytes,
+        large: u64,
+    ) {
         let filter = self.filters.iter().find(|filter| {
             filter.from.contains(&from)
                 && filter.to.contains(&to)
@@ -230,9 +240,16 @@ impl World {
             return;
         }
         let now = self.now();
+        let transfer = self.network.enqueue(now, (from, to), large);
+        self.large_transfers += large;
+        for at in transfer.clone().step_by(DELAY_INTERVAL as usize) {
+            for (node, peer) in [(from, to), (to, from)] {
+                self.schedule_input(node, at - now, Input::Delayed(Node::key(peer)));
+            }
+        }
         for at in self
             .network
-            .route(&mut self.net_rng, now, from, to)
+            .route(&mut self.net_rng, transfer.end, from, to)
             .into_iter()
             .flatten()
         {

@@ -115,6 +115,11 @@ pub struct World {
     pub permits: Vec<(usize, Permit, u64)>,
     /// The geneses that keepers have proposed. The caller drains this list.
     pub(crate) geneses: Vec<(usize, Bytes)>,
+    /// The incarnations that have claimed their nodes' seats. The caller drains this list.
+    pub(crate) claims: Vec<(usize, u64)>,
+    /// The values whose commands count as large, and how often such a command has been sent.
+    pub(crate) large: BTreeSet<u64>,
+    pub(crate) large_transfers: u64,
     /// The first input of each node that has a role.
     pub(crate) roles: BTreeMap<usize, Keeping>,
     /// Members whose disks were lost.
@@ -166,6 +171,9 @@ impl World {
             told: Vec::new(),
             permits: Vec::new(),
             geneses: Vec::new(),
+            claims: Vec::new(),
+            large: BTreeSet::new(),
+            large_transfers: 0,
             roles: BTreeMap::new(),
             wiped: BTreeSet::new(),
             has_silent_loss: false,

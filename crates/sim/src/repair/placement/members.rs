@@ -8,12 +8,12 @@ use {
         repair::{
             Checked, REGISTRY, Run,
             server::{digest, group_id, index},
-            survey::Facts,
+            survey::Surveyed,
         },
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Core, Input, Keeping},
-    mosaik_state::cluster::planner::{Holding, Placed, fingerprint},
+    mosaik_state::cluster::planner::{Facts, Holding, Placed, Report, fingerprint},
     std::collections::BTreeMap,
 };
 
@@ -32,7 +32,7 @@ pub(in crate::repair) struct Members {
 
 #[derive(Default)]
 struct Member {
-    facts: Facts,
+    surveyed: Surveyed,
     told: Keeping,
     /// The servers in `told`.
     holders: Vec<Digest>,
@@ -56,10 +56,12 @@ impl Members {
         groups.map(|(group, _)| self.all.get(group))
     }
 
-    /// Returns the facts of the groups that all servers hold.
-    pub(in crate::repair) fn unplaced_facts(&self) -> impl Iterator<Item = &Facts> {
-        self.unplaced()
-            .map(|member| member.map_or(&Facts::UNOPENED, |member| &member.facts))
+    /// Counts the groups that all servers hold.
+    pub(in crate::repair) fn add_unplaced(&self, report: &mut Report) {
+        let missing = Facts::missing();
+        for member in self.unplaced() {
+            report.add(member.map_or(&missing, |member| &member.surveyed.facts));
+        }
     }
 
     /// Returns whether the groups that all servers hold have been given this list.
@@ -69,36 +71,34 @@ impl Members {
             .all(|member| member.holders == keepers)
     }
 
-    pub(in crate::repair) fn is_placed(&self, group: usize) -> bool {
+    fn is_placed(&self, group: usize) -> bool {
         self.listed.get(&group).is_some_and(Option::is_some)
     }
 
     pub(in crate::repair) fn is_online(&self, group: usize) -> bool {
         self.all
             .get(&group)
-            .is_some_and(|member| member.facts.is_online)
+            .is_some_and(|member| member.surveyed.is_online)
     }
 
     pub(super) fn is_settled(&self, group: usize) -> bool {
-        self.all
-            .get(&group)
-            .is_some_and(|member| member.facts.is_copied && !member.facts.is_moving)
+        self.all.get(&group).is_some_and(|member| {
+            member.surveyed.facts.is_copied && !member.surveyed.facts.is_moving
+        })
     }
 
     pub(in crate::repair) fn counts(&self, id: usize) -> Placed {
         let mut placed = Placed::default();
         for (group, holders) in &self.listed {
             let Some(holders) = holders else { continue };
-            let member = self.all.get(group);
-            let facts = member.map_or(&Facts::UNOPENED, |member| &member.facts);
-            placed.weak += u32::from(facts.is_weak || facts.is_voting && !facts.is_copied);
-            if holders.contains(&digest(id)) {
-                let is_told = member.is_some_and(|member| member.holders == *holders);
-                placed.groups += 1;
-                placed.behind += u32::from(!facts.is_copied);
-                placed.moving += u32::from(facts.is_moving || !is_told);
-            } else {
-                placed.surplus += u32::from(member.is_some());
+            let is_holder = holders.contains(&digest(id));
+            placed.groups += u32::from(is_holder);
+            match self.all.get(group) {
+                Some(member) => {
+                    placed.add(&member.surveyed.facts, !is_holder);
+                    placed.moving += u32::from(is_holder && member.holders != *holders);
+                }
+                None => placed.behind += u32::from(is_holder),
             }
         }
         placed
@@ -234,8 +234,11 @@ impl Run {
         self.tell(|| format!("{} CLOSES group {group}", node_name(id)));
         let committed = self.oracle.steps.applied;
         let member = self.member(id, group);
-        (member.closed_at, member.due_at, member.facts) =
-            (Some(committed), now + CATCH_UP_TIMEOUT, Facts::UNOPENED);
+        (member.closed_at, member.due_at, member.surveyed) = (
+            Some(committed),
+            now + CATCH_UP_TIMEOUT,
+            Surveyed::unopened(),
+        );
         self.groups[group].stop(id)
     }
 
@@ -249,7 +252,7 @@ impl Run {
         self.groups[group].crash(id, Unsynced::Kept);
         let process = self.process(id);
         let has_caught_up =
-            process.facts[REGISTRY].is_online && process.replica.applied >= committed;
+            process.surveyed[REGISTRY].is_online && process.replica.applied >= committed;
         if self.now() < until && (!has_caught_up || self.rng.chance(500)) {
             return Ok(());
         }
@@ -275,7 +278,7 @@ impl Run {
                 .core
                 .as_ref()
                 .expect("the member is open");
-            member.facts = self.facts(id, *group, core, member.facts, &member.holders);
+            member.surveyed = self.survey(id, *group, core, &member.surveyed, &member.holders);
             member.root = u64::from_le_bytes(
                 *core
                     .origin()
@@ -293,7 +296,7 @@ impl Run {
         Holding {
             bytes: self.stored_bytes(id, group),
             is_divisible: self.is_divisible(group),
-            leads: node.leads() && member.facts.has_recovery,
+            leads: node.leads() && member.surveyed.has_recovery,
             settled_on: members
                 .is_settled(group)
                 .then(|| fingerprint(&member.holders)),

@@ -3,6 +3,7 @@
 //! These runs add a group of real consensus cores for each collection, shard and shared log. `members` and `objects`
 //! mirror the library's drivers. The sizes of objects are only numbers.
 
+mod creating;
 mod members;
 mod objects;
 mod oracle;
@@ -31,6 +32,8 @@ pub(super) struct Placement {
     moves: usize,
     /// When each group last had a leader.
     led_at: BTreeMap<usize, Nanos>,
+    /// When each group was first seen to be recorded.
+    founded_at: BTreeMap<usize, Nanos>,
     /// The members whose copies have been erased, with their groups.
     erased: Vec<(usize, Member)>,
     /// The latest plan for which every running server has answered, unless a step has followed.
@@ -72,11 +75,23 @@ impl Run {
         )
     }
 
+    /// Writes a value that is slow to transfer, through any member of any object.
+    fn write_large_to_object(&mut self) -> Checked {
+        let members = self
+            .running()
+            .flat_map(|id| self.open_groups(id).map(move |group| (group, id)));
+        let members: Vec<_> = members.collect();
+        if let Some(&(group, id)) = self.rng.pick(&members) {
+            self.write_large(group, id)?;
+        }
+        Ok(())
+    }
+
     /// Writes to a random object through one of its members.
     pub(super) fn write_to_object(&mut self, id: usize) -> Checked {
         let open: Vec<_> = self.open_groups(id).collect();
         if let Some(&group) = self.rng.pick(&open) {
-            self.write(group, id)?;
+            self.write_or_keep(group, id)?;
         }
         Ok(())
     }

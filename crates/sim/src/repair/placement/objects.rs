@@ -12,7 +12,7 @@ use {
             MachineDescription, Shard,
             grants::Target,
             placement::Change,
-            planner::{Decision, Placing},
+            planner::{Decision, Placing, Record},
             registry::{Command, TOPIC_PREFIX},
             roster::Step,
         },
@@ -32,6 +32,7 @@ pub(super) enum Sort {
 
 pub(super) struct Object {
     pub(super) id: Digest,
+    sort: Sort,
     pub(super) name: String,
     pub(super) bytes: u64,
     pub(super) group: usize,
@@ -60,6 +61,14 @@ fn description(sort: Sort, name: &str) -> Vec<u8> {
     }
 }
 
+const fn keeping(object: Digest) -> Command {
+    Command::Keep {
+        group: object,
+        limit: u32::MAX,
+        needs_tombstone: false,
+    }
+}
+
 pub(super) fn group_of(id: &Digest) -> usize {
     usize::from(id.as_bytes()[0])
 }
@@ -76,8 +85,43 @@ impl Run {
         Ok(index)
     }
 
-    /// Lists an empty object.
+    /// Lists an object, as written but still without bytes.
     pub(super) fn create(&mut self, sort: Sort, name: &str) -> Checked {
+        let object = self.create_unwritten(sort, name)?;
+        let id = self.placement.objects[object].id;
+        self.expect_write(REGISTRY, |run, server| run.propose(server, keeping(id)))
+    }
+
+    pub(super) fn create_unwritten(&mut self, sort: Sort, name: &str) -> Checked<usize> {
+        let object = self.add_object(sort, name)?;
+        self.expect_write(REGISTRY, |run, server| run.ask_to_list(server, object))?;
+        Ok(object)
+    }
+
+    /// Asks any server for a new object once, which may fail.
+    pub(super) fn try_to_create(&mut self) -> Checked {
+        let sorts = [Sort::Collection, Sort::Collection, Sort::Shard, Sort::Topic];
+        let sort = *self.rng.pick(&sorts).expect("there are sorts");
+        let mut servers: Vec<_> = self.running().collect();
+        servers.retain(|id| !self.process(*id).replica.keepers().is_empty());
+        if let Some(&server) = self.rng.pick(&servers) {
+            let object = self.add_object(sort, &format!("new-{}", self.placement.objects.len()))?;
+            self.ask_to_list(server, object)?;
+        }
+        Ok(())
+    }
+
+    /// Writes to a group, unless the registry must first hear that its object is written.
+    pub(super) fn write_or_keep(&mut self, group: usize, server: usize) -> Checked {
+        let (id, state) = (group_id(group), &self.process(server).replica.state);
+        if Record::of(state, &id, 0, 0).is_unwritten {
+            self.propose(server, keeping(id)).map(drop)
+        } else {
+            self.write(group, server).map(drop)
+        }
+    }
+
+    fn add_object(&mut self, sort: Sort, name: &str) -> Checked<usize> {
         let logs: Vec<_> = self
             .oracle
             .steps
@@ -91,48 +135,58 @@ impl Run {
             Some(log) if sort == Sort::Topic => *log,
             _ => self.add_group()?,
         };
-        let (description, limit, is_tentative) = (description(sort, name), u32::MAX, false);
         let id = if sort == Sort::Topic {
-            Digest::hash(&description)
+            Digest::hash(&description(sort, name))
         } else {
             group_id(group)
         };
         self.placement.objects.push(Object {
             id,
+            sort,
             name: name.to_owned(),
             bytes: 0,
             group,
         });
-        self.expect_write(REGISTRY, |run, server| {
-            let (description, process) = (description.clone(), run.process(server));
-            let command = if sort == Sort::Topic {
-                Command::Share {
-                    topic: id,
-                    description,
-                    limit,
-                    is_tentative,
-                    log: group_id(group),
-                }
-            } else if process.replica.state.is_spread() {
-                let view = run.view(server, &[], &process.planning.reports);
-                let holders =
-                    view.choose_holders(&Target::described(&id, &description), sort == Sort::Shard);
-                Command::Place {
-                    group: id,
-                    description,
-                    limit,
-                    is_tentative,
-                    holders,
-                }
-            } else {
-                Command::Describe {
-                    group: id,
-                    description,
-                    limit,
-                }
-            };
-            run.propose(server, command)
-        })
+        Ok(self.placement.objects.len() - 1)
+    }
+
+    fn ask_to_list(&mut self, server: usize, object: usize) -> Checked<u64> {
+        let Object {
+            id,
+            sort,
+            ref name,
+            group,
+            ..
+        } = self.placement.objects[object];
+        let (description, limit, is_tentative) = (description(sort, name), u32::MAX, false);
+        let process = self.process(server);
+        let command = if sort == Sort::Topic {
+            Command::Share {
+                topic: id,
+                description,
+                limit,
+                is_tentative,
+                log: group_id(group),
+            }
+        } else if process.replica.state.is_spread() {
+            let view = self.view(server, &[], &process.planning.reports);
+            let holders =
+                view.choose_holders(&Target::described(&id, &description), sort == Sort::Shard);
+            Command::Place {
+                group: id,
+                description,
+                limit,
+                is_tentative,
+                holders,
+            }
+        } else {
+            Command::Describe {
+                group: id,
+                description,
+                limit,
+            }
+        };
+        self.propose(server, command)
     }
 
     /// Changes an object's size on the servers that are up to date, as if they had all taken the same writes.

@@ -12,12 +12,17 @@ use {
         },
     },
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{planner::Decision, registry::State},
+    mosaik_state::cluster::{
+        planner::Decision,
+        registry::{Standing, State},
+    },
     std::collections::BTreeSet,
 };
 
 /// More steps than any history needs on its way to rest.
 const MAX_STEPS: usize = 40;
+/// How long a group may have no leader before a server reports that.
+const STALL_NOTICED: Nanos = 20 * SECOND;
 
 impl Run {
     /// Returns the groups that the registry lists.
@@ -82,6 +87,16 @@ impl Run {
             {
                 self.placement.led_at.insert(group, self.now());
             }
+            if self
+                .oracle
+                .steps
+                .state
+                .origins
+                .contains_key(&group_id(group))
+            {
+                let now = self.now();
+                self.placement.founded_at.entry(group).or_insert(now);
+            }
         }
         let votes = |(group, member): &(usize, _)| {
             self.oracle.logs[*group]
@@ -97,6 +112,26 @@ impl Run {
         self.require(
             (0..self.placement.objects.len()).all(is_kept),
             "A2: no object loses its bytes",
+        )
+    }
+
+    /// Returns whether a group's object is unwritten, or was created in the last ten seconds.
+    pub(in crate::repair) fn is_new(&self, group: usize) -> bool {
+        let objects = &self.oracle.steps.state.directory.objects;
+        objects.get(&group_id(group)).is_some_and(|object| {
+            object.standing == Standing::Unwritten || self.wall_clock() < object.created_at + 10_000
+        })
+    }
+
+    /// Checks a plan that calls the cluster steady.
+    pub(in crate::repair) fn judge_steadiness(&self) -> Checked {
+        let takes_writes = |(group, founded_at): (&usize, &Nanos)| {
+            let led_at = self.placement.led_at.get(group).unwrap_or(founded_at);
+            self.now() < led_at + STALL_NOTICED
+        };
+        self.require(
+            self.placement.founded_at.iter().all(takes_writes),
+            "R9: under a steady plan, every object takes writes",
         )
     }
 
@@ -166,14 +201,26 @@ impl Run {
         Ok(())
     }
 
-    /// Returns whether every group that needs the disk of `id` has all its other copies.
+    /// Returns whether every group that needs the disk of `id` has lost no other. A new group need not
+    /// have all its copies yet.
     pub(in crate::repair) fn objects_survive(&self, id: usize) -> bool {
         self.listed_groups().into_iter().all(|group| {
-            let mut members = self.voters(group).chain(self.holders(group));
+            let members = Vec::from_iter(self.voters(group).chain(self.holders(group)));
+            let mut others = members.iter().copied().filter(|other| *other != id);
+            if self.oracle.logs[group].whole_at == 0 {
+                let has_lost = |other| self.has_lost_disk_of(other, group);
+                return !members.contains(&id) || !others.any(has_lost);
+            }
             !self.servers[id].copies.contains(&group)
                 || self.voters(group).count() >= self.copies
-                    && members.all(|other| other == id || self.is_complete(other, group))
+                    && others.all(|other| self.is_complete(other, group))
         })
+    }
+
+    fn has_lost_disk_of(&self, id: usize, group: usize) -> bool {
+        let mut wiped = self.groups[group].wiped.iter();
+        self.servers[id].is_destroyed
+            || wiped.any(|member| index(&Digest::from_bytes(member.peer.0)) == id)
     }
 
     /// Returns how many of these servers, other than `leaving`, are in the location of `id`.

@@ -1,7 +1,7 @@
 //! What happens to a cluster that holds objects.
 
 use {
-    super::objects::{MIB, Sort},
+    super::objects::{MIB, Object, Sort},
     crate::{
         queue::{MILLI, SECOND},
         repair::{
@@ -21,7 +21,7 @@ const GIB: u64 = 1 << 30;
 const TOLERANT: &[usize] = &[3, 3, 3, 3, 3, 3, 3, 5];
 const ANY: &[usize] = &[1, 2, 3, 3, 3, 3, 3, 5];
 
-pub(super) const ALL: [Plot; 25] = [
+pub(super) const ALL: [Plot; 30] = [
     plot(Run::random_with_objects, THREE, &[]),
     plot(Run::random_with_objects, THREE, &[]),
     plot(Run::random_with_objects, THREE, &[]),
@@ -47,6 +47,15 @@ pub(super) const ALL: [Plot; 25] = [
     plot(Run::steady_load, THREE, &[]),
     plot(Run::lost_host, THREE, &["misses-every-location"]),
     plot(Run::foreign_data_fills_disk, THREE, &["keeps-small-units"]),
+    plot(Run::loss_during_creation, TOLERANT, &["kept-omits-absent"]),
+    plot(Run::wiped_latecomer, THREE, &["kept-seats-twice"]),
+    plot(Run::stillborn_object, THREE, &["overlooks-new-stalls"]),
+    plot(Run::lingering_retirees, THREE, &["feeds-retirees"]),
+    plot(
+        Run::full_before_spreading,
+        THREE,
+        &["spreads-only-with-room"],
+    ),
 ];
 
 impl Run {
@@ -57,13 +66,21 @@ impl Run {
         self.grow_to(count, |id| id % zones)?;
         self.pass_up_to(20 * SECOND)?;
         for _ in 0..8 {
+            if self.rng.chance(400) {
+                self.try_to_create()?;
+                self.pass_up_to(2 * SECOND)?;
+            }
+            if self.rng.chance(150) {
+                self.write_large_to_object()?;
+            }
             self.suffer_one_fault()?;
             if self.rng.chance(200) {
                 let (object, bytes) = (
                     self.rng.below(self.placement.objects.len() as u64),
                     self.random_bytes(),
                 );
-                if self.is_whole(self.placement.objects[object as usize].group) {
+                let Object { id, group, .. } = self.placement.objects[object as usize];
+                if self.is_whole(group) && self.oracle.steps.state.descriptions.contains_key(&id) {
                     self.resize(object as usize, bytes);
                 }
             }
@@ -110,6 +127,50 @@ impl Run {
         }
         self.expect_health()?;
         self.expect_gathering()
+    }
+
+    /// Retired servers keep running, whether or not the data had spread to them.
+    fn lingering_retirees(&mut self) -> Checked {
+        self.furnish()?;
+        let count = self.copies + self.rng.between(1, 2) as usize;
+        self.grow_to(count, |_| 0)?;
+        if self.rng.chance(500) {
+            self.expect_rest()?;
+        }
+        let mut retirees: Vec<_> = self.running().collect();
+        self.rng.shuffle(&mut retirees);
+        retirees.truncate(count - self.copies);
+        for &old in &retirees {
+            self.order(&Amendment::Retire(digest(old)))?;
+        }
+        let have_nothing =
+            |run: &Self| retirees.iter().all(|id| run.servers[*id].copies.is_empty());
+        self.pass(NOTICED)?;
+        self.expect("a retired server erases its copies", have_nothing)?;
+        self.pass(4 * NOTICED)?;
+        self.require(have_nothing(self), "a retired server gets no data again")?;
+        for old in retirees {
+            self.destroy(old);
+        }
+        self.expect_health()?;
+        self.expect_gathering()
+    }
+
+    /// A listed server's disk is full when further servers start, and it is not due to be replaced for long.
+    fn full_before_spreading(&mut self) -> Checked {
+        self.furnish()?;
+        self.replace_after = 3_600 * SECOND;
+        let full = self.shuffled()[0];
+        self.servers[full].disk_bytes = 0;
+        self.pass(NOTICED)?;
+        self.grow_to(self.copies + 3, |_| 0)?;
+        self.pass(30 * SECOND)?;
+        self.require(
+            self.oracle.steps.state.is_spread(),
+            "A1: data spreads beside a full server",
+        )?;
+        (self.servers[full].disk_bytes, self.replace_after) = (self.disk_bytes, 20 * SECOND);
+        self.expect_health()
     }
 
     /// One server is stopped or killed, and soon returns.
@@ -466,6 +527,8 @@ impl Run {
     fn restore_onto_one_server(&mut self) -> Checked {
         // Only before the spreading does one server have every group, so no log may be split.
         self.furnish_with(1)?;
+        // A backup is of a server that has caught up.
+        self.pass(2 * SECOND)?;
         let survivor = self.listed()[0];
         for group in &mut self.groups[1..] {
             group.copy(survivor);
