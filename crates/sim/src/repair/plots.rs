@@ -94,7 +94,11 @@ pub(super) const ALL: [Plot; 27] = [
     plot(
         Run::full_disks,
         THREE,
-        &["needs-no-headroom", "takes-silence-for-moved"],
+        &[
+            "needs-no-headroom",
+            "takes-silence-for-moved",
+            "nothing-is-vital",
+        ],
     ),
     plot(
         Run::dying_replacement,
@@ -531,9 +535,8 @@ impl Run {
         }
         self.write_large(TOPIC, leader)?;
         self.pass(6 * NOTICED)?;
-        // Besides the probe, the first late answer and the last can each cause one repeat.
         self.require(
-            self.groups[TOPIC].large_transfers - before <= self.copies as u64 + 2,
+            self.groups[TOPIC].large_transfers - before <= self.copies as u64 + 1,
             "late answers do not multiply a large command",
         )?;
         self.expect_repair()

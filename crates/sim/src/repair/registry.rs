@@ -79,6 +79,10 @@ impl Replica {
 
 impl Run {
     pub(super) fn propose(&mut self, id: usize, command: Command) -> Checked<u64> {
+        if self.servers[id].is_full() && !command.is_vital() {
+            // No command has this tag, so it is never acknowledged.
+            return Ok(self.groups[REGISTRY].number());
+        }
         self.tell(|| format!("{} PROPOSES {command:?}", node_name(id)));
         let (tag, wall_clock) = (self.write(REGISTRY, id)?, self.wall_clock());
         self.proposals.insert(

@@ -165,7 +165,7 @@ pub enum Command {
 impl Command {
     /// Returns whether a server with a full disk still proposes the command, from its store's reserve.
     /// These are small and rare, and further servers cannot take over without them.
-    pub const fn is_vital(&self) -> bool {
+    pub fn is_vital(&self) -> bool {
         matches!(
             self,
             Self::Enrol { .. }
@@ -176,7 +176,7 @@ impl Command {
                 | Self::Raise(_)
                 | Self::Roster(_)
                 | Self::Claim { .. }
-        )
+        ) && !planted("nothing-is-vital")
     }
 }
 

@@ -132,9 +132,17 @@ impl Core {
         self.keeping
             .as_ref()
             .is_some_and(|keeping| match &keeping.keepers[..] {
-                [] => keeping
-                    .registry_of
-                    .is_none_or(|of| self.writers_in_reach() < of as usize),
+                // Spares could make up the number, so the voters must be among those in reach.
+                [] => {
+                    keeping
+                        .registry_of
+                        .is_none_or(|of| self.writers_in_reach() < of as usize)
+                        || !self
+                            .log
+                            .membership()
+                            .counted()
+                            .all(|voter| is_here(&voter.peer))
+                }
                 keepers => !keepers.iter().all(is_here),
             })
             && !mutant!("kept-continues-alone")

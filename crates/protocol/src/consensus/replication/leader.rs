@@ -619,15 +619,16 @@ impl Core {
         }
         progress.answered(round, cx.now);
         progress.quiesced = quiesced;
-        progress.acked(stored);
         if round == sent.round {
             progress.knows_commit = progress.knows_commit.max(sent.commit);
         }
+        // A slow link releases many heartbeats at once, and each answer would repeat the probe.
+        if progress.mode == (Mode::Probe { waiting: true }) && round <= progress.probed_after {
+            return;
+        }
+        progress.acked(stored);
         match progress.mode {
-            // A slow link releases many heartbeats at once, and each answer would repeat the probe.
-            Mode::Probe { waiting: true } if round > progress.probed_after => {
-                progress.mode = Mode::Probe { waiting: false };
-            }
+            Mode::Probe { waiting: true } => progress.mode = Mode::Probe { waiting: false },
             // Entries sent before this heartbeat were lost or reordered, so send them again.
             Mode::Replicate if round == sent.round && matched < sent.upto => {
                 progress.probe(matched.max(progress.matched).next());
