@@ -1,9 +1,11 @@
 //! `mosaik-bench servers`: what dropped objects, greedy clients, delayed items, repairs and backups cost servers, which are processes of their own.
 
+mod crowd;
 mod cycles;
 mod fleet;
 mod grants;
 mod growth;
+mod large;
 mod repairs;
 mod shares;
 mod traffic;
@@ -48,6 +50,8 @@ mosaik-bench servers fixture
 mosaik-bench servers churn TOOL [--replacements N]
 mosaik-bench servers copy TOOL [--objects N] [--data MIB] [--seconds N]
 mosaik-bench servers grow TOOL [--objects N] [--data MIB] [--seconds N]
+mosaik-bench servers crowd TOOL [--objects N] [--seconds N]
+mosaik-bench servers large TOOL
 mosaik-bench servers backups TOOL [--topic MIB] [--gain MIB] [--interval N]
 
   --servers N   servers, with their data in TMPDIR (1)
@@ -143,12 +147,14 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
             Ok(options) => runtime.block_on(measure(name, &options)),
             Err(error) => return refuse(&error.to_string()),
         },
-        [name @ ("churn" | "copy" | "grow" | "backups"), tool, ..] => {
-            match Options::parse(&words[2..]) {
-                Ok(options) => runtime.block_on(measure_tool(name, tool, &options)),
-                Err(error) => return refuse(&error.to_string()),
-            }
-        }
+        [
+            name @ ("churn" | "copy" | "grow" | "crowd" | "large" | "backups"),
+            tool,
+            ..,
+        ] => match Options::parse(&words[2..]) {
+            Ok(options) => runtime.block_on(measure_tool(name, tool, &options)),
+            Err(error) => return refuse(&error.to_string()),
+        },
         _ => return refuse("expected one of these commands"),
     };
     let outcome = outcome.inspect_err(|error| eprintln!("{error}"));
@@ -180,6 +186,8 @@ async fn measure_tool(name: &str, tool: &str, options: &Options) -> Result<()> {
         (_, "churn") => Box::pin(repairs::churn(&network, options, &mut fleet)).await,
         (_, "copy") => Box::pin(repairs::copy(&network, options, &mut fleet)).await,
         (_, "grow") => Box::pin(growth::run(&network, options, &mut fleet)).await,
+        (_, "crowd") => Box::pin(crowd::run(&network, options, &mut fleet)).await,
+        (_, "large") => Box::pin(large::run(&network, &fleet)).await,
         _ => Box::pin(uploads::run(&network, options, &mut fleet)).await,
     };
     for (number, machine) in fleet.machines.iter().enumerate() {

@@ -29,6 +29,10 @@ pub(super) const ITEM_BYTES: usize = 4 << 10;
 pub(super) struct Writes(Vec<Range<Instant>>);
 
 impl Writes {
+    pub(super) fn merged(all: Vec<Self>) -> Self {
+        Self(all.into_iter().flat_map(|writes| writes.0).collect())
+    }
+
     /// Returns a percentile of the writes that overlap `window`.
     pub(super) fn percentile(&self, percent: usize, window: &Range<Instant>) -> Result<Duration> {
         let inside = self
@@ -54,8 +58,9 @@ fn value(number: u64) -> Bytes {
 }
 
 /// Writes consecutive numbers until `running` is closed. `write` must be safe to repeat.
-async fn keep_writing<F: Future<Output = Result<()>>>(
+pub(super) async fn keep_writing<F: Future<Output = Result<()>>>(
     running: watch::Sender<()>,
+    interval: Duration,
     write: impl Fn(u64) -> F,
 ) -> Result<Writes> {
     let mut writes = Vec::new();
@@ -68,7 +73,7 @@ async fn keep_writing<F: Future<Output = Result<()>>>(
             sleep(WRITE_INTERVAL).await;
         }
         writes.push(began..Instant::now());
-        sleep(WRITE_INTERVAL).await;
+        sleep(interval).await;
     }
     Ok(Writes(writes))
 }
@@ -93,8 +98,8 @@ impl Writers {
         };
         Ok(Self {
             running,
-            topic: tokio::spawn(keep_writing(sender.clone(), publish)),
-            map: tokio::spawn(keep_writing(sender, insert)),
+            topic: tokio::spawn(keep_writing(sender.clone(), WRITE_INTERVAL, publish)),
+            map: tokio::spawn(keep_writing(sender, WRITE_INTERVAL, insert)),
         })
     }
 
@@ -126,11 +131,15 @@ impl Writers {
     }
 }
 
-/// Returns values that cannot be compressed or deduplicated.
-fn random_items(count: usize) -> Result<Vec<Bytes>> {
-    let mut bytes = vec![0; count * ITEM_BYTES];
+/// Returns bytes that cannot be compressed or deduplicated.
+pub(super) fn random_bytes(len: usize) -> Result<Vec<u8>> {
+    let mut bytes = vec![0; len];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes
+    Ok(bytes)
+}
+
+fn random_items(count: usize) -> Result<Vec<Bytes>> {
+    Ok(random_bytes(count * ITEM_BYTES)?
         .chunks(ITEM_BYTES)
         .map(Bytes::copy_from_slice)
         .collect())
