@@ -95,8 +95,7 @@ impl Core {
         if let Role::Leader(leader) = &self.role {
             return Some(leader.strength);
         }
-        let (strength, heartbeats) = self.following.strength;
-        (self.following.leader.is_some() && heartbeats >= 2).then_some(strength)
+        self.following.trusted_strength()
     }
 
     /// Returns whether this member's store has confirmed no write for a death timeout.

@@ -174,6 +174,28 @@ fn idle_group_quiesces_and_wakes_on_proposal_or_crash() {
     assert_eq!(cluster.execute(3, "c"), committed(3));
 }
 
+/// A follower that rests before it knows the group's fault tolerance would never come online.
+#[test]
+fn a_follower_rests_only_once_it_knows_the_fault_tolerance() {
+    for lost_heartbeats in 0..8 {
+        let mut cluster = Cluster::new([1, 2, 3]);
+        let mut to_lose = lost_heartbeats;
+        cluster.filter = Some(Box::new(move |message| {
+            let is_lost = to_lose > 0
+                && message.to.peer == peer(3)
+                && matches!(message.body, Body::Heartbeat { .. });
+            to_lose -= u32::from(is_lost);
+            !is_lost
+        }));
+        cluster.until("all are quiet", |cluster| {
+            cluster.nodes.values().all(|node| node.status().quiet)
+        });
+        for node in cluster.nodes.values() {
+            assert!(node.status().strength.is_some(), "{lost_heartbeats} lost");
+        }
+    }
+}
+
 #[test]
 fn keepers_rest_while_a_minority_is_away_and_not_without_a_majority() {
     let mut cluster = Cluster::formed([1, 2, 3]);

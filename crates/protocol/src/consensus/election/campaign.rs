@@ -65,6 +65,12 @@ impl Following {
     pub(crate) fn hear_strength(&mut self, strength: Strength) {
         self.strength = (strength, self.strength.1.saturating_add(1));
     }
+
+    /// Returns the fault tolerance once the leader has reported it twice.
+    pub(crate) fn trusted_strength(&self) -> Option<Strength> {
+        let (strength, heartbeats) = self.strength;
+        (self.leader.is_some() && heartbeats >= 2).then_some(strength)
+    }
 }
 
 #[derive(Debug)]

@@ -209,8 +209,12 @@ impl Core {
             && !self.storing.is_busy();
         // Agree to pause heartbeats only while connected to the leader. During the pause, losing
         // that connection is the only way to detect that the leader has failed.
-        self.following.quiet =
-            quiesce && idle && self.config.quiesce && self.links.contains(&from.peer);
+        // After lost heartbeats, the follower also needs a further one to know the fault tolerance.
+        self.following.quiet = quiesce
+            && idle
+            && self.config.quiesce
+            && self.links.contains(&from.peer)
+            && self.following.trusted_strength().is_some();
         let quiesced = self.following.quiet;
         if quiesced {
             self.log.evict(self.applying.emitted(), 0);
