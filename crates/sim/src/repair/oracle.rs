@@ -20,8 +20,9 @@ use {
 /// How long the servers may take to notice that something has begun or ended.
 pub(super) const NOTICED: Nanos = 6 * SECOND;
 /// How long after a disk hangs its server can still gain a vote: until the server notices, a round of
-/// questions has timed out, and the step that was planned on its earlier answer has committed.
-const HANG_KNOWN: Nanos = HANG_NOTICED + 2 * SECOND;
+/// questions has timed out, the step that was planned on its earlier answer has committed, and the
+/// group's leader has been told of that step.
+const HANG_KNOWN: Nanos = HANG_NOTICED + 3 * SECOND;
 
 #[derive(Default)]
 pub(super) struct Oracle {

@@ -208,7 +208,11 @@ impl Run {
             let members = Vec::from_iter(self.voters(group).chain(self.holders(group)));
             let mut others = members.iter().copied().filter(|other| *other != id);
             if self.oracle.logs[group].whole_at == 0 {
-                let has_lost = |other| self.has_lost_disk_of(other, group);
+                // A voter that was replaced before it took its seat never gets a copy.
+                let has_lost = |other: usize| {
+                    self.has_lost_disk_of(other, group)
+                        || !self.holders(group).contains(&other) && !self.is_complete(other, group)
+                };
                 return !members.contains(&id) || !others.any(has_lost);
             }
             !self.servers[id].copies.contains(&group)
@@ -343,7 +347,11 @@ impl Run {
                 let is_even = size(group) == 0
                     || load(from) <= load(to) + size(group) + share / 4 + (1 << 20);
                 self.require(old < new || is_even, "A5: data spreads over all servers")?;
-                let is_idle = held(to).next().is_none() && held(from).count() > 3;
+                // Machines and other objects are levelled separately.
+                let is_machine = |group: usize| state.is_machine(&group_id(group));
+                let alike = held(from).filter(|other| is_machine(*other) == is_machine(group));
+                let is_idle =
+                    held(to).next().is_none() && held(from).count() > 3 && alike.count() > 1;
                 self.require(old < new || !is_idle, "A5: groups spread over all servers")?;
             }
         }
