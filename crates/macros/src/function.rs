@@ -107,9 +107,9 @@ fn definition(function: &Declaration<Signature>) -> TokenStream {
         let name = function.name.to_string();
         quote! {
             #facade::functions::FunctionId::from_parts(&[
-                ::core::any::type_name::<Self>(),
-                ::core::any::type_name::<#request>(),
-                ::core::any::type_name::<#answer>(),
+                &*#facade::primitives::stable_type_name::<Self>(),
+                &*#facade::primitives::stable_type_name::<#request>(),
+                &*#facade::primitives::stable_type_name::<#answer>(),
             ]).named(#name)
         }
     };

@@ -12,7 +12,9 @@ pub use {
 };
 
 #[doc(hidden)]
-pub use mosaik_primitives::{Unreadable, datum::Audience, dynamic::numbers, shape, text};
+pub use mosaik_primitives::{
+    Unreadable, datum::Audience, dynamic::numbers, shape, stable_type_name, text,
+};
 
 /// Serialization, with size limits on decoding.
 pub mod encoding {

@@ -1,11 +1,12 @@
 //! Pins the names of the serializable public types.
 //!
-//! Default ids of streams and functions hash `type_name`, which includes private modules. Moving or
-//! renaming one of these types would keep a program from meeting its earlier builds.
+//! Default ids of streams and functions hash the names of types, which include private modules. A
+//! changed name would keep a program from meeting its earlier builds, so a type that moves needs a row
+//! in the table of `stable_type_name`.
 
 #[track_caller]
 fn pin<T>(released: &str) {
-    assert_eq!(std::any::type_name::<T>(), released);
+    assert_eq!(mosaik::primitives::stable_type_name::<T>(), released);
 }
 
 #[test]
@@ -86,6 +87,11 @@ fn serializable_types_keep_their_names() {
     pin::<mosaik::inspect::MemberReport>("mosaik::util::inspection::report::MemberReport");
     pin::<mosaik::inspect::TicketReport>("mosaik::util::inspection::report::TicketReport");
     pin::<mosaik::inspect::RefusalReport>("mosaik::util::inspection::report::RefusalReport");
+    pin::<mosaik::keepers::Plan>("mosaik::util::inspection::plan::Plan");
+    pin::<mosaik::keepers::FeatureLevel>("mosaik::network::keepers::server::level::FeatureLevel");
+    pin::<mosaik::gateway::QueueLease>("mosaik::collections::claims::detached::QueueLease");
+    pin::<mosaik::gateway::LockLease>("mosaik::collections::types::lock::LockLease");
+    pin::<mosaik::gateway::TopicLease>("mosaik::topics::client::detached::TopicLease");
     pin::<mosaik::inspect::WaitReport>("mosaik::util::inspection::report::WaitReport");
 }
 
@@ -122,4 +128,33 @@ fn types_of_zones_keep_their_names() {
     pin::<mosaik::zones::Rules>("mosaik::zones::manifest::Rules");
     pin::<mosaik::zones::OrderError>("mosaik::zones::orders::OrderError");
     pin::<mosaik::zones::OwnerKey>("mosaik::zones::owner_key::OwnerKey");
+}
+
+#[test]
+fn default_ids_use_the_pinned_names() {
+    use mosaik::{
+        CallContext, Datum, Digest, Function, FunctionId, streams::StreamDef, tickets::Ticket,
+    };
+    const TICKETS: &str = "alloc::vec::Vec<mosaik::tickets::ticket::Ticket>";
+
+    struct Count;
+    impl Function for Count {
+        type Req = Vec<Ticket>;
+        type Res = u8;
+        type Err = ();
+
+        async fn call(&self, _: Vec<Ticket>, _: CallContext) -> Result<u8, ()> {
+            Ok(0)
+        }
+    }
+
+    let hash = |text: &str| Digest::hash(text.as_bytes());
+    assert_eq!(<Vec<Ticket>>::derived_stream_id(), hash(TICKETS));
+    let declared = StreamDef::<Vec<Ticket>>::declared_as::<Count>("Count");
+    assert_eq!(
+        declared.stream_id,
+        Some(hash(&format!("{TICKETS} as Count")))
+    );
+    let parts = [std::any::type_name::<Count>(), TICKETS, "u8"];
+    assert_eq!(Count::signature(), FunctionId::from_parts(&parts));
 }

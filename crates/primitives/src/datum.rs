@@ -9,10 +9,11 @@ use {
         dynamic::ValueError,
         encoding::{self, Unreadable},
         shape::Shape,
+        stable_type_name,
     },
     bytes::{Bytes, BytesMut},
     core::{
-        any::{Any, type_name},
+        any::Any,
         error::Error,
         ops::{Deref, DerefMut},
     },
@@ -43,7 +44,7 @@ pub trait Datum: Sized + Send + 'static {
     /// The path changes when the type is moved or renamed. To keep the id, give the stream an
     /// explicit one.
     fn derived_stream_id() -> Digest {
-        Digest::hash(type_name::<Self>().as_bytes())
+        Digest::hash(stable_type_name::<Self>().as_bytes())
     }
 
     /// Encodes the value.

@@ -21,6 +21,7 @@ pub mod shape;
 pub mod sharing;
 pub mod text;
 pub mod time;
+mod type_name;
 pub mod varint;
 
 pub use {
@@ -34,4 +35,5 @@ pub use {
     },
     iter::Variant,
     limits::{Limits, LimitsError},
+    type_name::stable_type_name,
 };

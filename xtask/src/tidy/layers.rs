@@ -29,15 +29,6 @@ const LAYERS: &[&[&str]] = &[
     &["lib"],
 ];
 
-/// Modules in the `peer/` layer that are declared under another parent, because stream and
-/// function ids depend on the module paths of their types. See `peer/mod.rs`.
-const PART_OF_PEER: &[[&str; 2]] = &[
-    ["discovery", "entry"],
-    ["discovery", "signed"],
-    ["discovery", "version"],
-    ["tickets", "ticket"],
-];
-
 /// A path in the code that starts with `crate` or `super`.
 struct Reference {
     line: usize,
@@ -104,23 +95,13 @@ fn layer(folder: &str) -> Option<usize> {
 }
 
 fn folder_of(path: &[String]) -> &str {
-    match path {
-        [first, second, ..] if PART_OF_PEER.contains(&[first, second]) => "peer",
-        [first, ..] => first,
-        [] => "",
-    }
+    path.first().map_or("", String::as_str)
 }
 
 /// Returns the module path of a file, or `None` for tests and for files outside the library.
 fn module_of(name: &str) -> Option<Vec<String>> {
     let path = name.strip_prefix(ROOT)?.strip_suffix(".rs")?;
-    let mut module: Vec<_> = path.split('/').filter(|part| *part != "mod").collect();
-    if let Some(declared) = PART_OF_PEER
-        .iter()
-        .find(|[_, file]| module == ["peer", file])
-    {
-        module = declared.to_vec();
-    }
+    let module: Vec<_> = path.split('/').filter(|part| *part != "mod").collect();
     let is_test = module
         .iter()
         .any(|part| *part == "tests" || part.ends_with("_tests"));
@@ -250,7 +231,6 @@ mod tests {
             ("streams/mod.rs", "use super::network::A;"),
             ("streams/mod.rs", "pub use crate::network::A;"),
             ("streams/mod.rs", "pub use a::B; use crate::ext::A;"),
-            ("peer/entry.rs", "use super::Discovery;"),
             ("unlisted/a.rs", ""),
         ] {
             assert_eq!(violations(&[file]).len(), 1, "{file:?}");
@@ -265,7 +245,6 @@ mod tests {
             ("groups/a.rs", "/// [`crate::Network`]"),
             ("groups/a.rs", "mod tests { use crate::Network; }"),
             ("groups/tests/a.rs", "use crate::Network;"),
-            ("peer/mod.rs", "pub use crate::tickets::ticket::Ticket;"),
         ] {
             assert!(violations(&[file]).is_empty(), "{file:?}");
         }

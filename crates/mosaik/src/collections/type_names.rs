@@ -8,8 +8,7 @@ use {
         Datum, Digest,
         shape::{Node, Shape},
     },
-    core::any::type_name,
-    mosaik_primitives::ShortFmtExt,
+    mosaik_primitives::{ShortFmtExt, stable_type_name},
 };
 
 /// Reports are sent every second, so they omit longer types.
@@ -75,12 +74,18 @@ pub(super) fn alternatives(description: &str, value: &str) -> Vec<String> {
 
 /// Returns a rough outline of the structure of `V`, or its type name if the structure is unknown.
 pub(super) fn rough<V: Datum>() -> String {
-    Shape::of::<V>().map_or_else(|| type_name::<V>().to_owned(), |shape| shape.outline())
+    Shape::of::<V>().map_or_else(
+        || stable_type_name::<V>().into_owned(),
+        |shape| shape.outline(),
+    )
 }
 
 /// Describes the key type `K` so precisely that types of different structure never match.
 pub(super) fn exact<K: Datum>() -> String {
-    Shape::of::<K>().map_or_else(|| type_name::<K>().to_owned(), |shape| exactly(&shape))
+    Shape::of::<K>().map_or_else(
+        || stable_type_name::<K>().into_owned(),
+        |shape| exactly(&shape),
+    )
 }
 
 /// Like [`exact`], for a type that has a shape.

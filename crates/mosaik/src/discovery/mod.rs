@@ -44,14 +44,6 @@ mod tests;
 mod ticket_version;
 pub(crate) mod waiting;
 
-// These files live in `peer/` but are declared here, to keep the `type_name`s of earlier releases.
-#[path = "../peer/entry.rs"]
-pub(crate) mod entry;
-#[path = "../peer/signed.rs"]
-pub(crate) mod signed;
-#[path = "../peer/version.rs"]
-pub(crate) mod version;
-
 pub(crate) use bootstrap::rendezvous::StateDirectory;
 #[cfg(unix)]
 pub(crate) use bootstrap::rendezvous::control_directories;

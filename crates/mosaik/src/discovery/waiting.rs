@@ -21,7 +21,7 @@ use {
         },
     },
     core::fmt::Write,
-    mosaik_primitives::ShortFmtExt,
+    mosaik_primitives::{ShortFmtExt, stable_type_name},
     std::{
         collections::{BTreeMap, BTreeSet},
         sync::{Arc, Once},
@@ -130,7 +130,7 @@ impl Waiting {
 
 /// Publishes the name of a stream whose id is derived from the type `D`. Returns whether it is.
 pub(crate) fn name_by_type<D: Datum>(discovery: &Discovery, stream: &StreamId) -> bool {
-    let of_type = core::any::type_name::<D>();
+    let of_type = &*stable_type_name::<D>();
     if *stream == D::derived_stream_id() {
         discovery.name_stream(of_type);
         return true;

@@ -7,11 +7,11 @@ use {
         util::{FunctionId, impl_debug},
     },
     core::{
-        any::type_name,
         future::Future,
         hash::{Hash, Hasher},
         marker::PhantomData,
     },
+    mosaik_primitives::stable_type_name,
 };
 
 /// A remote function implemented by a type, which can hold state.
@@ -53,11 +53,11 @@ pub trait Function: Send + Sync + 'static {
     /// Returns the function's default id, which changes if the types are moved or renamed.
     fn signature() -> FunctionId {
         FunctionId::from_parts(&[
-            type_name::<Self>(),
-            type_name::<Self::Req>(),
-            type_name::<Self::Res>(),
+            &*stable_type_name::<Self>(),
+            &stable_type_name::<Self::Req>(),
+            &stable_type_name::<Self::Res>(),
         ])
-        .named(type_name::<Self>())
+        .named(&stable_type_name::<Self>())
     }
 }
 

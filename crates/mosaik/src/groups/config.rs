@@ -16,7 +16,7 @@ use {
         util::{GroupId, impl_debug, inspection::report::Subject},
     },
     core::time::Duration,
-    mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape},
+    mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape, stable_type_name},
     std::sync::Arc,
 };
 
@@ -149,7 +149,7 @@ impl GroupConfig {
             auth_signature: all(Digest::zero()),
             signatures,
             durability: Durability::Memory,
-            name: core::any::type_name::<M>().into(),
+            name: stable_type_name::<M>().into(),
             kind: PROGRAMS.into(),
             types: Default::default(),
             commands: M::Command::positional_shape,

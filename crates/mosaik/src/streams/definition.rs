@@ -4,11 +4,11 @@ use {
     super::{consumer, handle::Streams, producer},
     crate::{discovery::waiting::DECLARED_AS, primitives::Datum, util::StreamId},
     core::{
-        any::type_name,
         fmt,
         hash::{Hash, Hasher},
         marker::PhantomData,
     },
+    mosaik_primitives::stable_type_name,
 };
 
 macro_rules! definition {
@@ -70,12 +70,13 @@ impl<T: Datum> StreamDef<T> {
     /// Its id is the hash of a text such as `f64 as Celsius`.
     #[doc(hidden)]
     pub fn declared_as<Declared>(name: &str) -> Self {
-        let arguments = type_name::<Declared>().split_once(&format!("::{name}<"));
+        let declared = stable_type_name::<Declared>();
+        let arguments = declared.split_once(&format!("::{name}<"));
         let arguments = arguments.map_or_default(|(_, rest)| format!("<{rest}"));
         let of_type = T::derived_stream_id();
         // A type that chooses its own id does not depend on its path.
-        let item = if of_type == StreamId::hash(type_name::<T>().as_bytes()) {
-            type_name::<T>().to_owned()
+        let item = if of_type == StreamId::hash(stable_type_name::<T>().as_bytes()) {
+            stable_type_name::<T>().into_owned()
         } else {
             of_type.to_string()
         };

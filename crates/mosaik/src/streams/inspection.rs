@@ -9,7 +9,7 @@ use {
             inspection::{node, report::FlowReport},
         },
     },
-    mosaik_primitives::shape::Shape,
+    mosaik_primitives::{shape::Shape, stable_type_name},
     std::io::Write,
 };
 
@@ -17,7 +17,7 @@ const MAX_TYPE_BYTES: usize = 512;
 
 /// Returns the default id for streams of `D`, which reports show as the name of `D`.
 pub(super) fn default_id<D: Datum>() -> StreamId {
-    D::derived_stream_id().named(core::any::type_name::<D>())
+    D::derived_stream_id().named(&stable_type_name::<D>())
 }
 
 /// Describes an item type. The shape may come from a peer, and a small recursive one has a huge

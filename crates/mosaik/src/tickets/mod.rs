@@ -22,11 +22,6 @@ mod rechecks;
 mod revoked;
 mod validator;
 
-// The file is in `peer/`, but moving the module there would change its types' full names, from
-// which default stream and function ids are derived.
-#[path = "../peer/ticket.rs"]
-pub(crate) mod ticket;
-
 #[cfg(feature = "bench")]
 pub use crate::ext::bench::{admitted_of, time_of_known_verdicts};
 /// A duration that can be negative, re-exported from the `chrono` crate.

@@ -6,10 +6,10 @@
 
 use {
     super::item::{Fingerprint, Raw},
-    core::any::type_name,
     mosaik_primitives::{
         Datum, Digest,
         shape::{Node, Reading, Shape},
+        stable_type_name,
     },
     serde::{Deserialize, Serialize},
     std::sync::Arc,
@@ -46,7 +46,7 @@ pub struct Declared<'a> {
 
 impl Schema {
     pub fn of<V: Datum>() -> Self {
-        Self::new(Shape::of::<V>(), type_name::<V>())
+        Self::new(Shape::of::<V>(), &stable_type_name::<V>())
     }
 
     /// Returns the schema of a type that is known only by its shape.

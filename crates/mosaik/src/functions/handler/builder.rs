@@ -22,8 +22,9 @@ use {
         tickets::{Policy, Require, TicketValidator, also_require},
         util::{FunctionId, LogOnce, impl_debug, inspection::report::Subject},
     },
-    core::{any::type_name, future::Future, marker::PhantomData},
+    core::{future::Future, marker::PhantomData},
     futures::Stream,
+    mosaik_primitives::stable_type_name,
     std::sync::Arc,
 };
 
@@ -276,6 +277,6 @@ impl Builder<'_, Value, Value, Value> {
 
 /// Derives the default id from the request and response types.
 pub(in crate::functions) fn by_types<Req, Res>() -> FunctionId {
-    let types = [type_name::<Req>(), type_name::<Res>()];
+    let types: [&str; 2] = [&stable_type_name::<Req>(), &stable_type_name::<Res>()];
     FunctionId::from_parts(&types).named(&types.join(" -> "))
 }

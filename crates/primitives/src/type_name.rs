@@ -1,0 +1,68 @@
+//! Names of types that stay the same when the library's code moves.
+//!
+//! Default ids of streams and functions are hashes of type names, and so are the stored ids of
+//! collections whose types have no shape. A type's name includes the path of its module.
+
+use std::borrow::Cow;
+
+/// The modules with serializable types that have moved: the present path, and the path in the names.
+///
+/// Each row names one module and not a whole crate, because a program's own crate may have a name
+/// such as `mosaik_node`.
+#[rustfmt::skip]
+const MOVED: &[(&str, &str)] = &[
+    ("mosaik::peer::entry", "mosaik::discovery::entry"),
+    ("mosaik::peer::signed", "mosaik::discovery::signed"),
+    ("mosaik::peer::ticket", "mosaik::tickets::ticket"),
+    ("mosaik::peer::version", "mosaik::discovery::version"),
+];
+
+/// Returns [`type_name`](core::any::type_name), with the released paths of the library's types.
+///
+/// Paths in type arguments are replaced too, as in `Vec<Ticket>`. Use this function wherever the
+/// name of a type is hashed, stored or sent.
+pub fn stable_type_name<T: ?Sized>() -> Cow<'static, str> {
+    with_released_paths(core::any::type_name::<T>())
+}
+
+fn with_released_paths(name: &str) -> Cow<'_, str> {
+    if !name.contains("mosaik") {
+        return Cow::Borrowed(name);
+    }
+    let ends_path = |letter: char| !letter.is_alphanumeric() && !"_:".contains(letter);
+    let released = name.split_inclusive(ends_path).flat_map(|path| {
+        let (module, _) = path.rsplit_once("::").unwrap_or_default();
+        match MOVED.iter().find(|(present, _)| *present == module) {
+            Some((present, released)) => [released, &path[present.len()..]],
+            None => ["", path],
+        }
+    });
+    Cow::Owned(released.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moved_module_is_replaced_wherever_a_type_can_stand() {
+        for (present, released) in MOVED {
+            for form in ["@::T", "a::Vec<@::T>", "(@::A, &[@::B; 3])", "@::T<@::U>"] {
+                let name = form.replace('@', present);
+                assert_eq!(with_released_paths(&name), form.replace('@', released));
+            }
+        }
+    }
+
+    #[test]
+    fn similar_paths_of_programs_are_kept() {
+        for (present, _) in MOVED {
+            let (package, _) = present.split_once("::").unwrap();
+            let own = format!("{package}::Größe");
+            for form in ["my_@::T", "shop::@::T", "@s::T", "@::inner::T", &own] {
+                let name = form.replace('@', present);
+                assert_eq!(with_released_paths(&name), name);
+            }
+        }
+    }
+}
