@@ -119,7 +119,10 @@ mod recovery_notice;
 mod replacing;
 pub(crate) mod replicated;
 pub(crate) mod service;
+pub(crate) mod shared_keys;
 mod site;
+#[cfg(test)]
+mod tests;
 mod token;
 mod transaction;
 mod type_names;
@@ -131,7 +134,6 @@ mod when;
 #[doc(hidden)]
 pub use locks::holding::Holding;
 pub(crate) use mosaik_state::collections as state;
-pub(crate) use reading::reading_of;
 pub use {
     crate::util::progress::{JobState, MAX_DELAY, Progress},
     claims::{Claim, RetryPolicy},

@@ -13,7 +13,7 @@ use {
 
 const MAX_CONCURRENT: usize = 4;
 /// Lower bound on the configured measurement interval.
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
+pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Returns whether the result of `wanted` depends on the peer's round-trip time (RTT).
 ///
@@ -88,59 +88,5 @@ impl Measuring {
             self.in_flight.push(Box::pin(measured));
         }
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        crate::{
-            Digest, Network,
-            discovery::{Config, ConfigBuilder},
-            network::Preset,
-            streams::Producer,
-        },
-        testkit::future::within,
-    };
-
-    /// Starts a producer's node and a second node that is not connected to it.
-    async fn two(config: ConfigBuilder) -> (Network, Network, Producer<u32>) {
-        let network = || Network::builder(Digest::from_u8(1)).with_preset(Preset::Isolated);
-        let first = network().build().await.unwrap();
-        let producer = first.streams().produce::<u32>();
-        let second = network().with_discovery(config).build().await.unwrap();
-        assert!(second.discovery().feed(first.discovery().me()));
-        (first, second, producer)
-    }
-
-    #[tokio::test]
-    async fn rtt_matters_only_if_the_predicate_depends_on_it() {
-        let (_first, second, _producer) = two(Config::builder()).await;
-        let peer = &second.discovery().infos()[0];
-        assert_eq!(peer.rtt(), None);
-        let ms = Duration::from_millis;
-        assert!(decides(peer, |peer| peer.rtt_below(ms(1))));
-        assert!(decides(peer, |peer| peer.rtt().is_none()));
-        assert!(decides(peer, |peer| peer.rtt_below(ms(50))
-            && !peer.rtt_below(ms(10))));
-        assert!(!decides(peer, |_| true));
-        assert!(!decides(peer, |peer| peer.rtt_below(ms(1))
-            && !peer.tags().is_empty()));
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn producer_over_max_rtt_is_dropped_until_its_rtt_recovers() {
-        let config = Config::builder()
-            .with_max_rtt(Duration::from_secs(30))
-            .with_rtt_probe_interval(INTERVAL_MIN);
-        let (first, second, producer) = two(config).await;
-        let _consumer = second.streams().consume::<u32>();
-        within("accepted without RTT", producer.when().online()).await;
-        // Raise the round-trip time without changing the peer's catalog entry.
-        let far = Duration::from_hours(1);
-        second.discovery().pretend_rtt(&first.local().id(), far);
-        within("too far", producer.when().offline()).await;
-        within("the RTT recovers", producer.when().online()).await;
     }
 }

@@ -292,7 +292,7 @@ fn explain_if<T: Send + Sync + 'static>(
 }
 
 /// Describes the missing peers and the known ones.
-fn explanation(catalog: &Catalog, need: Need) -> String {
+pub(crate) fn explanation(catalog: &Catalog, need: Need) -> String {
     // The program may have named its own stream at run time, which the catalog does not show.
     let own = |stream: StreamId| match stream.name() {
         Some(text) => format!("`{text}`"),
@@ -475,10 +475,7 @@ fn name(catalog: &Catalog, stream: &StreamId) -> String {
 mod tests {
     use {
         super::*,
-        crate::{
-            GroupKey, NetworkId, SecretKey,
-            groups::{ConsensusConfig, GroupConfig, NoOp},
-        },
+        crate::{NetworkId, SecretKey},
         iroh::EndpointAddr,
     };
 
@@ -518,39 +515,5 @@ mod tests {
         assert!(nobody.contains("none of which serves it"), "{nobody}");
         let there = explanation(&catalog_with([entry(1)]), Need::Consumers(stream));
         assert!(there.contains("none of which consumes it"), "{there}");
-    }
-
-    // Guarantees: D1
-    #[test]
-    fn message_describes_how_groups_differ() {
-        let config = |key: &str, min_voters| {
-            let consensus = ConsensusConfig {
-                min_voters,
-                ..ConsensusConfig::default()
-            };
-            GroupConfig::new(GroupKey::from(key), consensus, &NoOp, Vec::new())
-        };
-        let member = |n, config: &GroupConfig| {
-            let entry = entry(n).add_groups(*config.group_id());
-            entry.describing_group(config.membership())
-        };
-        let mine = config("key", 3);
-        let need = Need::Members(mine.membership());
-        let others = [
-            member(1, &mine),
-            member(2, &config("key", 2)),
-            member(3, &config("other", 3)),
-            entry(4),
-        ];
-        let text = explanation(&catalog_with(others), need);
-        for part in [
-            "a group that needs 3 to form",
-            "found 4 peers, 1 in this group",
-            "1 with the same key but min_voters 2",
-            "while this node has 3",
-            "1 with another group key",
-        ] {
-            assert!(text.contains(part), "{part}: {text}");
-        }
     }
 }

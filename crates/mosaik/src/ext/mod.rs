@@ -5,7 +5,5 @@
 #[cfg(feature = "bench")]
 pub(crate) mod bench;
 pub(crate) mod functions;
-pub(crate) mod renewal;
 pub(crate) mod revocations;
-pub(crate) mod shared_keys;
 pub(crate) mod streams;

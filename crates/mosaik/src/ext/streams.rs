@@ -1,9 +1,13 @@
 //! Opens declared streams on a [`Network`].
 
-use crate::{
-    network::Network,
-    primitives::Datum,
-    streams::{ConsumerDef, ProducerDef, StreamDef, consumer, producer},
+use {
+    crate::{
+        network::Network,
+        primitives::Datum,
+        streams::{StreamDef, consumer, definition::definition, producer},
+        util::StreamId,
+    },
+    core::marker::PhantomData,
 };
 
 /// Opens the producer of one stream. Implemented by the types that `stream!` declares.
@@ -46,7 +50,24 @@ pub type ProducerOf<S> = <S as StreamProducer>::Producer;
 /// The consumer type of a stream definition.
 pub type ConsumerOf<S> = <S as StreamConsumer>::Consumer;
 
+definition!(
+    /// A stream of `T`, to be produced.
+    ProducerDef
+);
+definition!(
+    /// A stream of `T`, to be consumed.
+    ConsumerDef
+);
+
 impl<T: Datum> ProducerDef<T> {
+    /// The stream with this id. With `None`, the id is derived from the datum's type.
+    pub const fn new(stream_id: Option<StreamId>) -> Self {
+        Self {
+            stream_id,
+            datum: PhantomData,
+        }
+    }
+
     /// Returns a builder for the stream's producer.
     pub fn open<'s>(&self, network: &'s Network) -> producer::Builder<'s, T> {
         let def = self
@@ -57,6 +78,14 @@ impl<T: Datum> ProducerDef<T> {
 }
 
 impl<T: Datum> ConsumerDef<T> {
+    /// The stream with this id. With `None`, the id is derived from the datum's type.
+    pub const fn new(stream_id: Option<StreamId>) -> Self {
+        Self {
+            stream_id,
+            datum: PhantomData,
+        }
+    }
+
     /// Returns a builder for a consumer of the stream.
     pub fn open<'s>(&self, network: &'s Network) -> consumer::Builder<'s, T> {
         let def = self

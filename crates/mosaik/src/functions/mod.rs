@@ -70,5 +70,3 @@ pub use {
     trace::{InvalidTrace, TraceContext},
     types::Shapes,
 };
-
-pub(crate) use wire::KEY_RETENTION;

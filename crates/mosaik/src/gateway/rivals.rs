@@ -10,6 +10,7 @@ use {
                 Probe, node, problem_kind,
                 report::{Problem, Report, Subject},
             },
+            report,
         },
     },
     core::time::Duration,
@@ -66,7 +67,7 @@ impl Rivals {
             called.remove(&oldest);
         }
         let name = name[..name.floor_char_boundary(MAX_NAME_BYTES)].to_owned();
-        let function = Subject { id, name };
+        let function = report!(Subject { id, name });
         let problem = self.problem(&function);
         called.insert(
             id,
@@ -90,14 +91,14 @@ impl Rivals {
             .filter_map(|peer| Some((access.holder(peer)?.0.to_string(), node(peer.id()))))
             .collect();
         let (holders, peers): (Vec<_>, Vec<_>) = handlers.into_iter().take(MAX_SHOWN).unzip();
-        (holders.len() > 1).then(|| Problem {
+        (holders.len() > 1).then(|| report!(Problem {
             is_error: false,
             kind: problem_kind::CONTESTED_FUNCTION.to_owned(),
             subject: function.clone(),
             peers,
             detail: format!("{} serve {:?}, and HTTP calls may reach any of them", holders.join(" and "), function.name),
             remedy: "Start the gateway with `--require-service NAME`, or call with `?require_service=NAME`.".to_owned(),
-        })
+        }))
     }
 }
 

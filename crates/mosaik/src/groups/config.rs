@@ -13,7 +13,7 @@ use {
     crate::{
         peer::{Membership, SignedPeerEntry},
         tickets::{Expiration, InvalidTicket, TicketValidator},
-        util::{GroupId, impl_debug, inspection::report::Subject},
+        util::{GroupId, impl_debug, inspection::report::Subject, report},
     },
     core::time::Duration,
     mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape, stable_type_name},
@@ -178,10 +178,10 @@ impl GroupConfig {
     }
 
     pub(crate) fn subject(&self) -> Subject {
-        Subject {
+        report!(Subject {
             id: self.id,
             name: self.name.to_string(),
-        }
+        })
     }
 
     pub(crate) fn kind(&self) -> &str {

@@ -36,6 +36,8 @@ mod link;
 mod log_store;
 mod machine;
 mod manage;
+#[cfg(test)]
+mod membership_tests;
 mod metrics;
 pub(crate) mod naming;
 pub(crate) mod peer_policy;

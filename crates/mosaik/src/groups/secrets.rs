@@ -14,6 +14,7 @@ use {
         util::{
             GroupId, PeerId,
             inspection::{node, problem_kind, report::Problem},
+            report,
         },
     },
     core::time::Duration,
@@ -148,7 +149,7 @@ fn review(
         };
         // Anyone can open a name, which must not make an established collection count as broken.
         let is_established = stored.contains(id) || group.shared.status.lock().members.len() > 1;
-        group.shared.raise(Problem {
+        group.shared.raise(report!(Problem {
             is_error: !(has_secret && is_established),
             kind: problem_kind::DIFFERENT_SECRET.to_owned(),
             subject: group.config.subject(),
@@ -157,6 +158,6 @@ fn review(
             remedy: "Give all nodes the same secret. Open the unwanted collection with its own \
                      secret to copy or delete it."
                 .to_owned(),
-        });
+        }));
     }
 }

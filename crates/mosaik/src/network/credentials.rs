@@ -9,11 +9,14 @@ use {
         discovery::Discovery,
         peer::{PeerEntry, PeerInfo},
         tickets::Ticket,
-        util::inspection::{
-            Probe, problem_kind,
-            report::{Problem, Report, Subject},
+        util::{
+            inspection::{
+                Probe, problem_kind,
+                report::{Problem, Report, Subject},
+            },
+            paths::{anchored, is_content, shown_path},
+            report,
         },
-        util::paths::{anchored, is_content, shown_path},
     },
     chrono::{DateTime, Utc},
     core::time::Duration,
@@ -169,18 +172,18 @@ impl Probe for CredentialsFile {
             } else {
                 report.node.id
             };
-            let subject = Subject {
+            let subject = report!(Subject {
                 id,
                 name: report.network.label(),
-            };
-            report.problems.push(Problem {
+            });
+            report.problems.push(report!(Problem {
                 is_error: false,
                 kind: kind.to_owned(),
                 subject,
                 peers: Vec::new(),
                 detail,
                 remedy: remedy.to_owned(),
-            });
+            }));
         };
         let replace = "Replace the file with a new one from `mosaik credentials issue`.";
         if let Some(why) = &*self.failure.lock() {

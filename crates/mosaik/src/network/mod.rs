@@ -27,11 +27,14 @@ pub(crate) mod keepers;
 pub mod keys;
 mod local;
 #[cfg(feature = "prometheus")]
-mod prometheus;
+pub(crate) mod prometheus;
 mod relay;
+pub(crate) mod renewal;
 mod shutdown;
 mod status;
 mod store;
+#[cfg(test)]
+mod tests;
 mod ticket_file;
 
 #[cfg(feature = "zones")]

@@ -3,7 +3,7 @@
 //! The first network that exports metrics installs a global recorder and starts its upkeep thread.
 //! Both last until the process exits. Each network has its own listener, which closes with it.
 
-mod recorder;
+pub(crate) mod recorder;
 
 use {
     self::recorder::Recorder,

@@ -139,7 +139,7 @@ mod tests {
         super::*,
         crate::{
             Digest, Network,
-            collections::{CollectionConfig, Map},
+            groups::{ConsensusConfig, NoOp},
             network::Preset,
         },
         core::time::Duration,
@@ -172,18 +172,38 @@ mod tests {
             }
             nodes.push(node);
         }
-        let config = CollectionConfig::default().with_voters(3, 3);
-        let open = |node| Map::<u8, u8>::writer_with_config(node, "map", config.clone());
-        let maps: Vec<_> = nodes.iter().map(open).collect();
-        let can_lose = |count| maps.iter().all(|map| map.status().can_lose == Some(count));
-        let has = |at: usize, kind| maps[at].status().problems.iter().any(|it| it.kind == kind);
+        let config = ConsensusConfig {
+            min_voters: 3,
+            max_voters: 3,
+            ..ConsensusConfig::default()
+        };
+        let join = |node: &Network| {
+            node.groups()
+                .with_key("frozen")
+                .with_state_machine(NoOp)
+                .with_consensus_config(config.clone())
+                .join()
+        };
+        let groups: Vec<_> = nodes.iter().map(join).collect();
+        let can_lose = |count| {
+            groups
+                .iter()
+                .all(|group| group.status().can_lose == Some(count))
+        };
+        let has = |at: usize, kind| {
+            groups[at]
+                .status()
+                .problems
+                .iter()
+                .any(|it| it.kind == kind)
+        };
         until("a spare voter", || can_lose(1)).await;
-        let leads = |node: &Network| maps[0].status().leader == Some(node.local().id());
+        let leads = |node: &Network| groups[0].status().leader == Some(node.local().id());
         let leader = nodes.iter().position(leads).expect("a leader");
         let frozen = (leader + 1) % 3;
 
         std::fs::write(directories[frozen].file("frozen"), "").expect("written");
-        maps[leader].insert(1, 1).await.expect("two voters store");
+        groups[leader].execute(()).await.expect("two voters store");
         until("the reports", || {
             has(frozen, "stalled disk") && has(leader, "voter not storing")
         })
@@ -192,7 +212,10 @@ mod tests {
 
         std::fs::remove_file(directories[frozen].file("frozen")).expect("removed");
         until("health", || {
-            can_lose(1) && maps.iter().all(|map| map.status().problems.is_empty())
+            can_lose(1)
+                && groups
+                    .iter()
+                    .all(|group| group.status().problems.is_empty())
         })
         .await;
     }

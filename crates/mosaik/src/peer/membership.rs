@@ -11,7 +11,7 @@ use {
     std::collections::BTreeSet,
 };
 
-const MAX_MEMBERSHIPS: usize = 32;
+pub(crate) const MAX_MEMBERSHIPS: usize = 32;
 
 type Part = [u8; 4];
 
@@ -131,64 +131,3 @@ fn part(digest: &Digest) -> Part {
 }
 
 crate::util::pinned::shapes!("memberships": Memberships, Observed);
-
-#[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        crate::{
-            GroupKey,
-            groups::{ConsensusConfig, GroupConfig, NoOp},
-        },
-    };
-
-    fn config(key: &str, change: impl FnOnce(&mut ConsensusConfig)) -> GroupConfig {
-        let mut consensus = ConsensusConfig::default();
-        change(&mut consensus);
-        GroupConfig::new(GroupKey::from(key), consensus, &NoOp, Vec::new())
-    }
-
-    #[test]
-    fn membership_shows_config_differences_without_leaking_the_key() {
-        let mine = config("key", |_| {});
-        let difference = |other: &GroupConfig| {
-            let (mine, other) = (mine.membership(), other.membership());
-            assert_eq!(
-                mine.difference(&other).is_none(),
-                other.difference(&mine).is_none()
-            );
-            mine.difference(&other)
-        };
-        assert_eq!(difference(&config("key", |_| {})), None);
-        let voters = config("key", |consensus| consensus.min_voters = 3);
-        assert_eq!(difference(&voters), Some(Difference::Voters(3, 5)));
-        let timing = config("key", |consensus| consensus.max_missed_heartbeats = 3);
-        assert_eq!(difference(&timing), Some(Difference::Settings));
-        assert_eq!(difference(&config("other", |_| {})), Some(Difference::Key));
-
-        let published = serde_json::to_string(&mine.membership()).unwrap();
-        let secret = serde_json::to_string(&mine.key().secret().as_bytes()[..4]).unwrap();
-        assert!(!published.contains(&secret[..]));
-    }
-
-    #[test]
-    fn membership_is_listed_only_while_in_the_group() {
-        let (one, other) = (config("one", |_| {}), config("other", |_| {}));
-        let mut published = Memberships::default();
-        let both = BTreeSet::from([*one.group_id(), *other.group_id()]);
-        assert!(published.add(one.membership(), &both));
-        assert!(!published.add(one.membership(), &both));
-        assert_eq!(published.of(&both).count(), 1);
-        assert_eq!(
-            published.of(&BTreeSet::from([*other.group_id()])).count(),
-            0
-        );
-        for n in 1..MAX_MEMBERSHIPS {
-            let more = config(&n.to_string(), |_| {});
-            assert!(published.add(more.membership(), &both));
-        }
-        // When the set is full, descriptions of groups that the peer is not in are evicted.
-        assert!(published.add(other.membership(), &both));
-        assert_eq!(published.of(&both).count(), 2);
-    }
-}

@@ -4,24 +4,24 @@ use {
     super::{consumer, handle::Streams, producer},
     crate::{discovery::waiting::DECLARED_AS, primitives::Datum, util::StreamId},
     core::{
-        fmt,
         hash::{Hash, Hasher},
         marker::PhantomData,
     },
     mosaik_primitives::stable_type_name,
 };
 
+/// Declares a type that holds the id of a stream of `T`.
 macro_rules! definition {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         pub struct $name<T: Datum> {
             /// The stream's id. With `None`, the id is derived from the datum's type.
             pub stream_id: Option<StreamId>,
-            datum: PhantomData<fn() -> T>,
+            datum: core::marker::PhantomData<fn() -> T>,
         }
 
-        impl<T: Datum> fmt::Debug for $name<T> {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        impl<T: Datum> core::fmt::Debug for $name<T> {
+            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
                 f.debug_struct(stringify!($name)).field("stream_id", &self.stream_id).finish()
             }
         }
@@ -36,17 +36,11 @@ macro_rules! definition {
     };
 }
 
+pub(crate) use definition;
+
 definition!(
     /// A stream of `T`, to be produced or consumed.
     StreamDef
-);
-definition!(
-    /// A stream of `T`, to be produced.
-    ProducerDef
-);
-definition!(
-    /// A stream of `T`, to be consumed.
-    ConsumerDef
 );
 
 impl<T: Datum> StreamDef<T> {
@@ -102,26 +96,6 @@ impl<T: Datum> Eq for StreamDef<T> {}
 impl<T: Datum> Hash for StreamDef<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.stream_id.hash(state);
-    }
-}
-
-impl<T: Datum> ProducerDef<T> {
-    /// The stream with this id. With `None`, the id is derived from the datum's type.
-    pub const fn new(stream_id: Option<StreamId>) -> Self {
-        Self {
-            stream_id,
-            datum: PhantomData,
-        }
-    }
-}
-
-impl<T: Datum> ConsumerDef<T> {
-    /// The stream with this id. With `None`, the id is derived from the datum's type.
-    pub const fn new(stream_id: Option<StreamId>) -> Self {
-        Self {
-            stream_id,
-            datum: PhantomData,
-        }
     }
 }
 

@@ -7,6 +7,7 @@ use {
         util::{
             PeerId, StreamId,
             inspection::{node, report::FlowReport},
+            report,
         },
     },
     mosaik_primitives::{shape::Shape, stable_type_name},
@@ -38,13 +39,13 @@ pub(super) fn item_type(shape: Option<&Shape>) -> String {
 }
 
 pub(super) fn flow(peer: &PeerId, channel: &ChannelInfo, lag: u64) -> FlowReport {
-    FlowReport {
+    report!(FlowReport {
         peer: node(peer),
         items: channel.stats.datums() as u64,
         bytes: channel.stats.bytes() as u64,
         lag,
         lost: channel.stats.missed() as u64,
-    }
+    })
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@
 
 mod config;
 pub mod consumer;
-mod definition;
+pub(crate) mod definition;
 mod frame;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
@@ -34,12 +34,14 @@ mod types;
 
 pub use {
     crate::{
-        ext::streams::{ConsumerOf, ProducerOf, StreamConsumer, StreamProducer},
+        ext::streams::{
+            ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamProducer,
+        },
         util::{StreamId, backoff},
     },
     config::{BackoffFactory, Config, ConfigBuilder, ConfigBuilderError},
     consumer::Consumer,
-    definition::{ConsumerDef, ProducerDef, StreamDef},
+    definition::StreamDef,
     handle::Streams,
     mosaik_protocol::subscription::{Criteria, CriteriaError, Field, Literal, ParseCriteriaError},
     producer::Producer,

@@ -26,11 +26,3 @@ pub use {
     mosaik_attest::{KeyOrigin, MAX_LIFETIME, Platform, Refusal, tsm},
     revocable::{Attests, Machine, Revocable},
 };
-
-use crate::tickets::Denial;
-
-impl From<Refusal> for Denial {
-    fn from(refusal: Refusal) -> Self {
-        Self::new(refusal.label(), refusal.to_string())
-    }
-}

@@ -3,9 +3,9 @@
 use {
     crate::{
         discovery::Discovery,
-        network::Network,
+        network::{Network, renewal::Renewal},
         peer::{Ticket, TicketClass},
-        tickets::{Expiration, Renewal},
+        tickets::Expiration,
         util::BlockingCalls,
     },
     chrono::{DateTime, TimeDelta, Utc},

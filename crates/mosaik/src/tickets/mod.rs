@@ -34,10 +34,8 @@ pub use mosaik_attest::tdx::Tdx;
 pub(crate) use validator::judge;
 pub use {
     crate::{
-        ext::{
-            renewal::Renewal,
-            revocations::{Unreadable, revocations_from_file, revocations_from_set},
-        },
+        ext::revocations::{Unreadable, revocations_from_file, revocations_from_set},
+        network::renewal::Renewal,
         peer::{Ticket, TicketClass},
     },
     denial::Denial,

@@ -1,6 +1,19 @@
-//! What lets one gateway continue where another has stopped: a lease as data, and a mark of the data that it refers to.
+//! The parts of leases that queues and topics share.
+//!
+//! A lease as data, and a mark of the data that it refers to, let one gateway continue where another
+//! has stopped.
 
 use {core::time::Duration, mosaik_primitives::Digest, mosaik_state::cluster::Stamp};
+
+/// How long a cancelled search for a job waits to be resumed.
+pub(crate) const MAX_PARKED: Duration = Duration::from_secs(1);
+/// A claimed job waits for at most its lease divided by this, which leaves the worker the rest.
+const LEASE_DIVISOR: u32 = 10;
+
+/// Returns how long the job of a cancelled call waits for the next call.
+pub(crate) fn parking_time(lease: Duration) -> Duration {
+    MAX_PARKED.min(lease / LEASE_DIVISOR)
+}
 
 /// What the holder of a lease does with it. A lock is released by anything but `Renew`.
 #[derive(Clone, Debug)]

@@ -3,7 +3,6 @@
 pub mod backoff;
 mod builder_error;
 mod debug;
-mod doubt;
 mod example;
 mod file;
 mod ids;
@@ -26,6 +25,7 @@ pub(crate) mod texts;
 mod threads;
 mod timeouts;
 mod unlogged;
+mod untyped;
 pub(crate) mod variables;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
@@ -33,9 +33,9 @@ pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use {
     builder_error::builder_error,
     debug::impl_debug,
-    doubt::{warn_if_doubtful, warn_of_doubtful_keys},
     example::example,
     file::{make_room, remove_directory, remove_if_empty, replace_file, unless_missing},
+    inspection::report::report,
     late::{ByReason, metrics},
     log_once::LogOnce,
     meter::{label, meter},
@@ -45,6 +45,7 @@ pub(crate) use {
     threads::{Blocking, blocking, spawn_blocking},
     timeouts::{BlockingCalls, SLOW_WARNING_INTERVAL, warn_while_slow},
     unlogged::Unlogged,
+    untyped::{anything, reading_of, undeclared, warn_if_doubtful, warn_of_doubtful_keys},
 };
 
 /// The name of the file in a data directory that holds the node's key.

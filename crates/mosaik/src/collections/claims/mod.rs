@@ -8,6 +8,7 @@ pub(super) mod repairs;
 mod retry;
 mod search;
 
+pub(crate) use passed_over::PassedOver;
 pub use retry::RetryPolicy;
 use {
     super::{
@@ -30,7 +31,6 @@ pub(super) use {
     next::{CANDIDATES, first_candidates},
     search::Cancelled,
 };
-pub(crate) use {passed_over::PassedOver, search::parking_time};
 
 /// How a worker ends its claim.
 #[derive(Clone, Copy)]

@@ -12,6 +12,7 @@ use {
             state::Item,
         },
         transport::tasks::{CLEANUP_TIMEOUT, Tasks},
+        util::leases::{MAX_PARKED, parking_time},
     },
     core::{
         any::Any,
@@ -31,17 +32,8 @@ use {
     tokio::sync::{Notify, watch},
 };
 
-/// How long a search waits to be resumed.
-const MAX_PARKED: Duration = Duration::from_secs(1);
-/// A claimed job waits for at most its lease divided by this, which leaves the worker the rest.
-const LEASE_DIVISOR: u32 = 10;
 /// How many leases may end on their way to one call before it fails.
 const MAX_LATE: usize = 3;
-
-/// Returns how long the job of a cancelled call waits for the next call.
-pub(crate) fn parking_time(lease: Duration) -> Duration {
-    MAX_PARKED.min(lease / LEASE_DIVISOR)
-}
 
 /// A claim, with its entry as it was stored.
 pub(super) type Outcome<P, K, V> = Result<Option<(Claim<P, K, V>, Item)>, Error<()>>;

@@ -3,10 +3,7 @@
 //! A handle without a type sees every field, so its writes replace a value as they are told to.
 
 use {
-    super::{
-        codec::{Codec, undeclared},
-        edits::Writer,
-    },
+    super::{codec::Codec, edits::Writer},
     crate::{
         collections::{
             Error,
@@ -15,6 +12,7 @@ use {
             state::{Item, State},
         },
         dynamic::Value,
+        util::undeclared,
     },
     core::sync::atomic::Ordering,
     std::sync::Arc,

@@ -14,9 +14,12 @@ use {
             },
         },
         groups::{Carrier, Handover},
-        util::inspection::{
-            Timeline,
-            report::{GroupReport, LocksReport, QueueReport},
+        util::{
+            inspection::{
+                Timeline,
+                report::{GroupReport, LocksReport, QueueReport},
+            },
+            report,
         },
     },
     bytes::Bytes,
@@ -142,12 +145,12 @@ impl<S: State> Store<S> {
                 oldest,
             }) => {
                 let oldest_ms = oldest.map(|index| self.timeline.lock().age_ms(index));
-                report.queue = Some(QueueReport {
+                report.queue = Some(report!(QueueReport {
                     depth,
                     claimed,
                     dead_letters,
                     oldest_ms,
-                });
+                }));
             }
             Some(Census::Locks(holders)) => {
                 report.locks = Some(LocksReport::of(state.len(), holders));

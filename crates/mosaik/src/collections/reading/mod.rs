@@ -12,11 +12,11 @@ use {
         machine::Store,
         recovery_notice::RecoveryNotice,
         replicated::versions::OlderTypes,
-        state::{Fingerprint, Item, Schema, Schemas, State, Tabled},
+        state::{Fingerprint, Item, Schema, State, Tabled},
         types::queue::Skipped,
         value::Encoded,
     },
-    crate::{primitives::shape::Reading, util::warn_if_doubtful},
+    crate::{primitives::shape::Reading, util::reading_of},
     core::{
         borrow::Borrow,
         hash::Hash,
@@ -30,20 +30,6 @@ use {
 };
 
 type Conversion = Result<Reading, String>;
-
-/// Like [`Schemas::reading`], but warns a handle without a type if the conversion may be wrong.
-pub(crate) fn reading_of(
-    schemas: &Schemas,
-    written_as: Fingerprint,
-    ours: &Schema,
-) -> Option<Conversion> {
-    if ours.is_undeclared()
-        && let Some(writer) = schemas.exact(schemas.get(written_as)?).shape()
-    {
-        warn_if_doubtful(writer);
-    }
-    schemas.reading(written_as, ours)
-}
 
 /// A handle's state for decoding values.
 pub(super) struct Reader {

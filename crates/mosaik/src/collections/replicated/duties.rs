@@ -16,6 +16,7 @@ use {
                 problem_kind,
                 report::{Problem, Subject},
             },
+            report,
         },
     },
     core::{sync::atomic::Ordering, time::Duration},
@@ -81,14 +82,14 @@ impl Duties {
 }
 
 pub(crate) fn error(subject: &Subject, (kind, detail, remedy): Finding) -> Problem {
-    Problem {
+    report!(Problem {
         is_error: true,
         kind: kind.to_owned(),
         subject: subject.clone(),
         peers: Vec::new(),
         detail,
         remedy: remedy.to_owned(),
-    }
+    })
 }
 
 pub(crate) fn migrated(to: &GroupId) -> Finding {
@@ -228,10 +229,10 @@ impl<S: Served> Steward<S> {
             "workers skip a job that they cannot decode, and no other worker takes it".to_owned(),
             "Start a worker with the producer's type, or remove the job. The workers' logs have its key.",
         );
-        self.group.raise(Problem {
+        self.group.raise(report!(Problem {
             is_error: false,
             ..error(&self.subject, finding)
-        });
+        }));
     }
 
     fn show(&mut self, finding: Option<Finding>, is_closed: bool) {

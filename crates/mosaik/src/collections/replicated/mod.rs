@@ -6,8 +6,6 @@ mod gate;
 mod opening;
 mod permit;
 pub(super) mod release;
-#[cfg(test)]
-mod tests;
 pub(super) mod ticking;
 pub(super) mod versions;
 mod withheld;
@@ -55,7 +53,7 @@ type Prepared<T> = Pin<Box<dyn Future<Output = Result<T, Error<()>>> + Send + Sy
 #[derive(Clone)]
 pub(crate) struct Replicated<S: State> {
     pub(super) access: ContentAccess<S>,
-    pub(super) when: When,
+    pub(crate) when: When,
     pub(crate) group: Group<Machine>,
     pub(crate) gate: Arc<Gate<S>>,
     /// Whether this handle was opened as a voting writer.
@@ -402,7 +400,7 @@ impl<S: State> Replicated<S> {
     }
 
     /// Resolves when this replica reflects every write committed before the call.
-    pub(super) fn refreshed(
+    pub(crate) fn refreshed(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<S> {
         let refreshed = self.gate.refreshed();

@@ -13,7 +13,6 @@ use {
             Error, Token, Version,
             claims::{CANDIDATES, first_candidates},
             displaced::{Position, Witness},
-            dynamic::undeclared,
             reading::ContentAccess,
             replicated::Replicated,
             state::{
@@ -23,7 +22,7 @@ use {
             },
         },
         groups::{GroupConfig, Role, Shared},
-        util::inspection::node,
+        util::{inspection::node, undeclared},
     },
     core::time::Duration,
     futures::future::BoxFuture,

@@ -420,7 +420,10 @@ impl Task {
 mod tests {
     use {
         super::*,
-        crate::{Digest, Network, network::Preset},
+        crate::discovery::tests::{Node, close, fresh, node, node_with_peer},
+        iroh::SecretKey,
+        mosaik_primitives::Digest,
+        testkit::seconds,
     };
 
     async fn flush(gossip: &Gossip) {
@@ -433,16 +436,10 @@ mod tests {
     async fn only_neighbours_stay_connected() {
         let (id, mut nodes) = (Digest::random(), Vec::new());
         for at in 0..10 {
-            nodes.push(
-                Network::builder(id)
-                    .with_preset(Preset::Isolated)
-                    .build()
-                    .await
-                    .unwrap(),
-            );
-            nodes[at].discovery().dial(nodes[0].local().addr()).await;
+            nodes.push(Node::builder(id).start().await);
+            nodes[at].discovery().dial(nodes[0].addr()).await;
         }
-        let connected_and_neighbors = |node: &Network| {
+        let connected_and_neighbors = |node: &Node| {
             let connections = node.discovery().links().connections_of(iroh_gossip::ALPN);
             let peers: HashSet<_> = connections
                 .iter()
@@ -450,7 +447,7 @@ mod tests {
                 .collect();
             (peers, node.discovery().gossip().neighbors())
         };
-        let is_tidy = |node: &Network| {
+        let is_tidy = |node: &Node| {
             let (connected, neighbors) = connected_and_neighbors(node);
             !connected.is_empty() && connected == neighbors
         };
@@ -471,13 +468,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_layer_is_replaced_after_many_departures_and_keeps_its_neighbours() {
         let id = Digest::random();
-        let start = || Box::pin(Network::builder(id).with_preset(Preset::Isolated).build());
-        let (hub, staying, leaving) = tokio::try_join!(start(), start(), start()).unwrap();
+
+        let (hub, staying, leaving) = tokio::join!(node(id), node(id), node(id));
         let gossip = hub.discovery().gossip();
         let pause = || tokio::time::sleep(Duration::from_millis(5));
         let replaced = tokio::time::timeout(testkit::seconds(20), async {
             for node in [&staying, &leaving] {
-                node.discovery().dial(hub.local().addr()).await;
+                node.discovery().dial(hub.addr()).await;
             }
             while gossip.neighbors().len() < 2 {
                 pause().await;
@@ -491,12 +488,34 @@ mod tests {
             }
             // Commands resume once the old layer's neighbours are forgotten.
             flush(gossip).await;
-            while gossip.neighbors() != [staying.local().id()].into()
-                || staying.discovery().gossip().neighbors() != [hub.local().id()].into()
+            while gossip.neighbors() != [staying.id()].into()
+                || staying.discovery().gossip().neighbors() != [hub.id()].into()
             {
                 pause().await;
             }
         });
         Box::pin(replaced).await.expect("they are neighbours again");
+    }
+
+    // Guarantees: D1
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn timed_lagged_gossip_subscription_is_replaced_with_current_neighbours() {
+        let id = fresh();
+        let first = node(id).await;
+        let second = node_with_peer(id, &first).await;
+        let gossip = first.discovery().gossip();
+        let neighbors = |wanted: PeerId| async move {
+            while gossip.neighbors() != [wanted].into() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        let there = second.id();
+        let met = tokio::time::timeout(seconds(10), neighbors(there));
+        met.await.expect("they are neighbours");
+
+        gossip.lag(SecretKey::generate().public());
+        let again = tokio::time::timeout(seconds(10), neighbors(there));
+        again.await.expect("the departed neighbour is removed");
+        close([first, second]).await;
     }
 }

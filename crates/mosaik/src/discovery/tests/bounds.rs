@@ -1,11 +1,9 @@
 //! Tests of discovery's resource limits.
 
 use {
-    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until, until_met},
+    super::{Node, close, fresh, long_timeout, node, node_with_peer, seconds, until, until_met},
     crate::{
-        Network,
         discovery::io::wire::Greeting,
-        network::Preset,
         tickets::Ticket,
         transport::links::{Opened, Protocol},
     },
@@ -21,14 +19,12 @@ fn with_limits(change: impl FnOnce(&mut Limits)) -> Limits {
 #[tokio::test]
 async fn timed_oversized_entry_is_not_published_and_the_last_one_stays() {
     let id = fresh();
-    let limited = Network::builder(id)
-        .with_preset(Preset::Isolated)
+    let limited = Node::builder(id)
         .with_limits(with_limits(|limits| limits.entry_bytes = 4 << 10))
-        .build()
-        .await
-        .unwrap();
+        .start()
+        .await;
     let other = node_with_peer(id, &limited).await;
-    let peer = limited.local().id();
+    let peer = limited.id();
     until_met(other.discovery(), 1).await;
 
     limited.discovery().add_tags("small");
@@ -66,12 +62,10 @@ async fn timed_oversized_entry_is_not_published_and_the_last_one_stays() {
 #[tokio::test]
 async fn full_catalog_rejects_new_peers() {
     let id = fresh();
-    let limited = Network::builder(id)
-        .with_preset(Preset::Isolated)
+    let limited = Node::builder(id)
         .with_limits(with_limits(|limits| limits.catalog_entries = 3))
-        .build()
-        .await
-        .unwrap();
+        .start()
+        .await;
     let mut others = Vec::new();
     for _ in 0..4 {
         others.push(node_with_peer(id, &limited).await);
@@ -87,7 +81,7 @@ async fn full_catalog_rejects_new_peers() {
 
 /// Tries to use up the victim's 32 MiB receive budget by declaring long messages without
 /// sending their bodies.
-async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
+async fn promise(attacker: &Node, victim: &Node) -> Vec<Opened> {
     let longest = victim.discovery().state().max_message_bytes;
     let mut lengths = vec![longest; 25];
     lengths.push((32 << 20) - 26 * 1_024 - 25 * longest);
@@ -97,7 +91,7 @@ async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
         let links = attacker.discovery().links();
         let opened = links
             .open(
-                victim.local().addr(),
+                victim.addr(),
                 Protocol::Discovery,
                 Digest::zero(),
                 greeting.encode(),
@@ -109,13 +103,13 @@ async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
 }
 
 /// Asserts that another peer's small and large messages are still accepted.
-async fn assert_accepts_others(victim: &Network) {
+async fn assert_accepts_others(victim: &Node) {
     let other = node(*victim.network_id()).await;
     let large = Ticket::new(Digest::from("class"), vec![0; 100 << 10].into());
     other.discovery().add_ticket(large);
-    let synced = other.discovery().sync_with(victim.local().addr()).await;
+    let synced = other.discovery().sync_with(victim.addr()).await;
     assert!(synced.is_ok(), "{synced:?}");
-    let peer = other.local().id();
+    let peer = other.id();
     until(
         victim.discovery(),
         // This limit must stay under 10 s. After that, the attacker's messages time out, and the

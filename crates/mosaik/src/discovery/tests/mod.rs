@@ -1,20 +1,16 @@
-//! Discovery between real nodes, on loopback.
+//! Discovery between real endpoints on loopback, for the tests that reach into its parts.
+//!
+//! The tests that need a whole `Network` are in `mosaik-node`.
 
 mod bounds;
-mod crash;
-mod crowd;
 mod departure;
-mod manual;
-mod meeting;
-#[cfg(unix)]
-mod processes;
+mod node;
 mod refusal;
-mod seeds;
-mod settling;
 
+pub(super) use node::Node;
 use {
-    super::{Catalog, Config, ConfigBuilder, Discovery},
-    crate::{Network, NetworkId, PeerId, network::Preset},
+    super::{Catalog, Config, Discovery},
+    crate::util::{NetworkId, PeerId},
     std::{collections::BTreeSet, time::Duration},
     testkit::seconds,
 };
@@ -25,25 +21,17 @@ fn long_timeout() -> Duration {
     seconds(90.0)
 }
 
-fn fresh() -> NetworkId {
+pub(super) fn fresh() -> NetworkId {
     NetworkId::random()
 }
 
-async fn start(id: NetworkId, config: ConfigBuilder) -> Network {
-    Network::builder(id)
-        .with_preset(Preset::Isolated)
-        .with_discovery(config)
-        .build()
-        .await
-        .expect("a node starts on loopback")
+pub(super) async fn node(id: NetworkId) -> Node {
+    Node::builder(id).start().await
 }
 
-async fn node(id: NetworkId) -> Network {
-    start(id, Config::builder()).await
-}
-
-async fn node_with_peer(id: NetworkId, peer: &Network) -> Network {
-    start(id, Config::builder().with_bootstrap(peer.local().addr())).await
+pub(super) async fn node_with_peer(id: NetworkId, peer: &Node) -> Node {
+    let config = Config::builder().with_bootstrap(peer.addr());
+    Node::builder(id).with_discovery(config).start().await
 }
 
 async fn until(
@@ -77,22 +65,6 @@ fn known(discovery: &Discovery) -> BTreeSet<PeerId> {
         .collect()
 }
 
-async fn until_complete(nodes: &[Network], limit: Duration) {
-    let all: BTreeSet<PeerId> = nodes.iter().map(|node| node.local().id()).collect();
-    let waits = nodes.iter().map(|node| {
-        let me = node.local().id();
-        let all = &all;
-        async move {
-            let wanted = |catalog: &Catalog| {
-                all.iter()
-                    .all(|peer| *peer == me || catalog.get_signed(peer).is_some())
-            };
-            until(node.discovery(), limit, "every node is known", wanted).await;
-        }
-    });
-    futures::future::join_all(waits).await;
-}
-
-async fn close(nodes: impl IntoIterator<Item = Network>) {
-    futures::future::join_all(nodes.into_iter().map(Network::close)).await;
+pub(super) async fn close(nodes: impl IntoIterator<Item = Node>) {
+    futures::future::join_all(nodes.into_iter().map(Node::close)).await;
 }

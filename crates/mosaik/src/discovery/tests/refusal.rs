@@ -1,11 +1,12 @@
 //! Messages from hostile or broken peers must have no effect.
 
 use {
-    super::{close, fresh, known, long_timeout, node, node_with_peer, seconds, until, until_met},
+    super::{
+        Node, close, fresh, known, long_timeout, node, node_with_peer, seconds, until, until_met,
+    },
     crate::{
-        Network, SecretKey,
+        SecretKey,
         discovery::{Config, PeerEntry, SignedPeerEntry, authority::node_key},
-        network::Preset,
         peer::version::unix_micros,
         transport::links::Protocol,
     },
@@ -16,14 +17,14 @@ use {
 };
 
 /// Delivers `messages` to `node` as if `from` had sent them, and waits until they are handled.
-async fn send_all(node: &Network, from: &Network, messages: Vec<Message>) {
+async fn send_all(node: &Node, from: &Node, messages: Vec<Message>) {
     let secret = SecretKey::generate();
     let address = EndpointAddr::new(secret.public());
     let marker = PeerEntry::starting_now(*node.network_id(), address)
         .sign(&secret)
         .unwrap();
     let state = &node.discovery().state();
-    let from = node_key(&from.local().id());
+    let from = node_key(&from.id());
     let last = entries([marker.encode()]);
     for message in messages.into_iter().chain([last]) {
         let bytes = message.to_versioned().unwrap();
@@ -46,7 +47,7 @@ fn entries(entries: impl IntoIterator<Item = Bytes>) -> Message {
     Message::Entries(entries.into_iter().map(carry).collect())
 }
 
-fn entry_of(node: &Network, secret: &SecretKey) -> PeerEntry {
+fn entry_of(node: &Node, secret: &SecretKey) -> PeerEntry {
     PeerEntry::starting_now(*node.network_id(), EndpointAddr::new(secret.public()))
 }
 
@@ -81,7 +82,7 @@ async fn forged_and_invalid_entries_are_rejected() {
     ];
     send_all(&victim, &attacker, messages).await;
     assert!(victim.discovery().catalog().get(&secret.public()).is_none());
-    assert!(known(victim.discovery()).contains(&attacker.local().id()));
+    assert!(known(victim.discovery()).contains(&attacker.id()));
     close([victim, attacker]).await;
 }
 
@@ -91,7 +92,7 @@ async fn timed_forged_version_does_not_freeze_the_local_entry() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
-    let peer = victim.local().id();
+    let peer = victim.id();
     until_met(attacker.discovery(), 1).await;
 
     let last = catalog::Version {
@@ -136,13 +137,11 @@ async fn timed_node_supersedes_its_entry_from_before_a_clock_rollback() {
         .sign(&secret)
         .unwrap();
     assert!(other.discovery().feed(before.clone()));
-    let again = Network::builder(id)
-        .with_preset(Preset::Isolated)
+    let again = Node::builder(id)
         .with_secret_key(secret.clone())
-        .with_discovery(Config::builder().with_bootstrap(other.local().addr()))
-        .build()
-        .await
-        .unwrap();
+        .with_discovery(Config::builder().with_bootstrap(other.addr()))
+        .start()
+        .await;
     until(other.discovery(), seconds(10), "the newer entry", |c| {
         c.get(&secret.public())
             .is_some_and(|entry| entry.update_version() > before.update_version())
@@ -161,7 +160,7 @@ async fn replays_do_not_regress() {
     let old = attacker.discovery().me();
     attacker.discovery().add_tags("new");
     let new: SignedPeerEntry = attacker.discovery().me();
-    let peer = attacker.local().id();
+    let peer = attacker.id();
     until(victim.discovery(), long_timeout(), "the new", |c| {
         c.get_signed(&peer) == Some(&new)
     })
@@ -211,25 +210,14 @@ async fn malformed_messages_do_not_disrupt_discovery() {
     for greeting in greetings {
         let greeting = Bytes::from_static(Box::leak(greeting.to_vec().into_boxed_slice()));
         let opened = links
-            .open(
-                victim.local().addr(),
-                Protocol::Discovery,
-                Digest::zero(),
-                greeting,
-            )
+            .open(victim.addr(), Protocol::Discovery, Digest::zero(), greeting)
             .await;
         // The victim may refuse the request or ignore it. The link must stay usable either way.
         drop(opened);
     }
     let third = node_with_peer(id, &victim).await;
     until_met(victim.discovery(), 1).await;
-    assert!(
-        attacker
-            .discovery()
-            .sync_with(victim.local().addr())
-            .await
-            .is_ok()
-    );
+    assert!(attacker.discovery().sync_with(victim.addr()).await.is_ok());
     close([victim, attacker, third]).await;
 }
 
@@ -246,11 +234,11 @@ async fn timed_silent_peer_does_not_block_other_peers() {
         .await
         .unwrap();
     let mosaik = silent
-        .connect(victim.local().addr(), crate::transport::ALPN)
+        .connect(victim.addr(), crate::transport::ALPN)
         .await
         .unwrap();
     let gossip = silent
-        .connect(victim.local().addr(), iroh_gossip::ALPN)
+        .connect(victim.addr(), iroh_gossip::ALPN)
         .await
         .unwrap();
     // Start a message and never finish it.

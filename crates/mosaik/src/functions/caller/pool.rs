@@ -25,6 +25,7 @@ use {
                 Lasting, Probe,
                 report::{CallerReport, Report, Subject},
             },
+            report,
         },
     },
     core::sync::atomic::{AtomicU64, Ordering},
@@ -79,11 +80,11 @@ impl Probe for Pool {
             functions,
             ..
         } = &self.settings;
-        report.callers.push(CallerReport {
+        report.callers.push(report!(CallerReport {
             function: subject.clone(),
             handlers: self.candidates.borrow().len() as u64,
             unserved: self.unserved.load(Ordering::Relaxed),
-        });
+        }));
         if let Some(waited) = self.offline.millis() {
             Need::Handlers(*id).report(&functions.0.discovery, subject, waited, report);
         }

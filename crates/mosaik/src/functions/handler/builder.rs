@@ -3,7 +3,7 @@
 use {
     super::{
         handle::Handler,
-        keys::SharedKeys,
+        keys::{KeyStore, SharedKeys},
         run::{Many, One},
         serving::{Serve, Serving, Stats},
         timing::Timing,
@@ -16,13 +16,14 @@ use {
             admission::{self, Validators},
             requirements::Requirements,
             types::{Shapes, Types},
+            wire::KEY_RETENTION,
         },
         peer::PeerInfo,
         primitives::Datum,
         tickets::{Policy, Require, TicketValidator, also_require},
         util::{FunctionId, LogOnce, impl_debug, inspection::report::Subject},
     },
-    core::{future::Future, marker::PhantomData},
+    core::{future::Future, marker::PhantomData, time::Duration},
     futures::Stream,
     mosaik_primitives::stable_type_name,
     std::sync::Arc,
@@ -70,7 +71,7 @@ pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     functions: &'f Functions,
     config: HandlerConfig,
     terms: Terms,
-    pub(crate) keys: Option<Box<dyn SharedKeys>>,
+    keys: Option<Box<dyn SharedKeys>>,
     shapes: Shapes,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
@@ -271,6 +272,21 @@ impl Builder<'_, Value, Value, Value> {
     /// `HandlerFailure`.
     pub fn with_shapes(mut self, shapes: Shapes) -> Self {
         self.shapes = shapes;
+        self
+    }
+}
+
+impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
+    /// Deduplicates requests by [idempotency key](crate::functions::caller::Call::key) across all
+    /// handlers that share `calls`, which is a `ClaimedCalls`.
+    /// Keys are retained for `keep`, and for at least two minutes.
+    ///
+    /// Each such call costs two writes to the map. If the executing handler dies, the call is not
+    /// repeated and the caller gets [`CallError::Unknown`](crate::functions::CallError::Unknown).
+    /// By default, each handler deduplicates only its own calls.
+    #[expect(private_bounds, reason = "programs cannot implement it")]
+    pub fn share_keys(mut self, calls: impl KeyStore, keep: Duration) -> Self {
+        self.keys = Some(calls.into_shared_keys(keep.max(KEY_RETENTION)));
         self
     }
 }

@@ -7,6 +7,7 @@ use {
         util::PeerId,
     },
     bytes::Bytes,
+    core::time::Duration,
     futures::future::BoxFuture,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
@@ -60,6 +61,12 @@ pub(crate) enum Claiming {
     Reused,
     /// The shared store cannot be written to.
     Unavailable,
+}
+
+/// A collection in which handlers can share their keys. `ClaimedCalls` is the only one.
+pub(crate) trait KeyStore {
+    /// Returns the storage, which retains each key for `keep`.
+    fn into_shared_keys(self, keep: Duration) -> Box<dyn SharedKeys>;
 }
 
 /// Shared storage for idempotency keys, in which a handler reserves a request before executing it.

@@ -14,7 +14,7 @@ mod timing;
 
 pub(crate) use run::Outcome;
 pub use {
-    crate::ext::shared_keys::ClaimedCalls,
+    crate::collections::shared_keys::ClaimedCalls,
     builder::{Builder, BuilderError, HandlerConfig},
     handle::Handler,
     keys::ClaimedCall,

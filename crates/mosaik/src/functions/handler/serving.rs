@@ -11,6 +11,7 @@ use {
         util::{
             FunctionId, LogOnce,
             inspection::report::{HandlerReport, Subject},
+            report,
         },
     },
     core::sync::atomic::{AtomicUsize, Ordering},
@@ -91,13 +92,13 @@ impl Serving {
 
     pub(in crate::functions) fn report(&self) -> HandlerReport {
         let errors = self.stats.failed() as u64;
-        HandlerReport {
+        report!(HandlerReport {
             function: self.subject.clone(),
             calls: self.stats.served() as u64 + errors,
             errors,
             running: self.stats.inflight() as u64,
             ..self.timing.report()
-        }
+        })
     }
 
     pub(super) fn has_capacity(&self) -> bool {

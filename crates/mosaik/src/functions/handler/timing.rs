@@ -1,7 +1,10 @@
 //! [`Timing`]: how long a handler's calls take, for inspection.
 
 use {
-    crate::util::inspection::{millis, report::HandlerReport},
+    crate::util::{
+        inspection::{millis, report::HandlerReport},
+        report,
+    },
     core::time::Duration,
     parking_lot::Mutex,
     slab::Slab,
@@ -79,7 +82,7 @@ impl Timing {
         let abandoned = state.abandoned;
         let abandoned = abandoned.filter(|(_, last, _)| last.elapsed() < KEEP_ABANDONED);
         let used = state.latency.iter().enumerate().filter(|(_, n)| **n > 0);
-        HandlerReport {
+        report!(HandlerReport {
             oldest_ms: oldest.map(|(started, _)| millis(started.elapsed())),
             oldest_timeout_ms: oldest.and_then(|(started, ends)| Some(millis(ends? - started))),
             longest_ms: millis(state.longest),
@@ -87,7 +90,7 @@ impl Timing {
             abandoned_ms: abandoned.map_or(0, |(.., took)| millis(took)),
             latency: used.map(|(at, calls)| (upper_bound(at), *calls)).collect(),
             ..HandlerReport::default()
-        }
+        })
     }
 }
 

@@ -4,7 +4,10 @@ use {
     super::{io::Io, member::Member},
     crate::{
         groups::founding::directories::Origin,
-        util::inspection::{problem_kind, report::Problem},
+        util::{
+            inspection::{problem_kind, report::Problem},
+            report,
+        },
     },
     core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt, time::Instant},
@@ -141,14 +144,14 @@ impl Member {
 
     pub(super) fn report(&self, finding: &Finding) {
         let (detail, remedy) = finding.describe();
-        self.shared.raise(Problem {
+        self.shared.raise(report!(Problem {
             is_error: !matches!(finding, Finding::StuckVoters(_)),
             kind: finding.kind().to_owned(),
             subject: self.config.subject(),
             peers: finding.peers().iter().map(node).collect(),
             detail,
             remedy,
-        });
+        }));
     }
 }
 

@@ -18,7 +18,7 @@ use {
             problem_kind,
             report::{Problem, Subject},
         },
-        make_room, remove_if_empty, unless_missing,
+        make_room, remove_if_empty, report, unless_missing,
     },
     mosaik_primitives::Digest,
     std::{
@@ -226,13 +226,13 @@ impl Origin {
             founding.is_ok_and(|bytes| !bytes.is_empty() && bytes != self.founding.as_bytes())
         };
         let other = notes.iter().filter(is_other).find_map(Note::directory)?;
-        Some(Problem {
+        Some(report!(Problem {
             is_error: true,
             kind: problem_kind::SECOND_COPY.to_owned(),
             subject: subject.clone(),
             peers: Vec::new(),
             detail: format!("{} holds a copy that was founded separately, whose content this node lacks", other.display()),
             remedy: "Start a node with that directory, so that the copies merge. If it is obsolete, move or remove it.".to_owned(),
-        })
+        }))
     }
 }

@@ -13,6 +13,7 @@ use {
                 problem_kind,
                 report::{Problem, Subject},
             },
+            report,
         },
     },
     core::sync::atomic::Ordering,
@@ -152,7 +153,7 @@ impl Divergence {
                 "Compare their contents and choose one to keep. On the other nodes".to_owned(),
             )
         };
-        Problem {
+        report!(Problem {
             is_error: true,
             kind: problem_kind::DIVERGED_REPLICA.to_owned(),
             subject: self.subject.clone(),
@@ -164,6 +165,6 @@ impl Divergence {
                  If this recurs, check the hardware, and that all \
                  members' programs apply commands and order priorities alike."
             ),
-        }
+        })
     }
 }

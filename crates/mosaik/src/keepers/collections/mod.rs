@@ -6,6 +6,8 @@ mod names;
 mod predecessors;
 mod replica;
 mod review;
+#[cfg(test)]
+mod tests;
 
 use {
     super::{Server, topics},

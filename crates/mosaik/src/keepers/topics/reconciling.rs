@@ -17,6 +17,7 @@ use {
                 problem_kind,
                 report::{Problem, Subject},
             },
+            report,
         },
     },
     core::{convert::Infallible, time::Duration},
@@ -158,13 +159,15 @@ impl TopicServer {
         for id in lost.union(shown) {
             let description = keeper.state.borrow().descriptions.get(id).cloned();
             let name = super::topic_names(description.as_ref().map(|bytes| (id, bytes))).pop();
-            let problem = name.filter(|_| lost.contains(id)).map(|name| Problem {
-                is_error: true,
-                kind: problem_kind::MISSING_ITEMS.to_owned(),
-                subject: Subject { id: *id, name },
-                peers: Vec::new(),
-                detail: LOST_MOVE.to_owned(),
-                remedy: LOST_MOVE_REMEDY.to_owned(),
+            let problem = name.filter(|_| lost.contains(id)).map(|name| {
+                report!(Problem {
+                    is_error: true,
+                    kind: problem_kind::MISSING_ITEMS.to_owned(),
+                    subject: report!(Subject { id: *id, name }),
+                    peers: Vec::new(),
+                    detail: LOST_MOVE.to_owned(),
+                    remedy: LOST_MOVE_REMEDY.to_owned(),
+                })
             });
             log.table.show(
                 &log.group.shared(),

@@ -12,9 +12,12 @@ use {
             state::{Command, Entry, Operation, Outcome, Turn},
             wire::Refusal,
         },
-        util::inspection::{
-            node,
-            report::{Problem, Subject, TopicReport},
+        util::{
+            inspection::{
+                node,
+                report::{Problem, Subject, TopicReport},
+            },
+            report,
         },
     },
     bytes::Bytes,
@@ -177,16 +180,18 @@ impl Replica {
         remedy: &str,
     ) {
         let Store { id, name, .. } = &*self.store;
-        let problem = detail.map(|detail| Problem {
-            is_error,
-            kind: kind.to_owned(),
-            subject: Subject {
-                id: *id,
-                name: name.clone(),
-            },
-            peers: Vec::new(),
-            detail,
-            remedy: remedy.to_owned(),
+        let problem = detail.map(|detail| {
+            report!(Problem {
+                is_error,
+                kind: kind.to_owned(),
+                subject: report!(Subject {
+                    id: *id,
+                    name: name.clone(),
+                }),
+                peers: Vec::new(),
+                detail,
+                remedy: remedy.to_owned(),
+            })
         });
         let Log { group, table } = &self.log;
         table.show(&group.shared(), (kind, *id), problem);

@@ -5,9 +5,12 @@ use {
     crate::{
         groups::Shared,
         topics::state::{Consumers, State},
-        util::inspection::{
-            node,
-            report::{ConsumerGroupReport, TopicReport},
+        util::{
+            inspection::{
+                node,
+                report::{ConsumerGroupReport, TopicReport},
+            },
+            report,
         },
     },
     mosaik_primitives::Digest,
@@ -29,14 +32,14 @@ pub(super) fn of_store(store: &Store, voters: &[(Digest, u64)], local: Digest) -
         .iter()
         .filter(|voter| voter.0 != local && has_items && !state.holders.contains(voter));
     let own = (!store.is_complete()).then_some(local);
-    TopicReport {
+    report!(TopicReport {
         incomplete: others.map(|(id, _)| *id).chain(own).collect(),
         ..of_topic(&state, &store.name, wall_clock())
-    }
+    })
 }
 
 fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
-    TopicReport {
+    report!(TopicReport {
         name: name.to_owned(),
         exists: state.exists,
         item_type: state
@@ -59,12 +62,12 @@ fn of_topic(state: &State, name: &str, now: u64) -> TopicReport {
             .collect(),
         incomplete: Vec::new(),
         delayed: state.delayed_count(),
-    }
+    })
 }
 
 fn of_group(group: &Consumers, name: &str, lag: u64, now: u64) -> ConsumerGroupReport {
     let (leased, failing) = group.leased_and_failing();
-    ConsumerGroupReport {
+    report!(ConsumerGroupReport {
         name: name.to_owned(),
         offset: group.oldest(),
         lag,
@@ -78,5 +81,5 @@ fn of_group(group: &Consumers, name: &str, lag: u64, now: u64) -> ConsumerGroupR
         } else {
             now.saturating_sub(group.progressed_at)
         },
-    }
+    })
 }

@@ -5,7 +5,10 @@ use {
     crate::{
         groups::{CommandError, Consistency, Group, QueryError},
         machines::{Error, Types, raw::Raw},
-        util::inspection::{node, report::Problem},
+        util::{
+            inspection::{node, report::Problem},
+            report,
+        },
     },
     bytes::Bytes,
     core::sync::atomic::AtomicU64,
@@ -102,14 +105,14 @@ impl Host {
     }
 
     pub(super) fn raise(&self, kind: &str, is_error: bool, detail: String, remedy: &str) {
-        self.group.shared().raise(Problem {
+        self.group.shared().raise(report!(Problem {
             is_error,
             kind: kind.to_owned(),
             subject: self.group.config().subject(),
             peers: Vec::new(),
             detail,
             remedy: remedy.to_owned(),
-        });
+        }));
     }
 
     pub(super) async fn answer(

@@ -10,7 +10,10 @@ use {
         groups::GroupBuilder,
         machines::{Config, Error, Types},
         network::Network,
-        util::inspection::{node, report::MachineReport},
+        util::{
+            inspection::{node, report::MachineReport},
+            report,
+        },
     },
     mosaik_machines::{Build, Replica, Shard},
     mosaik_primitives::Digest,
@@ -95,7 +98,7 @@ impl Joining<'_> {
         let (shown, oldest, newest) = (status.clone(), build.oldest, build.types.version());
         group.describe_with(move |report| {
             let status = shown.borrow();
-            report.machine = Some(MachineReport {
+            report.machine = Some(report!(MachineReport {
                 active: status.versions.last().map_or(0, Types::version),
                 oldest,
                 newest,
@@ -105,7 +108,7 @@ impl Joining<'_> {
                 } else {
                     0
                 },
-            });
+            }));
         });
 
         Ok(Host {

@@ -11,6 +11,7 @@ use {
         util::{
             GroupId,
             inspection::{problem_kind, report::Problem},
+            report,
         },
     },
     core::fmt,
@@ -142,7 +143,7 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
 }
 
 fn stranded(config: &GroupConfig, others: &[&str]) -> Problem {
-    Problem {
+    report!(Problem {
         is_error: true,
         kind: problem_kind::STRANDED_DATA.to_owned(),
         subject: config.subject(),
@@ -155,5 +156,5 @@ fn stranded(config: &GroupConfig, others: &[&str]) -> Problem {
                  unchanged: go back to its settings, or move a collection with `migrating_from`. To erase it, `leave` or \
                  `delete` it with those settings and this data directory."
             .to_owned(),
-    }
+    })
 }

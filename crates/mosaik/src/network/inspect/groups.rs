@@ -5,13 +5,16 @@ use {
         GroupReport, MemberReport, Problem, Report, Subject,
         problems::{error, list, warning},
     },
-    crate::groups::founding::directories,
     crate::{
         discovery::{Discovery, waiting::Need},
-        groups::{Durability, GroupStatus, Groups, Halted, Overview, is_forming},
+        groups::{
+            Durability, GroupStatus, Groups, Halted, Overview, founding::directories, is_forming,
+        },
         network::control::{GroupOverview, MemberOverview},
-        util::inspection::{millis, node, problem_kind},
-        util::texts,
+        util::{
+            inspection::{millis, node, problem_kind},
+            report, texts,
+        },
     },
     core::time::Duration,
     mosaik_primitives::ShortFmtExt,
@@ -32,12 +35,12 @@ pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report
         let kind = group.config.kind();
         let subject = group.config.subject();
         let [key_type, value_type] = group.config.types().clone();
-        let mut described = GroupReport {
+        let mut described = report!(GroupReport {
             key_type,
             value_type,
             is_durable: group.config.durability() == Durability::Disk,
             ..describe(&overview, kind, &subject)
-        };
+        });
         if let Some(describe) = group.shared.describe.get()
             && group.config.is_programs()
         {
@@ -111,13 +114,16 @@ fn forming(group: &Overview, discovery: &Discovery, subject: &Subject, report: &
 }
 
 pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> GroupReport {
-    let members = group.members.iter().map(|member| MemberReport {
-        node: member.node,
-        standing: member.standing.clone(),
-        // Members that do not vote need no connection to each other.
-        is_missing: is_missing(member) && (member.standing == "voter" || group.role == "leader"),
+    let members = group.members.iter().map(|member| {
+        report!(MemberReport {
+            node: member.node,
+            standing: member.standing.clone(),
+            // Members that do not vote need no connection to each other.
+            is_missing: is_missing(member)
+                && (member.standing == "voter" || group.role == "leader"),
+        })
     });
-    GroupReport {
+    report!(GroupReport {
         machine: None,
         group: subject.clone(),
         kind: kind.to_owned(),
@@ -135,7 +141,7 @@ pub(super) fn describe(group: &GroupOverview, kind: &str, subject: &Subject) -> 
         locks: group.locks.clone(),
         topic: None,
         access: String::new(),
-    }
+    })
 }
 
 fn is_missing(member: &MemberOverview) -> bool {

@@ -10,7 +10,10 @@ use {
         streams::Streams,
         tickets::{Expiration, Jwt, Unproven},
         transport::{PeerPath, relay::Relays},
-        util::inspection::{millis, node},
+        util::{
+            inspection::{millis, node},
+            report,
+        },
     },
     chrono::Utc,
     std::time::Instant,
@@ -41,14 +44,16 @@ impl Inspector {
     pub(in crate::network) fn report(&self) -> Report {
         let (links, me) = (self.discovery.links(), self.discovery.my_info());
         let status = NetworkStatus::of(links, &self.relays, &self.discovery);
-        let peers = status.peers.iter().map(|peer| PeerReport {
-            id: node(&peer.id),
-            is_relayed: matches!(peer.path, PeerPath::Relay(_)),
-            path: match &peer.not_direct {
-                Some(why) => format!("{}, because {why}", peer.path),
-                None => peer.path.to_string(),
-            },
-            rtt_us: peer.rtt.as_micros() as u64,
+        let peers = status.peers.iter().map(|peer| {
+            report!(PeerReport {
+                id: node(&peer.id),
+                is_relayed: matches!(peer.path, PeerPath::Relay(_)),
+                path: match &peer.not_direct {
+                    Some(why) => format!("{}, because {why}", peer.path),
+                    None => peer.path.to_string(),
+                },
+                rtt_us: peer.rtt.as_micros() as u64,
+            })
         });
         let tags = me.tags().iter().map(|tag| Subject::of(*tag).label());
         let (catalog, function) = (
@@ -58,11 +63,11 @@ impl Inspector {
         let servers = catalog
             .peers()
             .filter(|peer| peer.functions().contains(&function));
-        let mut report = Report {
-            node: Subject {
+        let mut report = report!(Report {
+            node: report!(Subject {
                 id: node(me.id()),
                 name: self.name.clone(),
-            },
+            }),
             network: self.network.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             wire_version: crate::transport::links::header::VERSION,
@@ -87,7 +92,7 @@ impl Inspector {
                     .is_none_or(|access| access.expects_servers()),
             tickets: self.tickets(),
             ..Report::default()
-        };
+        });
         links.probes().report(&mut report);
         self.streams.report(&mut report);
         self.functions.report(&mut report);
@@ -132,20 +137,20 @@ impl Inspector {
             .filter(|it| !has_file || !crate::credentials::is_credential(it.data()))
             .map(|ticket| {
                 let Ok(Unproven { claims, .. }) = Unproven::read(ticket.data()) else {
-                    return TicketReport {
+                    return report!(TicketReport {
                         name: "malformed JWT".to_owned(),
                         ..TicketReport::default()
-                    };
+                    });
                 };
                 let lifetime = claims.expires.zip(claims.issued);
-                TicketReport {
+                report!(TicketReport {
                     name: claims
                         .issuer
                         .map_or_else(|| "JWT".to_owned(), |issuer| format!("JWT from {issuer}")),
                     expires_in_ms: claims.expires.map(|at| (at - now).num_milliseconds()),
                     lifetime_ms: lifetime
                         .and_then(|(to, from)| (to - from).to_std().ok().map(millis)),
-                }
+                })
             });
         let mut tickets: Vec<_> = tokens.collect();
         // Only a validator can read the expiry of a ticket of another class.
@@ -153,11 +158,11 @@ impl Inspector {
             && !has_file
             && let Some(Ok(Expiration::At(at))) = self.discovery.own_admission()
         {
-            tickets.push(TicketReport {
+            tickets.push(report!(TicketReport {
                 name: format!("admission to {}", self.network.label()),
                 expires_in_ms: Some((at - now).num_milliseconds()),
                 lifetime_ms: None,
-            });
+            }));
         }
         tickets
     }

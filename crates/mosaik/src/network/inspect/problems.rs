@@ -16,6 +16,7 @@ use {
         util::{
             PeerId,
             inspection::{Cause, problem_kind},
+            report,
         },
     },
     core::time::Duration,
@@ -45,31 +46,21 @@ const READ_FASTER: &str =
     "Make the consumer's program take items faster, or have it select fewer items.";
 
 pub(super) fn error(kind: &str, subject: &Subject, detail: String, remedy: &str) -> Problem {
-    Problem {
+    report!(Problem {
         is_error: true,
         ..warning(kind, subject, detail, remedy)
-    }
+    })
 }
 
 pub(super) fn warning(kind: &str, subject: &Subject, detail: String, remedy: &str) -> Problem {
-    Problem {
+    report!(Problem {
         is_error: false,
         kind: kind.to_owned(),
         subject: subject.clone(),
         peers: Vec::new(),
         detail,
         remedy: remedy.to_owned(),
-    }
-}
-
-impl Problem {
-    pub(super) fn involving(self, peers: Vec<Digest>) -> Self {
-        Self { peers, ..self }
-    }
-
-    fn error_if(self, is_error: bool) -> Self {
-        Self { is_error, ..self }
-    }
+    })
 }
 
 pub(super) fn list(peers: &[Digest]) -> String {
@@ -178,10 +169,10 @@ fn ticket(ticket: &TicketReport, all: &[TicketReport]) -> Option<Problem> {
     {
         return None;
     }
-    let subject = Subject {
+    let subject = report!(Subject {
         id: Digest::hash(ticket.name.as_bytes()),
         name: ticket.name.clone(),
-    };
+    });
     let span = time(left.unsigned_abs());
     let remedy = "Issue a new ticket to this node, or replace its credentials file.";
     if left <= 0 {
@@ -381,24 +372,26 @@ mod tests {
             (0, 1, 0, 2, "error"),
             (0, 0, 0, 9, "warning"),
         ] {
-            let report = HandlerReport {
+            let report = report!(HandlerReport {
                 oldest_ms: Some(oldest_s * 1_000),
                 oldest_timeout_ms: Some(timeout_s * 1_000),
                 longest_ms: longest_s * 1_000,
                 abandoned,
                 abandoned_ms: timeout_s * 1_000,
                 ..HandlerReport::default()
-            };
+            });
             assert_eq!(severity(handler(&report)), expected, "{report:?}");
         }
     }
 
     #[test]
     fn a_ticket_is_a_problem_only_without_a_successor() {
-        let of = |name: &str, left_s: i64| TicketReport {
-            name: name.to_owned(),
-            expires_in_ms: Some(left_s * 1_000),
-            lifetime_ms: Some(3_600_000),
+        let of = |name: &str, left_s: i64| {
+            report!(TicketReport {
+                name: name.to_owned(),
+                expires_in_ms: Some(left_s * 1_000),
+                lifetime_ms: Some(3_600_000),
+            })
         };
         for (all, expected) in [
             (vec![of("a", 1_000)], "none"),

@@ -5,7 +5,10 @@ use {
         GroupReport, Problem, Report,
         problems::{error, list, warning},
     },
-    crate::{groups::Overview, util::inspection::problem_kind},
+    crate::{
+        groups::Overview,
+        util::{inspection::problem_kind, report},
+    },
     mosaik_state::stored::{is_delayed_items, is_no_group},
 };
 
@@ -18,13 +21,13 @@ pub(super) fn report(group: &Overview, mut described: GroupReport, report: &mut 
     let is_own = group.shared.topics.get().is_some() && group.shared.shared_log().is_none();
     let mut can_lose = described.can_lose;
     for topic in group.shared.topic_summaries() {
-        let mut entry = GroupReport {
+        let mut entry = report!(GroupReport {
             group: topic.subject,
             kind: "topic".to_owned(),
             topic: Some(topic.report),
             access: topic.access,
             ..described.clone()
-        };
+        });
         if !is_own {
             (entry.committed, entry.applied) = (topic.version, topic.version);
         }
@@ -118,34 +121,36 @@ fn stalled_groups_and_incomplete_copies_reach_the_problems_and_the_metrics() {
         mosaik_primitives::Digest,
     };
     let nodes = [1, 2, 3].map(Digest::from_u8);
-    let billing = ConsumerGroupReport {
+    let billing = report!(ConsumerGroupReport {
         name: "billing".into(),
         lag: 7,
         stalled_ms: STALLED_AFTER_MS,
         ..Default::default()
-    };
-    let topic = TopicReport {
+    });
+    let topic = report!(TopicReport {
         exists: true,
         bytes: 1,
         groups: vec![billing],
         incomplete: nodes[1..].to_vec(),
         ..Default::default()
-    };
+    });
     let members = nodes
-        .map(|node| MemberReport {
-            node,
-            standing: "voter".into(),
-            is_missing: false,
+        .map(|node| {
+            report!(MemberReport {
+                node,
+                standing: "voter".into(),
+                is_missing: false,
+            })
         })
         .to_vec();
     let mut report = Report::default();
-    report.groups.push(GroupReport {
+    report.groups.push(report!(GroupReport {
         role: "leader".into(),
         can_lose: Some(1),
         members,
         topic: Some(topic),
         ..Default::default()
-    });
+    }));
     diagnose(&mut report.groups[0], &mut report.problems);
     assert_eq!(report.groups[0].can_lose, Some(0));
     let gauges = super::gauges::values(&report).into_iter();

@@ -2,9 +2,11 @@
 
 use {
     crate::{
-        credentials::Refused, functions::CallError, groups::Overview,
-        transport::close::functions::NotAllowed, util::inspection::report::Problem,
-        util::texts::DENIED,
+        credentials::Refused,
+        functions::CallError,
+        groups::Overview,
+        transport::close::functions::NotAllowed,
+        util::{inspection::report::Problem, report, texts::DENIED},
     },
     core::time::Duration,
     mosaik_state::request::{self, Kind, NoObject},
@@ -96,13 +98,13 @@ pub(super) fn show(group: &Overview, kind: &'static str, is_error: bool, refusal
     if troubled.entry(kind).or_insert_with(Instant::now).elapsed() >= PROBLEM_DELAY
         || refusal.is_final()
     {
-        group.shared.raise(Problem {
+        group.shared.raise(report!(Problem {
             is_error,
             kind: kind.to_owned(),
             subject: group.config.subject(),
             peers: Vec::new(),
             detail: refusal.detail,
             remedy: refusal.remedy,
-        });
+        }));
     }
 }

@@ -31,7 +31,7 @@ const SUBJECTS: [&str; 4] = ["stream", "group", "instance", "ticket"];
 const QUANTILES: [f64; 7] = [0.0, 0.5, 0.9, 0.95, 0.99, 0.999, 1.0];
 
 #[derive(Debug)]
-pub(super) struct Recorder {
+pub(crate) struct Recorder {
     program: PrometheusRecorder,
     series: Mutex<HashMap<Key, Series>>,
     descriptions: Mutex<HashMap<KeyName, SharedString>>,
@@ -55,7 +55,7 @@ enum Value {
 
 impl Recorder {
     /// `network` is the default `network` label of the program's own metrics.
-    pub(super) fn new(network: String) -> Self {
+    pub(crate) fn new(network: String) -> Self {
         let program = PrometheusBuilder::new().add_global_label("network", network);
         Self {
             program: program.build_recorder(),
@@ -65,7 +65,7 @@ impl Recorder {
     }
 
     /// Removes series that have ended, and aggregates histogram samples.
-    pub(super) fn run_upkeep(&self) {
+    pub(crate) fn run_upkeep(&self) {
         self.program.handle().run_upkeep();
         for value in self.sweep() {
             value.aggregate();
@@ -92,7 +92,7 @@ impl Recorder {
     }
 
     /// Returns all metrics in the Prometheus text format.
-    pub(super) fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         // Format without the lock, which opening a stream or group needs too.
         let mut families = BTreeMap::<_, Vec<_>>::new();
         for (key, series) in &*self.series.lock() {
@@ -241,18 +241,7 @@ impl Value {
 
 #[cfg(test)]
 mod tests {
-    use {
-        super::*,
-        crate::{
-            Network,
-            collections::{CollectionConfig, Map},
-            groups::ConsensusConfig,
-            network::Preset,
-        },
-        core::time::Duration,
-        mosaik_primitives::{Digest, ShortFmtExt},
-        std::collections::BTreeSet,
-    };
+    use super::*;
 
     fn linger(recorder: &Recorder) {
         (0..LINGER_UPKEEPS).for_each(|_| recorder.run_upkeep());
@@ -313,71 +302,5 @@ mod tests {
         recorder.run_upkeep();
         let page = recorder.render();
         assert!(page.contains("orders{") && !page.contains("sent"), "{page}");
-    }
-
-    async fn open_map(network: &Network, name: &str) -> Map<u8, u8> {
-        let config = CollectionConfig::default().with_consensus(ConsensusConfig {
-            bootstrap_delay: Duration::from_millis(10),
-            ..ConsensusConfig::default()
-        });
-        let map = Map::<u8, u8>::writer_with_config(network, name, config);
-        map.when().online().await;
-        map
-    }
-
-    async fn open_all(network: &Network, name: &str) -> impl Sized + use<> {
-        let producer = network.streams().producer::<u8>().with_stream_id(name);
-        let consumer = network.streams().consumer::<u8>().with_stream_id(name);
-        let map = open_map(network, name).await;
-        map.insert(1, 1).await.unwrap();
-        (producer.build().unwrap(), consumer.build(), map)
-    }
-
-    // The runtime has one thread, so that all tasks use the local recorder.
-    #[tokio::test]
-    async fn series_last_as_long_as_their_stream_group_or_network() {
-        let recorder = Recorder::new("n".into());
-        let _recording = metrics::set_default_local_recorder(&recorder);
-        let id = Digest::random();
-        let shown = || -> BTreeSet<String> {
-            let (page, id) = (recorder.render(), id.short().to_string());
-            // The health gauges appear only if the test takes long.
-            let is_ours = |line: &&str| {
-                let health = ["_lag{", "_can_lose{", "_problems{"];
-                line.contains(&id) && !health.iter().any(|name| line.contains(name))
-            };
-            let series = page.lines().filter(is_ours);
-            series
-                .map(|it| it.split_once(' ').unwrap().0.to_owned())
-                .collect()
-        };
-        let settles_at = async |expected: &BTreeSet<String>| {
-            let deadline = std::time::Instant::now() + testkit::seconds(20);
-            while shown() != *expected {
-                let wrong = &shown() ^ expected;
-                assert!(std::time::Instant::now() < deadline, "{wrong:#?}");
-                tokio::time::sleep(Duration::from_millis(10)).await;
-                recorder.run_upkeep();
-            }
-        };
-        let network = Network::builder(id).with_preset(Preset::Isolated).build();
-        let network = Box::pin(network).await.unwrap();
-        let idle = open_all(&network, "idle").await;
-        let mut expected = shown();
-
-        drop(open_all(&network, "dropped").await);
-        let deleted = open_map(&network, "deleted").await;
-        deleted.delete().await.unwrap();
-        drop(deleted);
-        assert!(shown().len() > expected.len());
-        settles_at(&expected).await;
-
-        drop(idle);
-        expected.retain(|series| !series.contains("stream=") && !series.contains("group="));
-        assert!(expected.iter().any(|it| it.contains("producers_active")));
-        settles_at(&expected).await;
-
-        network.close().await;
-        settles_at(&BTreeSet::new()).await;
     }
 }

@@ -13,6 +13,7 @@ use {
     crate::util::{
         PeerId,
         inspection::{millis, report::ConsumerReport},
+        report,
     },
     core::task::{Context, Poll, Waker},
     parking_lot::Mutex,
@@ -239,13 +240,13 @@ impl<D> Queue<D> {
         let oldest = oldest.or(backlog.queued_at);
         let behind = oldest.map(|oldest| backlog.behind_since.unwrap_or(oldest));
         let age = |since: Option<Instant>| since.map_or(0, |since| millis(since.elapsed()));
-        ConsumerReport {
+        report!(ConsumerReport {
             unread: buffered + state.held.items as u64,
             delay_ms: age(oldest),
             behind_ms: age(behind),
             is_full: state.lanes.iter().any(|lane| !lane.waiting.is_empty()),
             ..ConsumerReport::default()
-        }
+        })
     }
 
     /// Adds a gap after the queued items.

@@ -126,15 +126,8 @@ pub(in crate::streams) async fn expired<T>(
 mod tests {
     use {
         super::*,
-        crate::{
-            Digest, Network,
-            discovery::{Config, PeerEntry},
-            network::Preset,
-            streams::consumer::ConsumerEvent,
-            transport::close,
-        },
-        futures::{FutureExt, StreamExt},
-        testkit::future::within,
+        crate::{Digest, discovery::PeerEntry},
+        futures::FutureExt,
     };
 
     #[tokio::test(start_paused = true)]
@@ -167,50 +160,5 @@ mod tests {
         assert!(admissions.0.lock().is_empty());
         // Renewing a subscription that has ended has no effect.
         admissions.renew(7, new, Expiration::in_1h());
-    }
-
-    // Guarantees: S2
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn consumer_over_max_rtt_is_disconnected_until_its_rtt_recovers() {
-        let network = || Network::builder(Digest::from_u8(2)).with_preset(Preset::Isolated);
-        let config = Config::builder()
-            .with_max_rtt(Duration::from_secs(30))
-            .with_rtt_probe_interval(Duration::from_millis(100));
-        let near = network().with_discovery(config).build().await.unwrap();
-        let producer = near.streams().producer::<u32>();
-        let producer = producer.disconnect_lagging(false).build().unwrap();
-        let far = network().build().await.unwrap();
-        assert!(far.discovery().feed(near.discovery().me()));
-        let consumer = far.streams().consume::<u32>();
-        let mut events = consumer.events();
-        within("served without an RTT", producer.when().online()).await;
-        // Keep injecting a high RTT, because real measurements lower it again.
-        let pretend = async {
-            loop {
-                let rtt = Duration::from_hours(1);
-                near.discovery().pretend_rtt(&far.local().id(), rtt);
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        let refused = async {
-            loop {
-                match events.next().await {
-                    Some(ConsumerEvent::Refused { reason, .. }) => break reason,
-                    Some(ConsumerEvent::Disconnected { reason, .. }) => {
-                        assert!(close::NotAllowed == reason, "{reason}");
-                    }
-                    Some(_) => {}
-                    None => panic!("the consumer has ended"),
-                }
-            }
-        };
-        within("disconnected and refused", async {
-            tokio::select! {
-                never = pretend => never,
-                reason = refused => assert!(close::NotAllowed == reason, "{reason}"),
-            }
-        })
-        .await;
-        within("the RTT recovers", producer.when().online()).await;
     }
 }

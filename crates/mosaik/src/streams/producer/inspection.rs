@@ -5,9 +5,12 @@ use {
     crate::{
         discovery::{Discovery, waiting::Need},
         streams::inspection::{flow, item_type},
-        util::inspection::{
-            millis, node,
-            report::{FlowReport, ProducerReport, Report},
+        util::{
+            inspection::{
+                millis, node,
+                report::{FlowReport, ProducerReport, Report},
+            },
+            report,
         },
     },
 };
@@ -16,11 +19,11 @@ impl Registered {
     pub(in crate::streams) fn report(&self, discovery: &Discovery, report: &mut Report) {
         let shared = &self.shared;
         let shape = self.offered.shape().cloned();
-        let mut producer = ProducerReport {
+        let mut producer = report!(ProducerReport {
             stream: shared.subject.clone(),
             item_type: item_type(shape.as_deref()),
             ..ProducerReport::default()
-        };
+        });
         let channels = shared.channels.snapshot();
         let state = shared.state.lock();
         let flows = channels.iter().map(|(key, channel)| {
@@ -36,11 +39,11 @@ impl Registered {
             let peer = node(&stall.consumer);
             // A consumer that is away has no channel.
             if !producer.consumers.iter().any(|flow| flow.peer == peer) {
-                producer.consumers.push(FlowReport {
+                producer.consumers.push(report!(FlowReport {
                     peer,
                     lag: stall.unconfirmed,
                     ..FlowReport::default()
-                });
+                }));
             }
         }
         report.producers.push(producer);

@@ -143,10 +143,7 @@ impl ChannelsSender {
 
 #[cfg(test)]
 mod tests {
-    use {
-        super::*,
-        crate::{Network, network::Preset},
-    };
+    use {super::*, crate::peer::PeerEntry};
 
     fn channel(peer: PeerInfo) -> ChannelInfo {
         let labels = ["network", "stream"].map(|key| (key, String::new()));
@@ -163,11 +160,9 @@ mod tests {
 
     #[tokio::test]
     async fn removing_an_ended_channel_keeps_its_successor() {
-        let network = || Network::builder(Digest::from_u8(1)).with_preset(Preset::Isolated);
-        let first = network().build().await.unwrap();
-        let second = network().build().await.unwrap();
-        assert!(second.discovery().feed(first.discovery().me()));
-        let peer = second.discovery().infos().remove(0);
+        let address = iroh::SecretKey::generate().public().into();
+        let entry = PeerEntry::starting_now(Digest::from_u8(1), address);
+        let peer = PeerInfo::unsigned(Arc::new(entry), None);
         let (channels, key) = (ChannelsSender::new(), Digest::from_u8(2));
         let (ended, successor) = (channel(peer.clone()), channel(peer));
         channels.insert(key, ended.clone());

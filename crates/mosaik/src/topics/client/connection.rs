@@ -24,6 +24,7 @@ use {
                 report::{Problem, Report, Subject},
             },
             leases::history_mark,
+            report,
         },
     },
     core::{
@@ -515,16 +516,18 @@ impl Probe for Connection {
                 .lock()
                 .clone()
                 .filter(|(at, _)| at.elapsed() < PROBLEM_LIFETIME);
-            report.problems.extend(recent.map(|(_, detail)| Problem {
-                is_error,
-                kind: kind.to_owned(),
-                subject: Subject {
-                    id: Digest::hash(name.as_bytes()),
-                    name: name.clone(),
-                },
-                peers: Vec::new(),
-                detail,
-                remedy: remedy.to_owned(),
+            report.problems.extend(recent.map(|(_, detail)| {
+                report!(Problem {
+                    is_error,
+                    kind: kind.to_owned(),
+                    subject: report!(Subject {
+                        id: Digest::hash(name.as_bytes()),
+                        name: name.clone(),
+                    }),
+                    peers: Vec::new(),
+                    detail,
+                    remedy: remedy.to_owned(),
+                })
             }));
         }
     }

@@ -8,7 +8,6 @@ use {
         types::Types,
     },
     crate::{
-        collections::state::{Raw, Schema},
         dynamic::Value,
         topics::{
             Error,
@@ -17,7 +16,10 @@ use {
         },
     },
     bytes::Bytes,
-    mosaik_state::work::Due,
+    mosaik_state::{
+        collections::{Raw, Schema},
+        work::Due,
+    },
     std::sync::Arc,
     tokio::sync::{OwnedSemaphorePermit, mpsc},
 };

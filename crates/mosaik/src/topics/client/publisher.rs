@@ -9,7 +9,6 @@ use {
         types::schema_of,
     },
     crate::{
-        collections::state::Schema,
         dynamic::{Shape, Value},
         topics::{
             Error,
@@ -22,6 +21,7 @@ use {
     core::{any::Any, borrow::Borrow, marker::PhantomData},
     futures::{FutureExt, future::BoxFuture},
     mosaik_primitives::Datum,
+    mosaik_state::collections::Schema,
     std::sync::Arc,
     tokio::sync::{Semaphore, mpsc},
 };

@@ -3,17 +3,14 @@
 use {
     super::{connection::TopicRef, item::Item},
     crate::{
-        collections::{
-            dynamic::undeclared,
-            reading_of,
-            state::{Schema, Schemas},
-        },
         dynamic::{Shape, Value},
         topics::{Error, state::Type},
+        util::{reading_of, undeclared},
     },
     bytes::Bytes,
     core::any::TypeId,
     mosaik_primitives::{Datum, shape::Reading},
+    mosaik_state::collections::{Schema, Schemas},
     mosaik_storage::segments::Record,
     std::sync::Arc,
 };

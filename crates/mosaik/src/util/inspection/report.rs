@@ -20,6 +20,23 @@ macro_rules! reports {
     )*};
 }
 
+/// Builds a part of a report from a struct literal. Fields that are left out keep their defaults.
+///
+/// The types are `non_exhaustive`, so the other crates of the library cannot use literals themselves.
+macro_rules! report {
+    ($name:path { $($field:ident $(: $value:expr)?),+ $(,)? }) => {
+        $crate::util::report!($name { $($field $(: $value)?,)+ ..Default::default() })
+    };
+    ($name:path { $($field:ident $(: $value:expr)?,)+ ..$base:expr }) => {{
+        let mut report: $name = $base;
+        $(report.$field = $crate::util::report!(@value $field $($value)?);)+
+        report
+    }};
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
+}
+pub(crate) use report;
+
 reports! {
     /// The state of one node. It contains names and counts, but no items, requests, values, keys or
     /// tickets.
@@ -412,5 +429,17 @@ impl Report {
     /// Returns `true` if no problem is an error.
     pub fn is_healthy(&self) -> bool {
         !self.problems.iter().any(|problem| problem.is_error)
+    }
+}
+
+impl Problem {
+    /// Sets the peers that are involved.
+    pub(crate) fn involving(self, peers: Vec<Digest>) -> Self {
+        Self { peers, ..self }
+    }
+
+    /// Makes the problem an error, or else a warning.
+    pub(crate) fn error_if(self, is_error: bool) -> Self {
+        Self { is_error, ..self }
     }
 }

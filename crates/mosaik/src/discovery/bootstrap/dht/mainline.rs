@@ -197,13 +197,13 @@ mod tests {
     use {
         super::*,
         crate::{
-            Network, NetworkId,
             discovery::{
                 Config,
                 bootstrap::dht::keys::{Epoch, Keys, SlotId},
+                tests::Node,
             },
-            network::Preset,
             peer::version::unix_micros,
+            util::NetworkId,
         },
         mosaik_primitives::{Digest, time::UnixMillis},
         n0_mainline::Testnet,
@@ -245,8 +245,8 @@ mod tests {
         let start = async || {
             let nodes = dht.bootstrap.iter().cloned();
             let discovery = Config::builder().with_private_dht(nodes);
-            let builder = Network::builder(network).with_preset(Preset::Isolated);
-            builder.with_discovery(discovery).build().await.unwrap()
+            let builder = Node::builder(network);
+            builder.with_discovery(discovery).start().await
         };
         let attacker = access(&dht).connect().await.unwrap();
         let mut nodes = vec![start().await];

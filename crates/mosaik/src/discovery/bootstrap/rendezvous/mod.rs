@@ -35,8 +35,6 @@ pub(crate) use directory::control_directories;
 pub(in crate::discovery) use directory::networks;
 #[cfg(unix)]
 pub use directory::runtime_directories;
-#[cfg(all(test, unix))]
-pub(in crate::discovery) use directory::tests::Scratch;
 #[cfg(unix)]
 pub(crate) use holdings::Holdings;
 #[cfg(all(fuzzing, unix))]

@@ -17,6 +17,7 @@ use {
         util::{
             PeerId,
             inspection::{node, problem_kind, report::Problem},
+            report,
         },
     },
     mosaik_primitives::shape::Shape,
@@ -67,7 +68,7 @@ impl Member {
         let Some((peer, why)) = conflict else {
             return self.shared.withdraw(problem_kind::INCOMPATIBLE_COMMANDS);
         };
-        self.shared.raise(Problem {
+        self.shared.raise(report!(Problem {
             is_error: true,
             kind: problem_kind::INCOMPATIBLE_COMMANDS.to_owned(),
             subject: self.config.subject(),
@@ -78,6 +79,6 @@ impl Member {
             ),
             remedy: "Undo the change to the command type, and append a new variant instead."
                 .to_owned(),
-        });
+        }));
     }
 }

@@ -8,7 +8,10 @@ use {
             keeping::HostingMode,
             peer_policy::Side,
         },
-        util::inspection::{problem_kind, report::Problem},
+        util::{
+            inspection::{problem_kind, report::Problem},
+            report,
+        },
     },
     core::time::Duration,
     mosaik_primitives::time::Instant,
@@ -221,13 +224,15 @@ impl Member {
         let lasting = found.as_ref().filter(|(bar, _)| {
             self.is_lasting(*bar, io) && (!is_cluster || *bar == Bar::Incompatible)
         });
-        let problem = lasting.map(|(_, reason)| Problem {
-            is_error: true,
-            kind: reason.kind.to_owned(),
-            subject: self.config.subject(),
-            peers: Vec::new(),
-            detail: reason.detail.clone(),
-            remedy: reason.remedy.clone(),
+        let problem = lasting.map(|(_, reason)| {
+            report!(Problem {
+                is_error: true,
+                kind: reason.kind.to_owned(),
+                subject: self.config.subject(),
+                peers: Vec::new(),
+                detail: reason.detail.clone(),
+                remedy: reason.remedy.clone(),
+            })
         });
         let not_kept = lasting.map(|(bar, reason)| reason.text(*bar));
         let before = core::mem::replace(&mut self.membership.barred.shown, problem.clone());

@@ -15,7 +15,7 @@ use {
         util::{
             GroupId,
             inspection::report::{Problem, Subject},
-            remove_directory,
+            remove_directory, report,
         },
     },
     mosaik_primitives::Digest,
@@ -57,10 +57,10 @@ impl HeldTopics for Attachment {
         let summaries = self.stores().map(|store| {
             let version = store.state.read().version;
             TopicSummary {
-                subject: Subject {
+                subject: report!(Subject {
                     id: store.id,
                     name: store.name.clone(),
-                },
+                }),
                 version,
                 access: self.describe_access(&store),
                 report: report::of_store(&store, &voters, self.local),

@@ -13,6 +13,7 @@ use {
         util::{
             GroupId, PeerId,
             inspection::{node, report::Subject},
+            report,
         },
     },
     core::time::Duration,
@@ -333,10 +334,10 @@ impl Keeper {
         let described = objects.filter_map(|id| {
             let survivors = survivors(state.holders(id));
             Some(StalledObject {
-                object: Subject {
+                object: report!(Subject {
                     id: *id,
                     name: state.target(id)?.label().to_owned(),
-                },
+                }),
                 survivors: survivors.iter().map(|id| label(&state, id)).collect(),
             })
         });

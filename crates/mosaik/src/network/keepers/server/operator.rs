@@ -9,6 +9,7 @@ use {
         util::{
             PeerId,
             inspection::{millis, node, problem_kind, report::Subject},
+            report,
         },
     },
     core::{fmt, time::Duration},
@@ -46,7 +47,7 @@ impl Keeper {
         let catalog = self.node.discovery.catalog();
         let state = self.state.borrow();
         let nodes = state.nodes.iter().cloned().map(|(id, name)| KeeperNode {
-            node: Subject { id, name },
+            node: report!(Subject { id, name }),
             is_listed: state.keepers.contains(&id),
             is_running: running.contains(&id),
         });
@@ -54,10 +55,10 @@ impl Keeper {
             (
                 id,
                 KeptGroup {
-                    group: Subject {
+                    group: report!(Subject {
                         id,
                         name: String::new(),
-                    },
+                    }),
                     exists,
                     ..KeptGroup::default()
                 },

@@ -4,10 +4,13 @@ use {
     super::{Keeper, Refusal, refusals::show},
     crate::{
         groups::Overview,
-        util::inspection::{
-            Probe,
-            plan::{Plan, PlanState, PlannedServer, PlannedStep},
-            problem_kind, report,
+        util::{
+            inspection::{
+                Probe,
+                plan::{Plan, PlanState, PlannedServer, PlannedStep},
+                problem_kind, report,
+            },
+            report,
         },
     },
     mosaik_primitives::Digest,
@@ -33,10 +36,10 @@ pub(super) struct Outlook {
 impl Default for Outlook {
     fn default() -> Self {
         Self {
-            plan: Plan {
+            plan: report!(Plan {
                 summary: STARTING.to_owned(),
                 ..Plan::default()
-            },
+            }),
             basis: None,
             first_readiness: Err(STARTING.to_owned()),
             is_handing_over: false,
@@ -71,7 +74,7 @@ impl Outlook {
             .map(|(id, name)| describe(view, *id, name, state == PlanState::Steady));
 
         Self {
-            plan: Plan {
+            plan: report!(Plan {
                 state,
                 summary,
                 servers: servers
@@ -79,7 +82,7 @@ impl Outlook {
                     .collect(),
                 steps: Vec::new(),
                 tags: view.state.placement.tags.clone(),
-            },
+            }),
             basis: Some(view.state.basis()),
             first_readiness,
             has_newcomer: view
@@ -105,7 +108,7 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
     let common = report.map_or(0, |_| view.groups());
     let placed = report.map_or_default(|report| report.placed);
     let location = view.state.placement.servers.get(&id);
-    PlannedServer {
+    report!(PlannedServer {
         id,
         name: name.to_owned(),
         is_listed,
@@ -123,7 +126,7 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
             .check_fit(&id)
             .err()
             .filter(|_| !is_listed && view.state.is_automatic()),
-    }
+    })
 }
 
 impl Probe for Keeper {
@@ -137,14 +140,14 @@ impl Probe for Keeper {
         // Report unreadiness as an error, because platforms also pace replacements by a report's
         // health.
         if let Err(why) = self.check_ready() {
-            report.problems.push(report::Problem {
+            report.problems.push(report!(report::Problem {
                 is_error: true,
                 kind: problem_kind::UNREADY_SERVER.to_owned(),
                 subject: self.registry.config().subject(),
                 peers: Vec::new(),
                 detail: "this server is not ready".to_owned(),
                 remedy: format!("Stop no other server until this has ended: {why}"),
-            });
+            }));
         }
     }
 }
@@ -154,22 +157,22 @@ impl Keeper {
         let steps = self.state.borrow().roster.steps.clone();
         let steps = steps
             .into_iter()
-            .map(|(at_ms, text)| PlannedStep { at_ms, text })
+            .map(|(at_ms, text)| report!(PlannedStep { at_ms, text }))
             .collect();
         if self.role.copies().is_some() {
             let basis = self.state.borrow().basis();
             let outlook = self.planning.outlook.borrow();
-            let mut plan = Plan {
+            let mut plan = report!(Plan {
                 steps,
                 ..outlook.plan.clone()
-            };
+            });
             // An outdated plan lets no server stop, because that server may have been listed since.
             for server in &mut plan.servers {
                 server.may_stop &= outlook.basis == Some(basis);
             }
             return plan;
         }
-        Plan {
+        report!(Plan {
             state: PlanState::Manual,
             summary: format!(
                 "this server has the role {}, under which only an operator changes the servers",
@@ -178,7 +181,7 @@ impl Keeper {
             servers: Vec::new(),
             steps,
             tags: BTreeMap::new(),
-        }
+        })
     }
 
     pub(super) fn report_plan(&self, registry: &Overview) {

@@ -208,7 +208,7 @@ impl Keeper {
         }
     }
 
-    pub(super) fn own_report(&self) -> Report {
+    pub(crate) fn own_report(&self) -> Report {
         self.planning.survey.lock().report(self)
     }
 

@@ -9,13 +9,13 @@ use {
         collections::{Error, Map},
         discovery::Discovery,
         functions::{
-            CallContext, KEY_RETENTION,
+            CallContext,
             handler::{
-                Builder, Outcome,
-                keys::{ClaimedCall, Claiming, Kept, SharedClaim, SharedKeys},
+                Outcome,
+                keys::{ClaimedCall, Claiming, Kept, KeyStore, SharedClaim, SharedKeys},
             },
         },
-        primitives::{Datum, Digest, UniqueId},
+        primitives::{Digest, UniqueId},
         transport::close::{Cancelled, functions::AnswerTooLarge},
     },
     core::time::Duration,
@@ -30,22 +30,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a stopping handler to record its unfinished calls.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The map in which handlers share idempotency keys. See [`Builder::share_keys`].
+/// The map in which handlers share idempotency keys. See
+/// [`Builder::share_keys`](crate::functions::handler::Builder::share_keys).
 pub type ClaimedCalls = Map<UniqueId, ClaimedCall>;
 
-impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
-    /// Deduplicates requests by [idempotency key](crate::functions::caller::Call::key) across all
-    /// handlers that share `calls`. Keys are retained for `keep`, and for at least two minutes.
-    ///
-    /// Each such call costs two writes to the map. If the executing handler dies, the call is not
-    /// repeated and the caller gets [`CallError::Unknown`](crate::functions::CallError::Unknown).
-    /// By default, each handler deduplicates only its own calls.
-    pub fn share_keys(mut self, calls: ClaimedCalls, keep: Duration) -> Self {
-        self.keys = Some(Box::new(MapKeys {
-            map: Arc::new(calls.into_background()),
-            keep: keep.max(KEY_RETENTION),
-        }));
-        self
+impl KeyStore for ClaimedCalls {
+    fn into_shared_keys(self, keep: Duration) -> Box<dyn SharedKeys> {
+        let map = Arc::new(self.into_background());
+        Box::new(MapKeys { map, keep })
     }
 }
 

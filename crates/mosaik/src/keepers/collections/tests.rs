@@ -1,9 +1,12 @@
 //! Sends servers what a well-behaved client would refuse by itself.
 
 use {
-    super::{Role, Typed},
     crate::{
-        collections::{CollectionConfig, Error, PriorityQueue, machine::Packed},
+        collections::{
+            CollectionConfig, Error, PriorityQueue,
+            machine::Packed,
+            replicated::{Role, Typed},
+        },
         credentials::{Holder, Root},
         keepers::{self, Cluster, Grant, Right, Server},
         network::{Network, Preset},

@@ -4,7 +4,7 @@ use {
     super::{long_timeout, seconds},
     crate::{
         Network,
-        discovery::{Config, Event, bootstrap::rendezvous::Scratch},
+        discovery::{Config, Event},
         network::Preset,
         peer::version,
     },
@@ -42,7 +42,7 @@ impl Process {
         network: &str,
         environment: impl IntoIterator<Item = (&'e str, &'e std::ffi::OsStr)>,
     ) -> Self {
-        let mut command = test_command(None, "discovery::tests::processes::node");
+        let mut command = test_command(None, "network::tests::discovery::processes::node");
         command
             .env(NETWORK, network)
             .env_remove("MOSAIK_RUNTIME_DIR")
@@ -156,10 +156,10 @@ fn node() {
 
 #[test]
 fn timed_processes_meet_by_name_and_detect_a_killed_one() {
-    let scratch = Scratch::new();
+    let scratch = tempfile::tempdir().unwrap();
     let network = crate::NetworkId::random().to_string();
     let mut processes: Vec<_> = (0..3)
-        .map(|_| Process::start(&network, scratch.0.path()))
+        .map(|_| Process::start(&network, scratch.path()))
         .collect();
     let limit = Instant::now() + seconds(15);
     for process in &processes {
@@ -186,14 +186,14 @@ fn timed_processes_meet_by_name_and_detect_a_killed_one() {
     }
 
     // A new node ignores and removes the killed process's rendezvous file.
-    let newcomer = Process::start(&network, scratch.0.path());
+    let newcomer = Process::start(&network, scratch.path());
     let limit = Instant::now() + seconds(15);
     let found = [
         newcomer.report("discovered ", limit),
         newcomer.report("discovered ", limit),
     ];
     assert!(!found.contains(&victim.id));
-    let notes = scratch.0.path().join("mosaik").join(&network);
+    let notes = scratch.path().join("mosaik").join(&network);
     assert!(!notes.join(&victim.id).exists());
 
     // Each node removes its file on closing, and the last one removes the directory.
@@ -208,15 +208,15 @@ fn timed_processes_meet_by_name_and_detect_a_killed_one() {
 // Guarantees: D1
 #[test]
 fn processes_of_one_user_meet_across_runtime_directories() {
-    let scratch = Scratch::new();
-    let session = scratch.0.path().join("session");
+    let scratch = tempfile::tempdir().unwrap();
+    let session = scratch.path().join("session");
     std::fs::create_dir(&session).unwrap();
     let network = crate::NetworkId::random().to_string();
     // The environments of a login shell, a cron job, and a service with a private `TMPDIR`.
     let processes = [
         Process::start_with(&network, [("XDG_RUNTIME_DIR", session.as_os_str())]),
         Process::start_with(&network, []),
-        Process::start_with(&network, [("TMPDIR", scratch.0.path().as_os_str())]),
+        Process::start_with(&network, [("TMPDIR", scratch.path().as_os_str())]),
     ];
     let limit = Instant::now() + long_timeout();
     for process in &processes {
@@ -233,22 +233,17 @@ fn processes_of_one_user_meet_across_runtime_directories() {
 // Guarantees: D1
 #[test]
 fn timed_duplicate_processes_are_both_notified_and_the_first_stays_discoverable() {
-    let scratch = Scratch::new();
+    let scratch = tempfile::tempdir().unwrap();
     let network = crate::NetworkId::random().to_string();
     let start = || {
         let environment = [
-            ("MOSAIK_RUNTIME_DIR", scratch.0.path().as_os_str()),
+            ("MOSAIK_RUNTIME_DIR", scratch.path().as_os_str()),
             (KEY, "the same for both".as_ref()),
         ];
         Process::start_with(&network, environment)
     };
     let first = start();
-    let note = scratch
-        .0
-        .path()
-        .join("mosaik")
-        .join(&network)
-        .join(&first.id);
+    let note = scratch.path().join("mosaik").join(&network).join(&first.id);
     testkit::poll(long_timeout(), 5, || note.exists().then_some(())).expect("a note");
     let mut second = start();
     assert_eq!(second.id, first.id);
@@ -258,7 +253,7 @@ fn timed_duplicate_processes_are_both_notified_and_the_first_stays_discoverable(
     // A new node must still find `first` after `second`, which shares its key, has exited.
     drop(second.child.stdin.take());
     second.report("closed", Instant::now() + long_timeout());
-    let newcomer = Process::start(&network, scratch.0.path());
+    let newcomer = Process::start(&network, scratch.path());
     let limit = Instant::now() + seconds(15);
     assert_eq!(newcomer.report("discovered ", limit), first.id);
     assert_eq!(first.report("discovered ", limit), newcomer.id);

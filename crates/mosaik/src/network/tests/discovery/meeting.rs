@@ -323,28 +323,6 @@ async fn timed_concurrently_started_nodes_converge_from_one_bootstrap_peer() {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_lagged_gossip_subscription_is_replaced_with_current_neighbours() {
-    let id = fresh();
-    let first = node(id).await;
-    let second = node_with_peer(id, &first).await;
-    let gossip = first.discovery().gossip();
-    let neighbors = |wanted: PeerId| async move {
-        while gossip.neighbors() != [wanted].into() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let there = second.local().id();
-    let met = tokio::time::timeout(seconds(10), neighbors(there));
-    met.await.expect("they are neighbours");
-
-    gossip.lag(SecretKey::generate().public());
-    let again = tokio::time::timeout(seconds(10), neighbors(there));
-    again.await.expect("the departed neighbour is removed");
-    close([first, second]).await;
-}
-
-// Guarantees: D1
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_duplicate_nodes_are_both_notified_and_peers_keep_the_first() {
     let id = fresh();
     let hub = node(id).await;

@@ -1,6 +1,39 @@
-//! Warns readers without a type of a shape that may be wrong.
+//! Reading stored values without their Rust type, and the warnings if a shape may be wrong.
 
-use {mosaik_primitives::shape::Shape, std::sync::Once};
+use {
+    mosaik_primitives::{
+        dynamic::Value,
+        shape::{Reading, Shape},
+    },
+    mosaik_state::collections::{Fingerprint, Schema, Schemas},
+    std::sync::{Arc, Once},
+};
+
+/// Returns the shape that every value fits, and whose encoding has field names.
+/// Returns the shape of a dynamic value.
+pub(crate) fn anything() -> Arc<Shape> {
+    Shape::of::<Value>().expect("a dynamic value has a shape")
+}
+
+/// Returns the schema of dynamic handles. It reads every type, and is never declared, so that it
+/// cannot conflict with a program's.
+pub(crate) fn undeclared() -> Schema {
+    Schema::undeclared(anything())
+}
+
+/// Like [`Schemas::reading`], but warns a handle without a type if the conversion may be wrong.
+pub(crate) fn reading_of(
+    schemas: &Schemas,
+    written_as: Fingerprint,
+    ours: &Schema,
+) -> Option<Result<Reading, String>> {
+    if ours.is_undeclared()
+        && let Some(writer) = schemas.exact(schemas.get(written_as)?).shape()
+    {
+        warn_if_doubtful(writer);
+    }
+    schemas.reading(written_as, ours)
+}
 
 /// Logs once in a process that values are being read by a shape which a release up to 0.7 may have got wrong.
 pub(crate) fn warn_if_doubtful(writer: &Shape) {
