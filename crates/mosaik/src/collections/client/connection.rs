@@ -18,7 +18,10 @@ use {
             GroupConfig,
             naming::{CALL, SCAN},
         },
-        network::keepers::positional::{self, Body, Caller, Message, Refused},
+        network::keepers::{
+            client::handshakes::note_stamp,
+            positional::{self, Body, Caller, Message, Refused},
+        },
         tickets::Policy,
         util::{GroupId, PeerId, leases::history_mark},
     },
@@ -168,15 +171,13 @@ impl Connection {
             // This node's replica follows the cluster by itself.
             history.stamp = None;
         }
-        if is_handshake && history.greeted(stamp) {
+        let replaced = "the collection has been restored or replaced";
+        if note_stamp(&mut history, stamp, is_handshake, replaced)? {
             self.access
                 .store
                 .edit(|content| content.schemas = Schemas::default());
         }
-        history
-            .answered(stamp)
-            .then_some(())
-            .ok_or_else(|| Refusal::unconfirmed("the collection has been restored or replaced"))
+        Ok(())
     }
 
     async fn call<T>(

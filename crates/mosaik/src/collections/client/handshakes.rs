@@ -6,7 +6,7 @@ use {
     crate::{
         collections::service::wire::{Fault, Refusal, Reply, Request},
         groups::{keeping::HostingMode, naming::KEEPERS},
-        network::keepers::Located,
+        network::keepers::{Located, client::handshakes::rank_answer},
         util::{FunctionId, PeerId, inspection::node},
     },
     core::time::Duration,
@@ -229,14 +229,8 @@ impl Connection {
                     Ok((_, reply)) if impairment(server, reply).is_some() => Rank::Impaired,
                     // Prefer the leader, which saves a hop. But stay with the current server,
                     // because a change would abandon the writes in flight.
-                    Ok((_, reply)) => {
-                        match all.iter().position(|peer| Some(node(peer)) == reply.leader) {
-                            Some(leader) if all[leader] != server && current != Some(server) => {
-                                Rank::Usable(Some(leader))
-                            }
-                            _ => Rank::Preferred,
-                        }
-                    }
+                    Ok(_) if current == Some(server) => Rank::Preferred,
+                    Ok((_, reply)) => rank_answer(server, reply.leader, &all),
                     Err(refusal) => match refusal.kind {
                         Kind::Unavailable | Kind::Object(Fault::NotAllowed) => Rank::Unavailable,
                         Kind::Unreachable | Kind::Object(_) => Rank::Silent,

@@ -9,7 +9,6 @@ use {
         util::{Backoff, PeerId},
     },
     core::time::Duration,
-    mosaik_primitives::Digest,
     mosaik_state::request::{Repeat, Session, Timeouts},
     tokio::time::{Instant, sleep, timeout_at},
 };
@@ -69,18 +68,8 @@ impl Connection {
     }
 
     fn take_session(&self) -> Session {
-        let random = || {
-            u128::from_le_bytes(
-                *Digest::random()
-                    .as_bytes()
-                    .first_chunk()
-                    .expect("a digest has 32 bytes"),
-            )
-        };
-        self.idle_sessions
-            .lock()
-            .pop()
-            .unwrap_or_else(|| Session::new(random()))
+        let idle = self.idle_sessions.lock().pop();
+        idle.unwrap_or_else(client::new_session)
     }
 }
 

@@ -7,28 +7,26 @@ use {
             Error, MAX_COMMAND_BYTES, Types,
             wire::{self, Answer, MAX_BATCH, Refusal, Request, Response},
         },
-        network::keepers::client::{self, Route},
+        network::keepers::client::{
+            self, Route,
+            queue::{self, CAPACITY, Queued},
+        },
         util::PeerId,
     },
     bytes::Bytes,
     core::time::Duration,
     mosaik_machines::{Encoded, Order},
-    mosaik_primitives::Digest,
     mosaik_state::{
         request::{Repeat, Session},
         topics::Turn,
     },
     std::{collections::VecDeque, sync::Arc},
     tokio::{
-        sync::{
-            mpsc::{self, error::TrySendError},
-            oneshot,
-        },
+        sync::mpsc,
         time::{Instant, timeout_at},
     },
 };
 
-const MAX_WAITING: usize = 65_536;
 /// The task yields so that the callers of the last batch can join the next, until this many yields in
 /// a row have brought no command.
 const MAX_IDLE_YIELDS: usize = 8;
@@ -40,19 +38,13 @@ pub(super) type Encode = Box<dyn FnMut(&Types) -> Result<Bytes, Error> + Send>;
 /// An encoded outcome, and its version.
 pub(super) type Outcome = Result<(Types, Bytes), Error>;
 
-struct Waiting {
+struct Command {
     encode: Encode,
     id: Option<u128>,
     deadline: Instant,
-    outcome: oneshot::Sender<Outcome>,
 }
 
-impl Waiting {
-    fn answer(self, outcome: Outcome) {
-        // The caller may have stopped waiting.
-        let _ = self.outcome.send(outcome);
-    }
-}
+type Waiting = Queued<Command, Outcome>;
 
 /// The queue of a handle and its clones, whose commands all have one timeout.
 #[derive(Clone)]
@@ -60,7 +52,7 @@ pub(super) struct Queue(mpsc::Sender<Waiting>);
 
 impl Queue {
     pub(super) fn new(connection: &Arc<Connection>) -> Self {
-        let (queue, queued) = mpsc::channel(MAX_WAITING);
+        let (queue, queued) = mpsc::channel(CAPACITY);
         let task = run(Arc::clone(connection), queued);
         connection.discovery.tasks().spawn(task);
         Self(queue)
@@ -70,28 +62,22 @@ impl Queue {
     pub(super) fn submit(
         &self,
         encode: Encode,
-        id: Option<u128>,
+        id: Result<Option<u128>, Error>,
         timeout: Duration,
-    ) -> Result<oneshot::Receiver<Outcome>, Error> {
-        let (outcome, answered) = oneshot::channel();
-        let queued = self.0.try_send(Waiting {
+    ) -> impl Future<Output = Outcome> + use<> {
+        let command = id.map(|id| Command {
             encode,
             id,
             deadline: Instant::now() + timeout,
-            outcome,
         });
-        match queued {
-            Ok(()) => Ok(answered),
-            Err(TrySendError::Full(_)) => Err(Error::Overloaded),
-            Err(TrySendError::Closed(_)) => Err(Error::Closed),
-        }
+        queue::submit(&self.0, command, Error::Overloaded, Error::Closed)
     }
 }
 
 #[mosaik_macros::precompiled]
 async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
-    let random = u128::from_le_bytes(*Digest::random().as_bytes().first_chunk().expect("32 bytes"));
-    let (mut session, mut waiting) = (Session::new(random), VecDeque::<Waiting>::new());
+    let mut session = client::new_session();
+    let mut waiting = VecDeque::<Waiting>::new();
     let (mut expected, mut cause) = (0, String::from("earlier commands have used up the time"));
     loop {
         if waiting.is_empty() {
@@ -116,20 +102,20 @@ async fn run(connection: Arc<Connection>, mut queued: mpsc::Receiver<Waiting>) {
             waiting.push_back(next);
         }
         let now = Instant::now();
-        while let Some(late) = waiting.pop_front_if(|first| first.deadline <= now) {
+        while let Some(late) = waiting.pop_front_if(|first| first.0.deadline <= now) {
             late.answer(Err(Error::Unavailable(cause.clone())));
         }
         let Some(latest) = waiting
             .front()
-            .map(|first| first.deadline + DEADLINE_SPREAD)
+            .map(|first| first.0.deadline + DEADLINE_SPREAD)
         else {
             continue;
         };
         let due = waiting
             .iter()
-            .take_while(|next| next.deadline <= latest)
+            .take_while(|next| next.0.deadline <= latest)
             .count();
-        let deadline = waiting[due - 1].deadline;
+        let deadline = waiting[due - 1].0.deadline;
         let total = deadline.saturating_duration_since(now);
         let mut route = BatchRoute {
             connection: &connection,
@@ -171,7 +157,7 @@ struct BatchRoute<'a> {
 impl BatchRoute<'_> {
     fn encode(&mut self, types: &Types) -> Vec<Result<Order, Error>> {
         let (mut orders, mut bytes) = (Vec::new(), 0);
-        for command in self
+        for Queued(command, _) in self
             .waiting
             .iter_mut()
             .take(self.count.unwrap_or(MAX_BATCH))

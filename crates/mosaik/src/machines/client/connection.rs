@@ -12,7 +12,7 @@ use {
             Network,
             keepers::{
                 Located, Locator,
-                client::{self, Route},
+                client::{self, Route, handshakes},
                 positional::{self, Caller},
             },
         },
@@ -26,7 +26,7 @@ use {
     mosaik_machines::{MAX_SHARDS, Shard},
     mosaik_primitives::Digest,
     mosaik_state::{
-        cluster::{History, Rank, Timing},
+        cluster::{History, Timing},
         request::{Kind, Repeat, Timeouts},
     },
     parking_lot::Mutex,
@@ -254,12 +254,8 @@ impl Connection {
             let accepted = self.locator.accept(stamp);
             accepted.map_err(|why| Refusal::unconfirmed(why.to_string()))?;
         }
-        if is_handshake {
-            known.history.greeted(stamp);
-        }
-        if !known.history.answered(stamp) {
-            return Err(Refusal::unconfirmed("the machine has been restored"));
-        }
+        let replaced = "the machine has been restored";
+        handshakes::note_stamp(&mut known.history, stamp, is_handshake, replaced)?;
         known.index = response.index;
         if known.lineage.0 != response.lineage {
             known.lineage = (response.lineage, known.lineage.1 + 1);
@@ -305,16 +301,8 @@ impl Connection {
             .find(TIMING, members, false, |member, all| async move {
                 let hello = timeout(patience, self.ask(member, None, Request::Hello)).await;
                 match hello.unwrap_or_else(|_| Err(Refusal::unreachable("no member answers"))) {
-                    Ok(hello) => match all.iter().position(|peer| Some(node(peer)) == hello.leader)
-                    {
-                        Some(leader) if all[leader] != member => (Rank::Usable(Some(leader)), None),
-                        _ => (Rank::Preferred, None),
-                    },
-                    Err(refusal) if refusal.is_final() => (Rank::Refused, Some(refusal)),
-                    Err(refusal) if refusal.kind == Kind::Unreachable => {
-                        (Rank::Silent, Some(refusal))
-                    }
-                    Err(refusal) => (Rank::Unavailable, Some(refusal)),
+                    Ok(hello) => (handshakes::rank_answer(member, hello.leader, &all), None),
+                    Err(refusal) => (handshakes::rank_refusal(&refusal), Some(refusal)),
                 }
             });
         let Located { answers, foreign } = located.await;

@@ -283,11 +283,9 @@ impl<O: Datum> Execute<O> {
 
     /// Sends the command now, so that a program can send many in order before it awaits their outcomes.
     pub fn send(self) -> impl Future<Output = Result<O, Error>> + Send + 'static {
-        let submitted = self
-            .id
-            .and_then(|id| self.queue.submit(self.encode, id, self.timeout));
+        let submitted = self.queue.submit(self.encode, self.id, self.timeout);
         async move {
-            let (types, outcome) = submitted?.await.unwrap_or(Err(Error::Closed))?;
+            let (types, outcome) = submitted.await?;
             Codec::new(types.outcome())
                 .decode(&outcome)
                 .map_err(Error::Unreadable)

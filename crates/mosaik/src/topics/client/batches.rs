@@ -1,43 +1,19 @@
-//! The queue in front of a task that sends one batch of requests at a time.
+//! The errors and the batch limits of the [queues](queue) of publishers and workers.
 
 use {
-    crate::topics::{Error, MAX_ITEM_BYTES, state::MAX_BATCH},
-    tokio::sync::{
-        mpsc::{self, error::TrySendError},
-        oneshot,
+    crate::{
+        network::keepers::client::queue::{self, Queued},
+        topics::{Error, MAX_ITEM_BYTES, state::MAX_BATCH},
     },
+    tokio::sync::mpsc,
 };
-
-pub(super) const CAPACITY: usize = 65_536;
-
-pub(super) struct Queued<T, R>(pub(super) T, pub(super) oneshot::Sender<Result<R, Error>>);
-
-impl<T, R> Queued<T, R> {
-    pub(super) fn answer(self, result: Result<R, Error>) {
-        drop(self.0);
-        // The caller may have stopped waiting.
-        let _ = self.1.send(result);
-    }
-}
 
 /// Queues a request at once, so that requests keep the order of the calls.
 pub(super) fn submit<T, R>(
-    queue: &mpsc::Sender<Queued<T, R>>,
+    queue: &mpsc::Sender<Queued<T, Result<R, Error>>>,
     request: Result<T, Error>,
 ) -> impl Future<Output = Result<R, Error>> + use<T, R> {
-    let (answer, answered) = oneshot::channel();
-    let queued = request.and_then(|request| {
-        queue
-            .try_send(Queued(request, answer))
-            .map_err(|error| match error {
-                TrySendError::Full(_) => Error::Overloaded,
-                TrySendError::Closed(_) => Error::Closed,
-            })
-    });
-    async move {
-        queued?;
-        answered.await.unwrap_or(Err(Error::Closed))
-    }
+    queue::submit(queue, request, Error::Overloaded, Error::Closed)
 }
 
 /// Waits for the next batch. Returns `None` once all handles are gone and the queue is empty.

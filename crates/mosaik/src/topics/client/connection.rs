@@ -9,12 +9,12 @@ use {
             Network,
             keepers::{
                 Located, Locator,
-                client::{self, Route},
+                client::{self, Route, handshakes},
             },
         },
         topics::{
             Error, Start,
-            state::{Operation, Outcome, Place, Settings, Turn, check_name, hash},
+            state::{Operation, Outcome, Place, Settings, Turn, check_name},
             wire::{self, Answer, Call, POLL, Refusal, Reply, Request},
         },
         util::{
@@ -33,7 +33,7 @@ use {
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{History, Rank, Timing},
-        request::{self, Class, Kind, Repeat, Timeouts},
+        request::{self, Class, Repeat, Timeouts},
     },
     parking_lot::Mutex,
     std::sync::Arc,
@@ -225,13 +225,8 @@ impl Connection {
             .accept(stamp)
             .map_err(|why| Refusal::unconfirmed(why.to_string()))?;
         let mut history = self.history.lock();
-        if is_handshake {
-            history.greeted(stamp);
-        } else if !history.answered(stamp) {
-            return Err(Refusal::unconfirmed(
-                "the topic has been restored or replaced",
-            ));
-        }
+        let replaced = "the topic has been restored or replaced";
+        handshakes::note_stamp(&mut history, stamp, is_handshake, replaced)?;
         self.version.store(reply.version, Relaxed);
         if let Some((version, types)) = reply.types.take() {
             *self.types.lock() = Arc::new(Types::new(version, &types));
@@ -268,9 +263,7 @@ impl Connection {
                     Ok(reply) if reply.is_preferred => Rank::Preferred,
                     Ok(_) if Some(server) == avoided => Rank::Impaired,
                     Ok(_) => Rank::Usable(None),
-                    Err(refusal) if refusal.is_final() => Rank::Refused,
-                    Err(refusal) if refusal.kind == Kind::Unreachable => Rank::Silent,
-                    Err(_) => Rank::Unavailable,
+                    Err(refusal) => handshakes::rank_refusal(refusal),
                 };
                 (rank, reply)
             });
@@ -406,7 +399,7 @@ impl Connection {
     pub(super) fn session(self: &Arc<Self>) -> Session {
         Session {
             connection: Arc::clone(self),
-            sequence: request::Session::new(hash(Digest::random().as_bytes())),
+            sequence: client::new_session(),
             resets: None,
         }
     }

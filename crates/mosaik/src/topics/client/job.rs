@@ -2,11 +2,12 @@
 
 use {
     super::{
-        batches::{self, Queued},
+        batches,
         connection::{Session, unexpected},
         item::Item,
     },
     crate::{
+        network::keepers::client::queue::Queued,
         topics::{
             Error,
             state::{MAX_REASON_BYTES, Operation, Outcome, Settlement, Verdict},
@@ -19,7 +20,7 @@ use {
 };
 
 /// The queue of settlements. `None` only waits for the earlier entries.
-pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settling>, ()>>;
+pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settling>, Result<(), Error>>>;
 
 pub(super) struct Settling {
     settlement: Settlement,
@@ -44,7 +45,7 @@ fn operation<'a>(group: &str, batch: impl Iterator<Item = &'a Settling> + Clone)
 pub(super) async fn report(
     mut session: Session,
     group: String,
-    mut queue: mpsc::Receiver<Queued<Option<Settling>, ()>>,
+    mut queue: mpsc::Receiver<Queued<Option<Settling>, Result<(), Error>>>,
 ) {
     while let Some(batch) = batches::gather(&mut queue, |_| MAX_REASON_BYTES).await {
         let (batch, waits): (Vec<_>, Vec<_>) =

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        batches::{self, Queued},
+        batches,
         connection::{Session, unexpected},
         receipt::Receipt,
         types::Types,
@@ -10,6 +10,7 @@ use {
     crate::{
         collections::state::{Raw, Schema},
         dynamic::Value,
+        network::keepers::client::queue::Queued,
         topics::{
             Error,
             state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
@@ -112,7 +113,7 @@ impl Parcel {
     }
 }
 
-type Waiting = Queued<Parcel, Delivery>;
+type Waiting = Queued<Parcel, Result<Delivery, Error>>;
 pub(super) type Queue = mpsc::Sender<Waiting>;
 /// The results of the first parcels, and why the others have none.
 type Sent = (Vec<Result<Delivery, Error>>, Option<Error>);

@@ -11,6 +11,7 @@ use {
     crate::{
         collections::state::Schema,
         dynamic::{Shape, Value},
+        network::keepers::client::queue::CAPACITY,
         topics::{
             Error,
             state::{Draft, hash},
@@ -63,7 +64,7 @@ impl<T> Clone for Publisher<T> {
 impl<T: Datum> Publisher<T> {
     pub(super) fn new(connection: Arc<Connection>) -> Self {
         let ((queue, queued), schema) = (
-            mpsc::channel(batches::CAPACITY),
+            mpsc::channel(CAPACITY),
             Arc::new(schema_of::<T>(&connection.target)),
         );
         connection.target.discovery.tasks().spawn(outbox::run(

@@ -12,6 +12,7 @@ use {
     },
     crate::{
         dynamic::Shape,
+        network::keepers::client::queue::CAPACITY,
         topics::{
             Error, Start,
             state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
@@ -82,7 +83,7 @@ impl_debug! { [T] Worker<T> { topic: .connection.target.name, claim, .. } }
 
 impl<T: Datum> Worker<T> {
     pub(super) fn new(connection: Arc<Connection>, group: &str) -> Self {
-        let (verdicts, queue) = mpsc::channel(batches::CAPACITY);
+        let (verdicts, queue) = mpsc::channel(CAPACITY);
         connection.target.discovery.tasks().spawn(job::report(
             connection.session(),
             group.to_owned(),

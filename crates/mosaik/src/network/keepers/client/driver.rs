@@ -4,7 +4,7 @@ use {
     crate::util::PeerId,
     core::time::Duration,
     mosaik_primitives::Digest,
-    mosaik_state::request::{Client, Input, ObjectError, Refusal, Repeat, Step, Timeouts},
+    mosaik_state::request::{Client, Input, ObjectError, Refusal, Repeat, Session, Step, Timeouts},
     tokio::time::{self, Instant},
 };
 
@@ -32,6 +32,12 @@ pub(crate) trait Route: Send {
 
     /// Reports that the request has been failing for `elapsed`, and will be attempted again.
     fn report(&mut self, _latest: &Refusal<Self::Error>, _elapsed: Duration) {}
+}
+
+/// Returns a session with a random id.
+pub(crate) fn new_session() -> Session {
+    let id = *Digest::random().as_bytes().first_chunk().expect("32 bytes");
+    Session::new(u128::from_le_bytes(id))
 }
 
 /// Attempts a request until it has an answer or a final refusal, or its time is up.

@@ -4,12 +4,14 @@
 //! servers of the node's cluster. `orders` is the route of requests about the cluster itself, and
 //! `permits` asks for the grants of the node's peers. On a
 //! node with the role `client`, `registration` asks the servers to keep its groups, and `redialing`
-//! finds them again.
+//! finds them again. `handshakes` and `queue` have what the protocols' handles share.
 
 mod driver;
+pub(crate) mod handshakes;
 mod locator;
 mod orders;
 mod permits;
+pub(crate) mod queue;
 mod redialing;
 mod registration;
 
@@ -18,7 +20,7 @@ use super::{
     refusals, role, server::advertised_by, wire,
 };
 pub(crate) use {
-    driver::{Route, request},
+    driver::{Route, new_session, request},
     locator::{Located, Locator},
     orders::send_order,
     registration::Registrar,
