@@ -3,18 +3,15 @@
 use {
     super::{
         CollectionType, DynamicClaim, Kind,
-        codec::{Codec, invalid},
-        edits::{Edits, MapChange, Writer, entry},
-        queue::{self, encode_priority, pushed},
-        replacing::{describe_replacing, replaced},
+        codec::{Codec, Pair, invalid},
+        edits::{Edits, MapChange, Writer, entry, map_writes, queue_writes},
+        queue::{self, pushed},
+        replacing::check_replaced,
     },
     crate::{
         collections::{
             CollectionConfig, Error, Progress, RetryPolicy, StoreId, Version,
-            claims::{
-                detached::QueueLease,
-                repairs::{Jobs, delays, repairs},
-            },
+            claims::{detached::QueueLease, repairs::Jobs},
             client::{
                 Listing, Remote, Watch, client,
                 pages::{Page, Pieces},
@@ -33,7 +30,6 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::{StreamExt, stream},
-    mosaik_state::work::Due,
     std::sync::Arc,
 };
 
@@ -210,44 +206,7 @@ impl DynamicMapClient {
         })
     }
 
-    /// Inserts an entry, or replaces the whole of its value.
-    pub async fn insert(
-        &self,
-        key: &Value,
-        value: &Value,
-        ttl: Option<Duration>,
-    ) -> Result<Version, Error<()>> {
-        self.refresh().await?;
-        self.put(key, value, ttl).await
-    }
-
-    /// Inserts several entries atomically.
-    pub async fn extend(
-        &self,
-        entries: &[(Value, Value)],
-        ttl: Option<Duration>,
-    ) -> Result<Version, Error<()>> {
-        self.refresh().await?;
-        self.put_all(entries, ttl).await
-    }
-
-    /// Removes these keys atomically.
-    pub async fn remove(&self, keys: &[Value]) -> Result<Version, Error<()>> {
-        self.refresh().await?;
-        self.remove_all(keys).await
-    }
-
-    /// Sets or removes the value of `key` if it equals `expected`. Returns `Ok(Err(current))` otherwise.
-    pub async fn compare_exchange(
-        &self,
-        key: &Value,
-        expected: Option<&Value>,
-        new: Option<&Value>,
-        ttl: Option<Duration>,
-    ) -> Result<Result<Version, Option<Value>>, Error<()>> {
-        self.refresh().await?;
-        self.exchange(key, expected, new, ttl).await
-    }
+    map_writes!();
 
     /// Returns whether a [`compare_exchange`](Self::compare_exchange) with this handle's write id has stored `new`. Changes nothing.
     #[doc(hidden)]
@@ -267,31 +226,10 @@ impl DynamicMapClient {
         Ok(version.applied())
     }
 
-    /// Makes all `changes` if each key has its `expected` value, see [`DynamicMap::transact`](super::DynamicMap::transact).
-    pub async fn transact(
-        &self,
-        expected: &[(Value, Option<Value>)],
-        changes: &[MapChange],
-    ) -> Result<bool, Error<()>> {
-        self.refresh().await?;
-        self.change_if(expected, changes).await
-    }
-
     /// Removes all entries.
     pub async fn clear(&self) -> Result<Version, Error<()>> {
         self.commit(self.access().clone(), KeyedOperation::Clear)
             .await
-    }
-
-    /// Atomically adds the number `delta` to the value of `key`, and returns the sum.
-    pub async fn add(
-        &self,
-        key: &Value,
-        delta: &Value,
-        ttl: Option<Duration>,
-    ) -> Result<Value, Error<()>> {
-        self.refresh().await?;
-        self.increase(key, delta, ttl).await
     }
 
     async fn send(
@@ -324,6 +262,10 @@ impl Edits for DynamicMapClient {
         self.remote.write_id.is_some()
     }
 
+    async fn connected(&self) -> Result<(), Error<()>> {
+        self.remote.connected().await
+    }
+
     async fn refresh(&self) -> Result<(), Error<()>> {
         self.remote.connected().await
     }
@@ -332,14 +274,9 @@ impl Edits for DynamicMapClient {
         self.remote.get(key).await
     }
 
-    fn describe_replacing(&self, writer: Writer, keys: &[&[u8]]) -> Writer {
-        describe_replacing(&self.remote, &self.codec, writer, keys, |item| {
-            Some(item.clone())
-        })
-    }
-
-    async fn replaced(&self, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>> {
-        replaced(&self.remote, keys).await
+    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>> {
+        let value_of = |item: &Item| Some(item.clone());
+        check_replaced(&self.remote, &self.codec, writer, keys, value_of).await
     }
 
     async fn commit(
@@ -422,11 +359,8 @@ impl DynamicCellClient {
     pub async fn set(&self, value: &Value) -> Result<Version, Error<()>> {
         self.remote.connected().await?;
         let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
-        let writer = describe_replacing(&self.remote, &self.codec, writer, &[&[]], |item| {
-            Some(item.clone())
-        });
-        let stored = replaced(&self.remote, &[&[]]).await?;
-        self.codec.check_replaceable(&self.remote, &stored)?;
+        let value_of = |item: &Item| Some(item.clone());
+        let writer = check_replaced(&self.remote, &self.codec, writer, &[&[]], value_of).await?;
         self.remote
             .with(writer)
             .write(SingleOperation::Write(Raw(&value[0])))
@@ -449,52 +383,15 @@ dynamic_client!(
 impl DynamicQueueClient {
     keyed!(values);
 
-    fn priority(&self, priority: i128) -> Result<Bytes, Error<()>> {
-        encode_priority(
-            &self.codec.of.outlines().priority.parse().map_err(invalid)?,
-            priority,
-        )
-    }
+    queue_writes!(remote);
 
-    /// Adds jobs, given as keys and values, atomically. Has no effect unless all fit.
-    pub async fn extend(
-        &self,
-        priority: i128,
-        jobs: &[(Value, Value)],
-    ) -> Result<Version, Error<()>> {
-        let priority = self.priority(priority)?;
+    /// Encodes jobs, and fails if replacing those with their keys would erase something.
+    async fn encode_jobs(&self, jobs: &[(Value, Value)]) -> Result<(Writer, Vec<Pair>), Error<()>> {
         self.remote.connected().await?;
         let (writer, jobs) = self.codec.encode_entries(&self.remote, jobs)?;
         let keys: Vec<_> = jobs.iter().map(|[key, _]| &key[..]).collect();
-        let writer = describe_replacing(&self.remote, &self.codec, writer, &keys, without_priority);
-        let stored = replaced(&self.remote, &keys).await?;
-        let stored: Vec<_> = stored.iter().filter_map(without_priority).collect();
-        self.codec.check_replaceable(&self.remote, &stored)?;
-        let jobs = jobs
-            .iter()
-            .map(|[key, value]| pushed(&priority, key, value))
-            .collect();
-        self.remote
-            .with(writer)
-            .write(QueueOperation::Extend(jobs))
-            .await
-    }
-
-    /// Adds a job unless its key is in the queue.
-    pub async fn insert_if_absent(
-        &self,
-        priority: i128,
-        key: &Value,
-        value: &Value,
-    ) -> Result<Version, Error<()>> {
-        let (priority, key) = (self.priority(priority)?, self.stored_key(key).await?);
-        let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
-        self.remote
-            .with(writer)
-            .write(QueueOperation::InsertIfAbsent(pushed(
-                &priority, &key, &value[0],
-            )))
-            .await
+        let checked = check_replaced(&self.remote, &self.codec, writer, &keys, without_priority);
+        Ok((checked.await?, jobs))
     }
 
     /// Removes a job. [`Version::applied`] tells whether it existed.
@@ -520,23 +417,6 @@ impl DynamicQueueClient {
     pub fn pending(&self) -> Listing<(Value, Progress)> {
         let codec = Arc::clone(&self.codec);
         self.remote.pending(move |key| codec.decode_key(key))
-    }
-
-    repairs!(remote, [] Value);
-
-    delays!(i128, &Value, &Value);
-
-    async fn schedule(
-        &self,
-        due: Due,
-        priority: i128,
-        key: &Value,
-        value: &Value,
-    ) -> Result<Version, Error<()>> {
-        let (priority, key) = (self.priority(priority)?, self.stored_key(key).await?);
-        let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
-        let operation = QueueOperation::Schedule(pushed(&priority, &key, &value[0]), due);
-        self.remote.with(writer).write(operation).await
     }
 
     /// Lets a dead letter be claimed again.

@@ -1,4 +1,4 @@
-//! [`Edits`]: the writes of an untyped map, with or without a replica.
+//! The writes of untyped maps and queues, with or without a replica.
 
 use {
     super::{
@@ -43,6 +43,143 @@ fn integer(of: &CollectionType) -> Option<Integer> {
     }
 }
 
+/// Generates the public writes of a handle that implements [`Edits`].
+macro_rules! map_writes {
+    () => {
+        /// Inserts an entry, or replaces the whole of its value. With a `ttl`, the entry expires as
+        /// [`Map::insert_with_ttl`](crate::collections::Map::insert_with_ttl) describes.
+        pub async fn insert(
+            &self,
+            key: &Value,
+            value: &Value,
+            ttl: Option<Duration>,
+        ) -> Result<Version, Error<()>> {
+            self.connected().await?;
+            self.put(key, value, ttl).await
+        }
+
+        /// Inserts several entries atomically. Together they may take up to 16 MiB.
+        pub async fn extend(
+            &self,
+            entries: &[(Value, Value)],
+            ttl: Option<Duration>,
+        ) -> Result<Version, Error<()>> {
+            self.connected().await?;
+            self.put_all(entries, ttl).await
+        }
+
+        /// Removes these keys atomically. [`Version::applied`] tells whether any of them existed.
+        pub async fn remove(&self, keys: &[Value]) -> Result<Version, Error<()>> {
+            self.connected().await?;
+            self.remove_all(keys).await
+        }
+
+        /// Sets or removes the value of `key` if it equals `expected`. `None` stands for no value.
+        /// Returns `Ok(Err(current))` if the comparison fails.
+        ///
+        /// `expected` must have every field of the stored value, in any order, so that the write
+        /// erases none that the caller has not seen. The entry keeps its time to live unless `ttl`
+        /// is given.
+        pub async fn compare_exchange(
+            &self,
+            key: &Value,
+            expected: Option<&Value>,
+            new: Option<&Value>,
+            ttl: Option<Duration>,
+        ) -> Result<Result<Version, Option<Value>>, Error<()>> {
+            self.connected().await?;
+            self.exchange(key, expected, new, ttl).await
+        }
+
+        /// Makes all `changes` atomically if each key has its `expected` value, or none if that is
+        /// `None`. Returns whether it did.
+        ///
+        /// Values are compared as in [`compare_exchange`](Self::compare_exchange).
+        pub async fn transact(
+            &self,
+            expected: &[(Value, Option<Value>)],
+            changes: &[MapChange],
+        ) -> Result<bool, Error<()>> {
+            self.connected().await?;
+            self.change_if(expected, changes).await
+        }
+
+        /// Atomically adds the number `delta` to the value of `key`, and returns the sum.
+        ///
+        /// An absent key counts as 0, and is created with `ttl`. An existing one keeps its time to
+        /// live. Fails with [`Error::Invalid`] if the value is no number, or the sum does not fit
+        /// its type.
+        pub async fn add(
+            &self,
+            key: &Value,
+            delta: &Value,
+            ttl: Option<Duration>,
+        ) -> Result<Value, Error<()>> {
+            self.connected().await?;
+            self.increase(key, delta, ttl).await
+        }
+    };
+}
+
+/// Generates the inserts and repairs of a queue's handle. The handle needs its `Jobs` in the field
+/// `$jobs`, the field `codec`, and the methods `stored_key` and `encode_jobs`.
+macro_rules! queue_writes {
+    ($jobs:ident) => {
+        /// Adds jobs, given as keys and values, atomically. Replaces those with the same keys, see
+        /// [`PriorityQueue::insert`](crate::collections::PriorityQueue::insert). Has no effect
+        /// unless all fit, see [`Version::applied`].
+        pub async fn extend(
+            &self,
+            priority: i128,
+            jobs: &[(Value, Value)],
+        ) -> Result<Version, Error<()>> {
+            let priority = self.codec.encode_priority(priority)?;
+            let (writer, jobs) = self.encode_jobs(jobs).await?;
+            let jobs = jobs
+                .iter()
+                .map(|[key, value]| pushed(&priority, key, value));
+            let operation = QueueOperation::Extend(jobs.collect());
+            self.$jobs.with(writer).change(operation).await
+        }
+
+        /// Adds a job unless its key is in the queue, see
+        /// [`PriorityQueue::insert_if_absent`](crate::collections::PriorityQueue::insert_if_absent).
+        pub async fn insert_if_absent(
+            &self,
+            priority: i128,
+            key: &Value,
+            value: &Value,
+        ) -> Result<Version, Error<()>> {
+            let priority = self.codec.encode_priority(priority)?;
+            let key = self.stored_key(key).await?;
+            let (writer, value) = self.codec.encode_values(&self.$jobs, &[value])?;
+            let operation = QueueOperation::InsertIfAbsent(pushed(&priority, &key, &value[0]));
+            self.$jobs.with(writer).change(operation).await
+        }
+
+        async fn schedule(
+            &self,
+            due: mosaik_state::work::Due,
+            priority: i128,
+            key: &Value,
+            value: &Value,
+        ) -> Result<Version, Error<()>> {
+            let priority = self.codec.encode_priority(priority)?;
+            let key = self.stored_key(key).await?;
+            let (writer, value) = self.codec.encode_values(&self.$jobs, &[value])?;
+            let operation = QueueOperation::Schedule(pushed(&priority, &key, &value[0]), due);
+            self.$jobs.with(writer).change(operation).await
+        }
+
+        $crate::collections::claims::repairs::repairs!($jobs, [] Value);
+
+        $crate::collections::claims::repairs::delays!(i128, &Value, &Value);
+    };
+}
+
+pub(super) use {map_writes, queue_writes};
+
+/// The writes of a map, in terms of the few steps that differ with and without a replica.
 pub(super) trait Edits {
     fn access(&self) -> &Writer;
 
@@ -52,26 +189,18 @@ pub(super) trait Edits {
         false
     }
 
+    /// Resolves when the collection's types are known. A replica goes by those that it has.
+    async fn connected(&self) -> Result<(), Error<()>> {
+        Ok(())
+    }
+
     /// Makes the following `stored` linearizable.
     async fn refresh(&self) -> Result<(), Error<()>>;
 
     async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>>;
 
-    /// Returns the items with these keys, or none if a write can erase nothing.
-    async fn replaced(&self, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>>;
-
-    /// Prepares `writer` for a write that replaces the values of `keys`.
-    fn describe_replacing(&self, writer: Writer, _keys: &[&[u8]]) -> Writer {
-        writer
-    }
-
     /// Fails if replacing the values of `keys` would erase something. Returns the handle to write with.
-    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>> {
-        let writer = self.describe_replacing(writer, keys);
-        let items = self.replaced(keys).await?;
-        self.codec().check_replaceable(self.access(), &items)?;
-        Ok(writer)
-    }
+    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>>;
 
     async fn commit(
         &self,

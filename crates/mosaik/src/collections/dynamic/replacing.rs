@@ -29,32 +29,28 @@ pub(super) fn may_erase<S: State>(access: &ContentAccess<S>) -> bool {
         && access.mismatch_of_values().is_none()
 }
 
-/// Returns the items with these keys, or none if a write can erase nothing.
-pub(super) async fn replaced(remote: &Remote, keys: &[&[u8]]) -> Result<Vec<Item>, Error<()>> {
-    if may_erase(remote) {
-        remote.get_all(keys).await
-    } else {
-        Ok(Vec::new())
-    }
-}
-
-/// Makes `writer` check the values of `keys` if the server finds its types out of date. `value_of`
-/// returns an item in the form that a map stores.
-pub(super) fn describe_replacing(
+/// Fails if a client would erase something by replacing the values of `keys`. Otherwise returns
+/// `writer`, prepared to check again if the server finds its types out of date. `value_of` returns
+/// an item in the form that a map stores.
+pub(super) async fn check_replaced(
     remote: &Remote,
     codec: &Arc<Codec>,
     writer: Writer,
     keys: &[&[u8]],
     value_of: fn(&Item) -> Option<Item>,
-) -> Writer {
-    let codec = Arc::clone(codec);
-    let replacing = remote.describe_replacing(keys, move |remote, item| {
-        codec.check_replaceable(&remote.access, value_of(item).as_slice())
+) -> Result<Writer, Error<()>> {
+    let replacing = remote.describe_replacing(keys, {
+        let codec = Arc::clone(codec);
+        move |remote, item| codec.check_replaceable(remote, value_of(item))
     });
-    Writer {
+    if may_erase(remote) {
+        let stored = remote.get_all(keys).await?;
+        codec.check_replaceable(remote, stored.iter().filter_map(value_of))?;
+    }
+    Ok(Writer {
         replacing,
         ..writer
-    }
+    })
 }
 
 impl Codec {
@@ -62,11 +58,11 @@ impl Codec {
     pub(super) fn check_replaceable<S: State>(
         &self,
         access: &ContentAccess<S>,
-        items: &[Item],
+        items: impl IntoIterator<Item = Item>,
     ) -> Result<(), Error<()>> {
         for item in items {
-            if let Some(current) = self.decode_value(access, Some(item))? {
-                self.check_known(access, item, &current)?;
+            if let Some(current) = self.decode_value(access, Some(&item))? {
+                self.check_known(access, &item, &current)?;
             }
         }
         Ok(())
