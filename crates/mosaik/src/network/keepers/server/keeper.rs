@@ -155,7 +155,7 @@ impl Keeper {
             liveness: Mutex::default(),
             ready_at: Mutex::default(),
             started_blank,
-            planning: Planning::new(settings),
+            planning: Planning::new(role, settings),
             holdings: Holdings::default(),
             led_at: Mutex::default(),
         });

@@ -149,7 +149,7 @@ impl Keeper {
     /// Returns whether twice N servers or more may start together. They could form two registries, but
     /// only one would serve.
     pub(super) fn location_chooses_cluster(&self) -> bool {
-        self.offsite.is_some() && self.role.copies().is_some()
+        self.offsite.is_some() && self.has_planner()
     }
 
     pub(super) fn check_claimed(&self) -> Result<(), Refusal> {

@@ -37,7 +37,7 @@ impl Keeper {
         let fork = problems.find(|problem| problem.kind == problem_kind::FORKED_GROUP);
         let fork =
             fork.map(|problem| format!("the keepers' registry exists twice: {}", problem.detail));
-        let plan = self.role.copies().map(|_| self.plan());
+        let plan = self.has_planner().then(|| self.plan());
         // A topic's state is locked before the registry's, never after it.
         let open = kept(&self.node.groups).into_iter();
         let open: Vec<_> = open
@@ -227,8 +227,8 @@ impl Keeper {
     ) -> Result<(), Refusal> {
         self.check_registry().map_err(untried)?;
         let inability = match &added {
-            Some(spare) if self.is_automatic() => self.inability(spare).await,
-            _ => None,
+            Some(spare) => self.inability(spare).await,
+            None => None,
         };
         let (from, running) = (self.keepers(), self.running());
         let staying = from.iter().copied().filter(|id| Some(*id) != retired);

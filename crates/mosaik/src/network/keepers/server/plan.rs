@@ -1,7 +1,7 @@
 //! [`Outlook`]: the planner's latest result, as views, problems and readiness need it.
 
 use {
-    super::{Keeper, Refusal, refusals::show},
+    super::{Keeper, Refusal, Role, refusals::show},
     crate::{
         groups::Overview,
         util::inspection::{
@@ -30,11 +30,22 @@ pub(super) struct Outlook {
     pub(super) inabilities: BTreeMap<Digest, String>,
 }
 
-impl Default for Outlook {
-    fn default() -> Self {
+impl Outlook {
+    /// Returns the outlook before the planner's first round. A role without a planner keeps it.
+    pub(super) fn initial(role: Role) -> Self {
+        let (state, summary) = match role {
+            Role::Server { .. } => (PlanState::default(), STARTING.to_owned()),
+            _ => (
+                PlanState::Manual,
+                format!(
+                    "this server has the role {role}, under which only an operator changes the servers"
+                ),
+            ),
+        };
         Self {
             plan: Plan {
-                summary: STARTING.to_owned(),
+                state,
+                summary,
                 ..Plan::default()
             },
             basis: None,
@@ -44,9 +55,7 @@ impl Default for Outlook {
             inabilities: BTreeMap::new(),
         }
     }
-}
 
-impl Outlook {
     pub(super) fn new(view: &View<'_>, decision: Decision, local: &Digest) -> Self {
         let (state, summary) = match decision {
             Decision::Manual(why) => (PlanState::Manual, why),
@@ -128,7 +137,7 @@ fn describe(view: &View<'_>, id: Digest, name: &str, is_steady: bool) -> Planned
 
 impl Probe for Keeper {
     fn report(&self, report: &mut report::Report) {
-        if self.role.copies().is_some() {
+        if self.has_planner() {
             report.plan = Some(self.plan());
         } else if self.ready_at.lock().is_some() {
             // This role has no grace for elections. Its groups report a cause that lasts.
@@ -156,33 +165,21 @@ impl Keeper {
             .into_iter()
             .map(|(at_ms, text)| PlannedStep { at_ms, text })
             .collect();
-        if self.role.copies().is_some() {
-            let basis = self.state.borrow().basis();
-            let outlook = self.planning.outlook.borrow();
-            let mut plan = Plan {
-                steps,
-                ..outlook.plan.clone()
-            };
-            // An outdated plan lets no server stop, because that server may have been listed since.
-            for server in &mut plan.servers {
-                server.may_stop &= outlook.basis == Some(basis);
-            }
-            return plan;
-        }
-        Plan {
-            state: PlanState::Manual,
-            summary: format!(
-                "this server has the role {}, under which only an operator changes the servers",
-                self.role
-            ),
-            servers: Vec::new(),
+        let basis = self.state.borrow().basis();
+        let outlook = self.planning.outlook.borrow();
+        let mut plan = Plan {
             steps,
-            tags: BTreeMap::new(),
+            ..outlook.plan.clone()
+        };
+        // An outdated plan lets no server stop, because that server may have been listed since.
+        for server in &mut plan.servers {
+            server.may_stop &= outlook.basis == Some(basis);
         }
+        plan
     }
 
     pub(super) fn report_plan(&self, registry: &Overview) {
-        if self.role.copies().is_none() {
+        if !self.has_planner() {
             return;
         }
         let plan = self.plan();

@@ -71,7 +71,7 @@ pub(super) struct Planning {
 }
 
 impl Planning {
-    pub(super) fn new(settings: &Settings) -> Self {
+    pub(super) fn new(role: Role, settings: &Settings) -> Self {
         Self {
             replace_after: settings.replace_after.map_or(REPLACE_AFTER, millis),
             survey: Mutex::default(),
@@ -79,7 +79,7 @@ impl Planning {
             placing: Mutex::default(),
             steered: Mutex::default(),
             space: Mutex::default(),
-            outlook: watch::Sender::default(),
+            outlook: watch::Sender::new(Outlook::initial(role)),
             stop_at: OnceLock::new(),
             hurry: Notify::new(),
         }
@@ -95,9 +95,14 @@ impl Planning {
 }
 
 impl Keeper {
+    /// Returns whether this server runs the planner, which only the role `server:N` does.
+    pub(super) const fn has_planner(&self) -> bool {
+        self.role.copies().is_some()
+    }
+
     /// Returns whether this server and all listed ones have the role `server:N`.
     pub(crate) fn is_automatic(&self) -> bool {
-        self.role.copies().is_some() && self.state.borrow().is_automatic()
+        self.has_planner() && self.state.borrow().is_automatic()
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -163,7 +168,7 @@ impl Keeper {
     }
 
     pub(super) async fn repair(self: &Arc<Self>) {
-        if !matches!(self.role, Role::Server { .. }) {
+        if !self.has_planner() {
             return;
         }
         let weak = Arc::downgrade(self);
@@ -188,7 +193,9 @@ impl Keeper {
 
     /// Returns why the spare could not hold every group, by reports that are newer than this call.
     pub(super) async fn inability(&self, spare: &Digest) -> Option<String> {
-        self.role.copies()?;
+        if !self.is_automatic() {
+            return None;
+        }
         self.finish_fresh_round().await;
         self.planning
             .outlook

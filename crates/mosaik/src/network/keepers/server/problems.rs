@@ -213,7 +213,7 @@ impl Keeper {
             ),
             None if self.location_chooses_cluster() => return None,
             // Each server joins one registry, which takes N of them, so fewer than 2N cannot form two.
-            None if self.role.copies().is_some() && peers.len() + 1 < 2 * of as usize => {
+            None if self.has_planner() && peers.len() + 1 < 2 * of as usize => {
                 return None;
             }
             None if peers.len() >= of as usize => format!(
@@ -224,7 +224,7 @@ impl Keeper {
         };
         Some(Refusal::unavailable(
             detail,
-            if self.role.copies().is_some() {
+            if self.has_planner() {
                 "Start fewer than twice N servers, each with the role server:N. Add the others once those are ready."
             } else {
                 "Start exactly N keepers, each with the role keeper:N."
