@@ -2,13 +2,14 @@
 
 use {
     super::{
-        batches::{self, Queued},
+        batches,
         connection::{Session, unexpected},
         receipt::Receipt,
         types::Types,
     },
     crate::{
         dynamic::Value,
+        network::keepers::client::queue::Queued,
         topics::{
             Error,
             state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
@@ -114,7 +115,7 @@ impl Parcel {
     }
 }
 
-type Waiting = Queued<Parcel, Delivery>;
+type Waiting = Queued<Parcel, Result<Delivery, Error>>;
 pub(super) type Queue = mpsc::Sender<Waiting>;
 /// The results of the first parcels, and why the others have none.
 type Sent = (Vec<Result<Delivery, Error>>, Option<Error>);
