@@ -2,7 +2,8 @@
 
 use {
     crate::{
-        measure::{Counter, Rate, abort, median},
+        load::{Load, Sampler},
+        measure::{Counter, Rate},
         nodes,
         raw::{PING_BYTES, raw_rate, raw_round_trip},
         report::{Figure, Goal, Outcome},
@@ -14,7 +15,7 @@ use {
         futures::future::join_all,
     },
     std::{sync::mpsc, thread, time::Instant},
-    tokio::{runtime::Runtime, task::JoinHandle},
+    tokio::runtime::Runtime,
 };
 
 pub(crate) const FIGURES: &[Figure] = &[
@@ -50,6 +51,7 @@ pub(crate) const FIGURES: &[Figure] = &[
 
 const MEGABYTE: f64 = 1e6;
 const CONCURRENCY: usize = 64;
+const LARGE_BYTES: u32 = 10 << 20;
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A function that returns the requested number of bytes.
@@ -63,7 +65,10 @@ const WAIT: FunctionDef<Option<u64>, ()> =
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
     Some(match name {
         "calls-one" => runtime.block_on(one_by_one(window)),
-        "calls-64" => Outcome::alone(runtime.block_on(waiting(window)).a_second),
+        "calls-64" => {
+            let rate = runtime.block_on(Stage::rate(CONCURRENCY, small(), |_| 1, window));
+            Outcome::alone(rate.a_second)
+        }
         "calls-10m" => runtime.block_on(large(window)),
         "calls-killed" => Outcome::alone(runtime.block_on(killed())),
         "calls-crowded" => Outcome::alone(runtime.block_on(crowded())),
@@ -81,7 +86,7 @@ struct Stage {
 impl Stage {
     async fn set() -> Self {
         let hub = nodes::start(None).await;
-        let answer = Bytes::from(vec![7; 10 << 20]);
+        let answer = Bytes::from(vec![7; LARGE_BYTES as usize]);
         let handler = hub.functions().handler_of(FILL);
         let handler = handler.serve(move |(len, _), _| {
             let answer = answer.slice(..len as usize);
@@ -95,6 +100,24 @@ impl Stage {
             handler: handler.expect("the function has no other handler"),
             caller,
         }
+    }
+
+    /// Measures the rate of `callers` that repeat `request`. Each answer counts as its `amount`.
+    async fn rate(
+        callers: usize,
+        request: (u32, Bytes),
+        amount: fn(Bytes) -> usize,
+        window: Duration,
+    ) -> Rate {
+        let stage = Self::set().await;
+        let caller = stage.caller.clone();
+        let call = move |_| {
+            let (caller, request) = (caller.clone(), request.clone());
+            async move { amount(caller.call(request).await.expect("answered")) }
+        };
+        let rate = Load::start(callers, call).measure(window).await;
+        stage.close().await;
+        rate
     }
 
     async fn close(self) {
@@ -115,54 +138,20 @@ fn small() -> (u32, Bytes) {
 async fn one_by_one(window: Duration) -> Outcome {
     let raw = raw_round_trip(window).await;
     let stage = Stage::set().await;
-    let mut samples = Vec::with_capacity(1 << 17);
-    for _ in 0..200 {
-        stage.caller.call(small()).await.expect("answered");
-    }
-    let started = Instant::now();
-    while started.elapsed() < window {
+    let mut sampler = Sampler::new(window);
+    while sampler.needs_more() {
         let before = Instant::now();
         stage.caller.call(small()).await.expect("answered");
-        samples.push(before.elapsed());
+        sampler.push(before.elapsed());
     }
     stage.close().await;
-    Outcome::against(median(&mut samples), raw)
-}
-
-async fn waiting(window: Duration) -> Rate {
-    let stage = Stage::set().await;
-    let counter = Counter::default();
-    let calls = (0..CONCURRENCY).map(|_| {
-        let (caller, counter) = (stage.caller.clone(), counter.clone());
-        tokio::spawn(async move {
-            loop {
-                caller.call(small()).await.expect("answered");
-                counter.add(1);
-            }
-        })
-    });
-    let calls: Vec<JoinHandle<()>> = calls.collect();
-    let rate = counter.rate(window).await;
-    abort(calls).await;
-    stage.close().await;
-    rate
+    Outcome::against(sampler.median_us(), raw)
 }
 
 async fn large(window: Duration) -> Outcome {
-    const LEN: usize = 10 << 20;
     let raw = raw_rate(None, window).await;
-    let stage = Stage::set().await;
-    let (caller, counter) = (stage.caller.clone(), Counter::default());
-    let counted = counter.clone();
-    let calls = tokio::spawn(async move {
-        loop {
-            let answer = caller.call((LEN as u32, Bytes::new())).await;
-            counted.add(answer.expect("answered").len());
-        }
-    });
-    let rate = counter.rate(window).await;
-    abort([calls]).await;
-    stage.close().await;
+    let request = (LARGE_BYTES, Bytes::new());
+    let rate = Stage::rate(1, request, |answer| answer.len(), window).await;
     Outcome::rates(rate.per(MEGABYTE), raw.per(MEGABYTE))
 }
 

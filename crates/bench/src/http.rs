@@ -1,7 +1,11 @@
 //! `mosaik-bench http TOOL`: the HTTP API of three servers, beside the HTTP gateway of three etcd members.
 
 use {
-    crate::end::job::Result,
+    crate::{
+        end::job::Result,
+        load,
+        measure::{memory_kib, percentile},
+    },
     std::{
         fs,
         net::TcpListener,
@@ -104,23 +108,18 @@ fn operations(is_etcd: bool, nth: usize) -> [String; 2] {
 
 /// Spreads the connections over the servers, as a load balancer would.
 async fn rate(ports: &[u16], is_etcd: bool, is_read: bool) -> Result<f64> {
-    let (mut callers, started) = (JoinSet::new(), Instant::now());
+    let mut callers = Vec::new();
     for nth in 0..CONNECTIONS {
         let mut connection = Connection::open(ports[nth % ports.len()]).await?;
         let request = operations(is_etcd, nth)[usize::from(is_read)].clone();
-        callers.spawn(async move {
-            let mut count = 0;
-            while started.elapsed() < WINDOW {
-                if connection.send(&request).await?.len() < VALUE_BYTES && is_read {
-                    return Err("a read has returned no value".into());
-                }
-                count += 1;
+        callers.push(async move || {
+            if connection.send(&request).await?.len() < VALUE_BYTES && is_read {
+                return Err("a read has returned no value".into());
             }
-            Result::Ok(count)
+            Ok(())
         });
     }
-    let count: u32 = callers.join_all().await.into_iter().sum::<Result<_>>()?;
-    Ok(f64::from(count) / started.elapsed().as_secs_f64())
+    load::rate(WINDOW, callers).await
 }
 
 async fn reader(port: u16) -> Result<Connection> {
@@ -133,7 +132,7 @@ async fn reader(port: u16) -> Result<Connection> {
     Ok(connection)
 }
 
-/// Returns the times from sending a publish until each reader has the item, in order.
+/// Returns the times from sending a publish until each reader has the item.
 async fn fan_out(port: u16) -> Result<Vec<Duration>> {
     let (mut publisher, started) = (Connection::open(port).await?, Instant::now());
     let item = || {
@@ -173,9 +172,7 @@ async fn fan_out(port: u16) -> Result<Vec<Duration>> {
         publisher.send(&item()).await?;
     }
     let all = timeout(START_TIMEOUT, readers.join_all()).await?;
-    let mut times = all.into_iter().collect::<Result<Vec<_>>>()?.concat();
-    times.sort();
-    Ok(times)
+    Ok(all.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
 
 /// Returns the time until all readers that connect at once to a new gateway have their stream.
@@ -190,16 +187,6 @@ async fn rush(tool: &str, directory: &Path) -> Result<Duration> {
     all.into_iter().collect::<Result<Vec<_>>>().map(|_| time)
 }
 
-fn resident_kib(process: &Process) -> Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
-    let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
-    Ok(line
-        .ok_or("no RssAnon")?
-        .trim_end_matches("kB")
-        .trim()
-        .parse()?)
-}
-
 /// Returns the growth of a new gateway for each connection that has had one response, or that follows a topic.
 async fn idle_kib(tool: &str, directory: &Path, follows: bool) -> Result<f64> {
     let [port] = free_ports()?;
@@ -207,19 +194,17 @@ async fn idle_kib(tool: &str, directory: &Path, follows: bool) -> Result<f64> {
     let [_, read] = operations(false, 0);
     wait_for(port, &read).await?;
     let mut connections = vec![reader(port).await?];
-    let before = resident_kib(&gateway)?;
+    let before = memory_kib(gateway.id(), "RssAnon")?;
     for _ in 0..IDLE_CONNECTIONS {
-        let mut connection = if follows {
-            reader(port).await?
+        if follows {
+            connections.push(reader(port).await?);
         } else {
-            Connection::open(port).await?
-        };
-        if !follows {
+            let mut connection = Connection::open(port).await?;
             connection.send(&read).await?;
+            connections.push(connection);
         }
-        connections.push(connection);
     }
-    Ok((resident_kib(&gateway)? - before) / IDLE_CONNECTIONS as f64)
+    Ok((memory_kib(gateway.id(), "RssAnon")? - before) / IDLE_CONNECTIONS as f64)
 }
 
 fn free_ports<const N: usize>() -> Result<[u16; N]> {
@@ -284,21 +269,20 @@ async fn measure(tool: &str) -> Result<()> {
         rounds.sort_by(|one, other| ratio(one).total_cmp(&ratio(other)));
         let ((ours, theirs), [least, median, most]) = (
             rounds[ROUNDS / 2],
-            [0, ROUNDS / 2, ROUNDS - 1].map(|it| ratio(&rounds[it])),
+            [0, ROUNDS / 2, ROUNDS - 1].map(|rank| ratio(&rounds[rank])),
         );
         println!(
             "{name}: {ours:.0}/s, etcd {theirs:.0}/s, ratio {median:.1} ({least:.1} to {most:.1})"
         );
     }
-    let times = fan_out(ours[0]).await?;
-    let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
+    let mut times = fan_out(ours[0]).await?;
+    let [median, p99] = [50, 99].map(|percent| percentile(&mut times, percent));
     println!("from a publish to {READERS} readers: median {median:.1?}, p99 {p99:.1?}");
     let mut times = Vec::new();
     for _ in 0..ROUNDS {
         times.push(rush(tool, directory).await?);
     }
-    times.sort();
-    let [least, median, most] = [0, ROUNDS / 2, ROUNDS - 1].map(|it| times[it]);
+    let [least, median, most] = [0, 50, 100].map(|percent| percentile(&mut times, percent));
     println!(
         "until {RUSHING_READERS} new readers have their stream: {median:.2?} ({least:.2?} to {most:.2?})"
     );

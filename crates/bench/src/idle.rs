@@ -1,10 +1,10 @@
 //! `mosaik-bench idle`: processes that find each other by the network's name, and then do nothing.
 
 use {
-    crate::end::job::Result,
+    crate::{end::job::Result, measure::processor_time},
     mosaik::{Network, network::Preset},
     std::{
-        env, fs,
+        env,
         process::Stdio,
         thread::sleep,
         time::{Duration, Instant},
@@ -37,11 +37,17 @@ async fn node(count: usize) -> Result<()> {
         .build()
         .await?;
     let mut catalog = network.discovery().catalog_watch();
-    catalog.wait_for(|it| it.peers_count() + 1 == count).await?;
+    catalog
+        .wait_for(|catalog| catalog.peers_count() + 1 == count)
+        .await?;
     loop {
         println!();
-        catalog.wait_for(|it| it.peers_count() + 1 == count).await?;
-        catalog.wait_for(|it| it.peers_count() + 1 < count).await?;
+        catalog
+            .wait_for(|catalog| catalog.peers_count() + 1 == count)
+            .await?;
+        catalog
+            .wait_for(|catalog| catalog.peers_count() + 1 < count)
+            .await?;
     }
 }
 
@@ -72,10 +78,8 @@ fn measure(count: usize) -> Result<()> {
     sleep(SETTLE);
 
     let totals = || -> Result<_> {
-        let seconds = nodes
-            .iter()
-            .map(|node| processor_seconds(node.id()))
-            .sum::<Result<f64>>()?;
+        let times = nodes.iter().map(|node| processor_time(node.id()));
+        let seconds = times.sum::<Result<Duration>>()?.as_secs_f64();
         Ok((seconds, host.packets(|_| true)?.1 as f64, Instant::now()))
     };
     let report = |state: &str, time| -> Result<()> {
@@ -109,19 +113,4 @@ fn measure(count: usize) -> Result<()> {
         killed.elapsed()
     );
     Ok(())
-}
-
-/// Returns the user and system time, which `proc_pid_stat(5)` gives in hundredths of a second.
-fn processor_seconds(process: u32) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    let fields = stat
-        .rsplit(')')
-        .next()
-        .unwrap_or_default()
-        .split_whitespace();
-    fields
-        .skip(11)
-        .take(2)
-        .map(|ticks| Ok(ticks.parse::<f64>()? / 100.0))
-        .sum()
 }

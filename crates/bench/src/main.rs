@@ -17,6 +17,7 @@ mod inspection;
 mod keys;
 #[cfg(target_os = "linux")]
 mod links;
+mod load;
 #[cfg(target_os = "linux")]
 mod machines;
 mod measure;

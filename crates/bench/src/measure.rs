@@ -1,8 +1,10 @@
-//! Counting, timing and medians.
+//! Counting, percentiles, and the processor time and memory of processes.
 
 use {
+    crate::end::job::Result,
     core::time::Duration,
     std::{
+        fs, process,
         sync::{
             Arc,
             atomic::{AtomicU64, Ordering},
@@ -13,7 +15,9 @@ use {
 };
 
 /// Delay before measuring a rate, to exclude slow start, path discovery and initial allocations.
-const WARM_UP: Duration = Duration::from_millis(300);
+pub(crate) const WARM_UP: Duration = Duration::from_millis(300);
+/// The unit of processor time in `/proc`: `USER_HZ` is 100 on current Linux systems.
+const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Default)]
 pub(crate) struct Counter(Arc<AtomicU64>);
@@ -30,28 +34,16 @@ impl Counter {
     /// Measures the counter's rate over `window`, after a warm-up.
     pub(crate) async fn rate(&self, window: Duration) -> Rate {
         tokio::time::sleep(WARM_UP).await;
-        let (before, started, used) = (self.get(), Instant::now(), processor_ticks());
+        let (before, started, used) = (self.get(), Instant::now(), own_ticks());
         tokio::time::sleep(window).await;
         let added = (self.get() - before) as f64;
-        let ticks = processor_ticks().zip(used).map(|(now, then)| now - then);
+        let ticks = own_ticks().zip(used).map(|(now, then)| now - then);
         Rate {
             a_second: added / started.elapsed().as_secs_f64(),
             a_tick: ticks
                 .filter(|ticks| *ticks > 0)
-                .map(|ticks| added / ticks as f64),
+                .map(|ticks| added / f64::from(ticks)),
         }
-    }
-}
-
-impl Counter {
-    /// Measures this process's CPU use over `window`, as a fraction of one core.
-    pub(crate) async fn busy(window: Duration) -> f64 {
-        /// Clock ticks per second in `/proc` (`USER_HZ`), which is 100 on current Linux systems.
-        const TICKS: f64 = 100.0;
-        let (started, used) = (Instant::now(), processor_ticks());
-        tokio::time::sleep(window).await;
-        let ticks = processor_ticks().zip(used).map(|(now, then)| now - then);
-        ticks.unwrap_or_default() as f64 / TICKS / started.elapsed().as_secs_f64()
     }
 }
 
@@ -74,21 +66,45 @@ impl Rate {
     }
 }
 
-/// Returns the CPU time that this process has used, in clock ticks.
-fn processor_ticks() -> Option<u64> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+/// Returns the user and system time of a process in clock ticks.
+fn processor_ticks(process: u32) -> Result<u32> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
     // Count fields from the last `)`, because the program name before it may contain spaces.
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    Some(user + system)
+    let fields = stat.rsplit_once(')').ok_or("no name in stat")?.1;
+    let times = fields.split_whitespace().skip(11).take(2);
+    times.map(|ticks| Ok(ticks.parse::<u32>()?)).sum()
 }
 
-/// Returns the median in microseconds. Reorders `samples`.
+fn own_ticks() -> Option<u32> {
+    processor_ticks(process::id()).ok()
+}
+
+/// Returns the processor time that all threads of a process have used.
+pub(crate) fn processor_time(process: u32) -> Result<Duration> {
+    Ok(TICK * processor_ticks(process)?)
+}
+
+/// Returns a size from a process's status, such as `VmRSS`, in KiB.
+pub(crate) fn memory_kib(process: u32, field: &str) -> Result<f64> {
+    let status = fs::read_to_string(format!("/proc/{process}/status"))?;
+    let size = status
+        .lines()
+        .find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1));
+    Ok(size
+        .ok_or_else(|| format!("no {field} in status"))?
+        .parse()?)
+}
+
+/// Sorts `samples`, and returns the one that has `percent` of them before it, or the last one.
+pub(crate) fn percentile<T: Copy + Ord>(samples: &mut [T], percent: usize) -> T {
+    assert!(!samples.is_empty(), "a percentile needs samples");
+    samples.sort_unstable();
+    samples[(samples.len() * percent / 100).min(samples.len() - 1)]
+}
+
+/// Sorts `samples` and returns the median in microseconds.
 pub(crate) fn median(samples: &mut [Duration]) -> f64 {
-    assert!(!samples.is_empty(), "a median needs samples");
-    let middle = samples.len() / 2;
-    let (_, median, _) = samples.select_nth_unstable(middle);
-    median.as_secs_f64() * 1e6
+    percentile(samples, 50).as_secs_f64() * 1e6
 }
 
 /// Sorts `figures` and returns the median.
@@ -101,16 +117,11 @@ pub(crate) fn median_of(figures: &mut [f64]) -> f64 {
 pub(crate) async fn abort(tasks: impl IntoIterator<Item = JoinHandle<()>>) {
     for task in tasks {
         task.abort();
-        ended(task).await;
-    }
-}
-
-/// Waits for a task that was aborted or is about to end.
-pub(crate) async fn ended(task: JoinHandle<()>) {
-    match task.await {
-        Ok(()) => {}
-        Err(error) if error.is_cancelled() => {}
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
+        if let Err(error) = task.await
+            && error.is_panic()
+        {
+            std::panic::resume_unwind(error.into_panic());
+        }
     }
 }
 
@@ -126,11 +137,26 @@ mod tests {
     }
 
     #[test]
+    fn the_last_percentile_is_the_largest_sample() {
+        let mut samples: Vec<_> = (0..200).rev().collect();
+        let found = [0, 99, 100].map(|percent| percentile(&mut samples, percent));
+        assert_eq!(found, [0, 198, 199]);
+    }
+
+    #[test]
+    fn memory_is_read_where_available() {
+        if testkit::or_skip("/proc", own_ticks().ok_or("unreadable")).is_some() {
+            assert!(memory_kib(process::id(), "VmRSS").unwrap() > 100.0);
+            assert!(memory_kib(process::id(), "Nothing").is_err());
+        }
+    }
+
+    #[test]
     fn cpu_ticks_advance_where_available() {
-        let Some(before) = testkit::or_skip("/proc", processor_ticks().ok_or("unreadable")) else {
+        let Some(before) = testkit::or_skip("/proc", own_ticks().ok_or("unreadable")) else {
             return;
         };
-        while processor_ticks() == Some(before) {
+        while own_ticks() == Some(before) {
             std::hint::spin_loop();
         }
     }

@@ -1,6 +1,7 @@
 //! Node benchmarks: start-up time, discovery time and idle memory.
 
 use {
+    crate::measure::memory_kib,
     core::time::Duration,
     mosaik::{
         Network, discovery,
@@ -217,9 +218,5 @@ async fn subscribe(
 }
 
 pub(crate) fn resident_kib() -> f64 {
-    let status =
-        std::fs::read_to_string("/proc/self/status").expect("measuring memory requires /proc");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse().ok())
-        .expect("/proc reports VmRSS in kB")
+    memory_kib(std::process::id(), "VmRSS").expect("measuring memory requires /proc")
 }

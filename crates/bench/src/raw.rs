@@ -4,7 +4,10 @@
 //! baseline uses no mosaik code, so a slow link layer cannot improve the ratio.
 
 use {
-    crate::measure::{self, Counter, Rate},
+    crate::{
+        load::Sampler,
+        measure::{Counter, Rate, abort},
+    },
     bytes::Bytes,
     core::time::Duration,
     iroh::{
@@ -19,7 +22,6 @@ const ALPN: &[u8] = b"mosaik-bench/raw";
 const WRITE_BYTES: usize = 64 << 10;
 /// Size of each message in the latency benchmarks.
 pub(crate) const PING_BYTES: usize = 64;
-const WARM_UP_PINGS: usize = 200;
 
 /// Measures the throughput of a new connection in bytes per second.
 pub(crate) async fn raw_rate(config: Option<&QuicTransportConfig>, window: Duration) -> Rate {
@@ -86,10 +88,7 @@ impl Pair {
             }
         });
         let rate = counter.rate(window).await;
-        reader.abort();
-        writer.abort();
-        measure::ended(reader).await;
-        measure::ended(writer).await;
+        abort([reader, writer]).await;
         rate
     }
 
@@ -117,10 +116,8 @@ impl Pair {
         recv.read_exact(&mut message)
             .await
             .expect("the echo answers");
-        let mut samples = Vec::with_capacity(1 << 17);
-        let mut left = WARM_UP_PINGS;
-        let mut end = Instant::now() + window;
-        loop {
+        let mut sampler = Sampler::new(window);
+        while sampler.needs_more() {
             let asked = Instant::now();
             send.write_all(&message)
                 .await
@@ -128,19 +125,10 @@ impl Pair {
             recv.read_exact(&mut message)
                 .await
                 .expect("the echo answers");
-            if left > 0 {
-                left -= 1;
-                end = Instant::now() + window;
-                continue;
-            }
-            samples.push(asked.elapsed());
-            if asked > end {
-                break;
-            }
+            sampler.push(asked.elapsed());
         }
-        echo.abort();
-        measure::ended(echo).await;
-        measure::median(&mut samples)
+        abort([echo]).await;
+        sampler.median_us()
     }
 
     async fn close(self) {

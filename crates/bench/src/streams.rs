@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        load::Sampler,
         measure::{self, Counter, Rate},
         nodes,
     },
@@ -18,8 +19,6 @@ use {
 
 /// How long producers and consumers have to find each other.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Number of items sent before latency sampling starts.
-const WARM_UP_ITEMS: usize = 200;
 /// Number of items that a consumer receives between updates of the shared counter.
 const COUNTED_AT_ONCE: usize = 64;
 
@@ -172,25 +171,14 @@ pub(crate) async fn send_to_recv(window: Duration) -> f64 {
             }
         }
     });
-    let mut samples = Vec::with_capacity(1 << 17);
-    let mut left = WARM_UP_ITEMS;
-    let mut end = Instant::now() + window;
-    loop {
+    let mut sampler = Sampler::new(window);
+    while sampler.needs_more() {
         let sent = [epoch.elapsed().as_secs_f64(); 8];
         producer.send(sent).await.expect("the producer is open");
-        let took = arrivals.recv().await.expect("the consumer receives");
-        if left > 0 {
-            left -= 1;
-            end = Instant::now() + window;
-            continue;
-        }
-        samples.push(took);
-        if Instant::now() > end {
-            break;
-        }
+        sampler.push(arrivals.recv().await.expect("the consumer receives"));
     }
     measure::abort([reader]).await;
     drop(producer);
     nodes::close(nodes).await;
-    measure::median(&mut samples)
+    sampler.median_us()
 }

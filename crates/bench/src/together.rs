@@ -3,7 +3,8 @@
 use {
     crate::{
         groups::nodes_that_know_each_other,
-        measure::{Counter, abort},
+        load::Load,
+        measure::Counter,
         nodes,
         report::{Figure, Goal, Outcome},
     },
@@ -16,7 +17,8 @@ use {
         groups::ConsensusConfig,
         streams::{Consumer, Producer},
     },
-    tokio::{runtime::Runtime, task::JoinHandle},
+    std::sync::Arc,
+    tokio::{runtime::Runtime, sync::Mutex},
 };
 
 pub(crate) const FIGURES: &[Figure] = &[Figure::new(
@@ -79,30 +81,6 @@ impl Stage {
     }
 }
 
-#[derive(Default)]
-struct Load {
-    counter: Counter,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Load {
-    fn repeat<F>(&mut self, mut once: impl FnMut() -> F + Send + 'static)
-    where
-        F: Future<Output = usize> + Send + 'static,
-    {
-        let counter = self.counter.clone();
-        self.tasks.push(tokio::spawn(async move {
-            loop {
-                counter.add(once().await);
-            }
-        }));
-    }
-
-    async fn stop(self) {
-        abort(self.tasks).await;
-    }
-}
-
 async fn shares(window: Duration) -> f64 {
     let Stage {
         nodes,
@@ -112,60 +90,49 @@ async fn shares(window: Duration) -> f64 {
         caller,
         maps,
     } = Stage::set().await;
-    let (producer, consumer) = (
-        std::sync::Arc::new(tokio::sync::Mutex::new(producer)),
-        std::sync::Arc::new(tokio::sync::Mutex::new(consumer)),
-    );
+    let producer = Arc::new(Mutex::new(producer));
+    let consumer = Arc::new(Mutex::new(consumer));
     let stream = || {
-        let mut load = Load::default();
         let (producer, consumer) = (producer.clone(), consumer.clone());
-        load.tasks.push(tokio::spawn(async move {
+        let sender = tokio::spawn(async move {
             let mut producer = producer.lock_owned().await;
             let item = Bytes::from(vec![7; 1 << 10]);
             while producer.send(item.clone()).await.is_ok() {}
-        }));
-        let counter = load.counter.clone();
-        load.tasks.push(tokio::spawn(async move {
+        });
+        let counter = Counter::default();
+        let received = counter.clone();
+        let receiver = tokio::spawn(async move {
             let mut consumer = consumer.lock_owned().await;
             while consumer.recv().await.is_some() {
-                counter.add(1);
+                received.add(1);
             }
-        }));
-        load
+        });
+        let tasks = vec![sender, receiver];
+        Load { counter, tasks }
     };
     let calls = || {
-        let mut load = Load::default();
-        for _ in 0..CONCURRENCY {
+        let caller = caller.clone();
+        Load::start(CONCURRENCY, move |_| {
             let caller = caller.clone();
-            load.repeat(move || {
-                let caller = caller.clone();
-                async move {
-                    let answer = caller.call(Bytes::from_static(&[7; 64])).await;
-                    usize::from(answer.is_ok())
-                }
-            });
-        }
-        load
+            async move {
+                let answer = caller.call(Bytes::from_static(&[7; 64])).await;
+                usize::from(answer.is_ok())
+            }
+        })
     };
     let writes = || {
-        let mut load = Load::default();
-        for writer in 0..CONCURRENCY {
-            let map = maps[writer % maps.len()].clone();
-            let mut key = writer as u64;
-            load.repeat(move || {
-                key += CONCURRENCY as u64;
-                let written = map.insert(key % 100_000, [key; 8]);
-                async move { usize::from(written.await.is_ok()) }
-            });
-        }
-        load
+        let (maps, mut count) = (maps.clone(), 0);
+        Load::start(CONCURRENCY, move |writer| {
+            count += 1;
+            let key = (writer + count * CONCURRENCY) as u64;
+            let written = maps[writer % maps.len()].insert(key % 100_000, [key; 8]);
+            async move { usize::from(written.await.is_ok()) }
+        })
     };
     let loads: [&dyn Fn() -> Load; 3] = [&stream, &calls, &writes];
     let mut alone = Vec::new();
     for load in loads {
-        let load = load();
-        alone.push(load.counter.rate(window).await.a_second);
-        load.stop().await;
+        alone.push(load().measure(window).await.a_second);
     }
     let together = loads.map(|load| load());
     let [first, second, third] = &together;

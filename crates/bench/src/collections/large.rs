@@ -3,7 +3,7 @@
 use {
     super::{
         maps::{BATCH, ENTRY_BYTES, MANY, Maps, key, value, within},
-        writing::Writing,
+        writing::load,
     },
     crate::{measure::median, nodes, report::Outcome},
     core::time::Duration,
@@ -79,7 +79,7 @@ pub(super) async fn get(window: Duration) -> f64 {
 pub(super) async fn late(window: Duration) -> (f64, Outcome) {
     let maps = Maps::open(3, 1, None).await;
     maps.fill(0..MANY).await;
-    let writing = Writing::start(&maps.maps, BACKGROUND_TASKS, 1, MANY);
+    let writing = load(&maps.maps, BACKGROUND_TASKS, 1, MANY);
     let before = writing.counter.rate(window).await;
     let (started, written) = (Instant::now(), writing.counter.get());
     let reader = maps.reader();

@@ -3,6 +3,7 @@
 use {
     super::maps::{BATCH, Maps, Numbers, key, value},
     crate::{
+        load::Load,
         measure::{Counter, Rate, abort},
         report::Outcome,
     },
@@ -12,57 +13,36 @@ use {
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    tokio::task::JoinHandle,
 };
 
 const CONCURRENCY: usize = 64;
 const BATCHES: usize = 4;
 const WATCHERS: usize = 4;
 
-pub(super) struct Writing {
-    /// Entries written.
-    pub(super) counter: Counter,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Writing {
-    /// Spawns `tasks` writers, assigned to `maps` round-robin. They write `each` entries per call
-    /// and cycle through `keys` distinct keys.
-    pub(super) fn start(maps: &[Numbers], tasks: usize, each: u64, keys: u64) -> Self {
-        let (counter, next) = (Counter::default(), Arc::new(AtomicU64::new(0)));
-        let maps = maps.iter().cycle().take(tasks);
-        let tasks = maps.map(|map| {
-            let (map, counter, next) = (map.clone(), counter.clone(), Arc::clone(&next));
-            tokio::spawn(async move {
-                loop {
-                    let first = next.fetch_add(each, Ordering::Relaxed);
-                    if each == 1 {
-                        let written = map.insert(key(first % keys), value());
-                        written.await.expect("written");
-                    } else {
-                        let entries = (first..first + each).map(|nth| (key(nth % keys), value()));
-                        map.extend(entries).await.expect("written");
-                    }
-                    counter.add(each as usize);
-                }
-            })
-        });
-        Self {
-            tasks: tasks.collect(),
-            counter,
+/// Spawns `tasks` writers, assigned to `maps` round-robin, and counts their entries. They write
+/// `each` entries per call and cycle through `keys` distinct keys.
+pub(super) fn load(maps: &[Numbers], tasks: usize, each: u64, keys: u64) -> Load {
+    let maps = Arc::<[Numbers]>::from(maps);
+    let next = Arc::new(AtomicU64::new(0));
+    Load::start(tasks, move |task| {
+        let maps = Arc::clone(&maps);
+        let first = next.fetch_add(each, Ordering::Relaxed);
+        async move {
+            let map = &maps[task % maps.len()];
+            if each == 1 {
+                let written = map.insert(key(first % keys), value());
+                written.await.expect("written");
+            } else {
+                let entries = (first..first + each).map(|nth| (key(nth % keys), value()));
+                map.extend(entries).await.expect("written");
+            }
+            each as usize
         }
-    }
-
-    pub(super) async fn stop(self) {
-        abort(self.tasks).await;
-    }
+    })
 }
 
 pub(crate) async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -> Rate {
-    let writing = Writing::start(maps, tasks, each, u64::MAX);
-    let rate = writing.counter.rate(window).await;
-    writing.stop().await;
-    rate
+    load(maps, tasks, each, u64::MAX).measure(window).await
 }
 
 /// Measures the entries written per second to a map on three nodes. `what` holds the number of
@@ -111,9 +91,7 @@ pub(super) async fn watched(window: Duration) -> Outcome {
             })
         })
         .collect();
-    let writing = Writing::start(&maps.maps, CONCURRENCY, 1, u64::MAX);
-    let watched = writing.counter.rate(window).await;
-    writing.stop().await;
+    let watched = rate(&maps.maps, (CONCURRENCY, 1), window).await;
     assert_ne!(told.get(), 0, "no watcher received a change");
     abort(watchers).await;
     maps.close().await;

@@ -5,6 +5,10 @@ use {
         job::{Job, Measured, Result, VOTING},
         method, topics,
     },
+    crate::{
+        load::{repeat, timed},
+        measure::{memory_kib, percentile},
+    },
     mosaik::{Bytes, Network, collections::Map},
     std::{
         fs,
@@ -24,28 +28,21 @@ fn is_ready(server: &Process) -> bool {
 
 /// Returns the process's peak resident memory in MiB.
 fn peak(server: &Process) -> Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", server.id()))?;
-    let kibibytes = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-    Ok(kibibytes.ok_or("no VmHWM")?.parse::<u64>()? >> 10)
+    Ok(memory_kib(server.id(), "VmHWM")? as u64 >> 10)
 }
 
 /// Returns the 99th percentile of consecutive writes until `is_over`.
 async fn commits(network: &Network, is_over: impl Fn(Duration) -> bool) -> Result<Duration> {
     let map = Map::<u8, Bytes>::client(network, "beside");
     map.online().await?;
-    let (started, mut times) = (Instant::now(), Vec::new());
-    while times.is_empty() || !is_over(started.elapsed()) {
-        let before = Instant::now();
-        map.insert(0, method::payload(256)).await?;
-        times.push(before.elapsed());
+    let started = Instant::now();
+    let write = async || {
         if started.elapsed() > READY_TIMEOUT {
             return Err("the copy does not end".into());
         }
-    }
-    times.sort_unstable();
-    Ok(times[times.len() * 99 / 100])
+        Ok(timed(async { map.insert(0, method::payload(256)).await }).await?)
+    };
+    Ok(percentile(&mut repeat(is_over, write).await?, 99))
 }
 
 /// Starts three servers on the next ports, and fills a topic with `--bytes`.

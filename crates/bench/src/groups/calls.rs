@@ -3,11 +3,12 @@
 use {
     super::members::{COMMAND, Count, Members},
     crate::{
-        measure::{Counter, Rate, abort, median},
+        load::{Load, Sampler},
         raw::raw_round_trip,
         report::Outcome,
     },
     core::time::Duration,
+    futures::FutureExt,
     mosaik::groups::{Consistency, Group},
     std::{
         fs::File,
@@ -15,7 +16,6 @@ use {
         path::Path,
         time::Instant,
     },
-    tokio::task::JoinHandle,
 };
 
 const CONCURRENCY: usize = 64;
@@ -49,19 +49,15 @@ where
 {
     let raw = raw_round_trip(window).await;
     let members = Members::form(3).await;
-    let group = members.at(at_leader).clone();
-    for _ in 0..200 {
-        call(group.clone()).await;
-    }
-    let (started, mut samples) = (Instant::now(), Vec::new());
-    while started.elapsed() < window {
+    let group = members.at(at_leader);
+    let mut sampler = Sampler::new(window);
+    while sampler.needs_more() {
         let before = Instant::now();
         call(group.clone()).await;
-        samples.push(before.elapsed());
+        sampler.push(before.elapsed());
     }
-    drop(group);
     members.close().await;
-    Outcome::against(median(&mut samples), raw)
+    Outcome::against(sampler.median_us(), raw)
 }
 
 /// Measures the throughput of a group of `count` members under concurrent calls, with
@@ -75,66 +71,26 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let members = Members::form(count).await;
-    let group = members.at(at_leader).clone();
     let tasks = if each > 1 { 4 } else { CONCURRENCY };
-    let rate = calls(&group, tasks, window, call, each).await;
-    drop(group);
+    let rate = load(members.at(at_leader), tasks, call, each)
+        .measure(window)
+        .await;
     members.close().await;
     Outcome::alone(rate.a_second)
 }
 
-async fn calls<F>(
+/// Starts `tasks` callers, and counts `each` commands per call.
+pub(super) fn load<F>(
     group: &Group<Count>,
     tasks: usize,
-    window: Duration,
     call: fn(Group<Count>) -> F,
     each: usize,
-) -> Rate
+) -> Load
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let running = Running::start(group, tasks, call, each);
-    let rate = running.counter.rate(window).await;
-    running.stop().await;
-    rate
-}
-
-/// Tasks that make calls until they are stopped.
-pub(super) struct Running {
-    /// Commands executed.
-    pub(super) counter: Counter,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Running {
-    pub(super) fn start<F>(
-        group: &Group<Count>,
-        tasks: usize,
-        call: fn(Group<Count>) -> F,
-        each: usize,
-    ) -> Self
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let counter = Counter::default();
-        let tasks = (0..tasks).map(|_| {
-            let (group, counter) = (group.clone(), counter.clone());
-            tokio::spawn(async move {
-                loop {
-                    call(group.clone()).await;
-                    counter.add(each);
-                }
-            })
-        });
-        Self {
-            tasks: tasks.collect(),
-            counter,
-        }
-    }
-
-    pub(super) async fn stop(self) {
-        abort(self.tasks).await;
-    }
+    let group = group.clone();
+    Load::start(tasks, move |_| call(group.clone()).map(move |()| each))
 }
 
 /// Measures a durable group's commands per second. The baseline assumes that each fsync commits
@@ -143,9 +99,9 @@ pub(super) async fn durable(window: Duration) -> Outcome {
     let directory = tempfile::tempdir().expect("a directory can be made");
     let syncs = fsyncs(directory.path(), window);
     let members = Members::form_in(3, Some(directory.path())).await;
-    let group = members.leader().clone();
-    let rate = calls(&group, CONCURRENCY, window, execute, 1).await;
-    drop(group);
+    let rate = load(members.leader(), CONCURRENCY, execute, 1)
+        .measure(window)
+        .await;
     members.close().await;
     Outcome::against(rate.a_second, syncs * CONCURRENCY as f64)
 }

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        calls::{MANY, Running, execute, execute_many},
+        calls::{MANY, execute, execute_many, load},
         members::{
             COMMAND, Count, Members, TIMEOUT, join, node, nodes_that_know_each_other, online,
         },
@@ -148,7 +148,7 @@ pub(super) async fn late() -> f64 {
 pub(super) async fn late_beside_others(window: Duration) -> (f64, Outcome) {
     let (mut members, last) = long_log().await;
     let leader = members.leader().clone();
-    let running = Running::start(&leader, BACKGROUND_TASKS, execute, 1);
+    let running = load(&leader, BACKGROUND_TASKS, execute, 1);
     let before = running.counter.rate(window).await;
     let (upto, started, committed) = (leader.committed(), Instant::now(), running.counter.get());
     let late = caught_up(&last, upto).await;

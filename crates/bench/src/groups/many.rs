@@ -2,7 +2,7 @@
 
 use {
     super::members::{join, nodes_that_know_each_other, online},
-    crate::{measure::Counter, nodes},
+    crate::{measure::processor_time, nodes},
     core::time::Duration,
     std::time::Instant,
 };
@@ -35,5 +35,12 @@ pub(crate) async fn many_here(what: &str) -> f64 {
     if what == "group-memory" {
         return (nodes::resident_kib() - before) / (GROUPS * 3) as f64;
     }
-    Counter::busy(Duration::from_secs(10)).await * 100.0
+    let used =
+        || processor_time(std::process::id()).expect("measuring processor time requires /proc");
+    let (before, started) = (used(), Instant::now());
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    100.0
+        * used()
+            .saturating_sub(before)
+            .div_duration_f64(started.elapsed())
 }

@@ -4,11 +4,11 @@ use {
     super::servers::{PATIENCE, Servers},
     crate::{
         end::job::Result,
-        measure::{Counter, median_of},
+        load,
+        measure::{WARM_UP, median_of},
     },
     bytes::Bytes,
     core::time::Duration,
-    futures::future::try_join_all,
     mosaik::{
         Network, PeerId, UniqueId,
         collections::Map,
@@ -96,17 +96,10 @@ mosaik::machine!(Tables = Table, "table");
 
 /// Returns how often a second `callers` complete `write`.
 async fn rate(callers: u64, write: impl AsyncFn(u64) -> Result<()>) -> Result<f64> {
-    let counter = Counter::default();
-    let call = async |key| -> Result<()> {
-        loop {
-            write(key).await?;
-            counter.add(1);
-        }
-    };
-    tokio::select! {
-        Err(error) = try_join_all((0..callers).map(call)) => Err(error),
-        rate = counter.rate(WINDOW) => Ok(rate.a_second),
-    }
+    let write = &write;
+    let writes = || (0..callers).map(|key| async move || write(key).await);
+    load::count(WARM_UP, writes()).await?;
+    load::rate(WINDOW, writes()).await
 }
 
 /// Measures both kinds of write in turn, and describes their medians.

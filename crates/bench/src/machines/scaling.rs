@@ -2,7 +2,7 @@
 
 use {
     super::servers::Servers,
-    crate::{end::job::Result, servers::has_spread},
+    crate::{end::job::Result, measure::processor_time, servers::has_spread},
     core::time::Duration,
     futures::future::try_join_all,
     mosaik::{
@@ -74,18 +74,10 @@ async fn load(shards: &[ClientOf<Sum>], arrival: Arrival, time: Duration) -> Res
 
 /// Returns the processor time of each server's threads so far. Needs Linux.
 fn times(servers: &Servers) -> Result<Vec<Duration>> {
-    let time = |process: u32| -> Result<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-        let fields = stat.rsplit_once(") ").ok_or("no status")?.1.split(' ');
-        let ticks = fields.skip(11).take(2).map(str::parse::<u64>);
-        Ok(Duration::from_millis(
-            10 * ticks.sum::<core::result::Result<u64, _>>()?,
-        ))
-    };
     servers
         .running
         .iter()
-        .map(|(process, _)| time(process.id()))
+        .map(|(process, _)| processor_time(process.id()))
         .collect()
 }
 

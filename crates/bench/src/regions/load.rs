@@ -2,6 +2,7 @@
 
 use {
     super::{Result, incidents, orders::Times},
+    crate::measure::percentile,
     std::time::{Duration, Instant},
     tokio::{task::JoinSet, time::sleep},
 };
@@ -41,17 +42,16 @@ where
         });
     }
     let mut times = running.join_all().await.concat();
-    times.sort_unstable();
-    let Some(&longest) = times.last() else {
+    if times.is_empty() {
         if tasks > 0 {
             incidents::failed("no operation ended during the measurement");
         }
         return Times::default();
-    };
+    }
     Times {
         per_second: times.len() as f64 / window.as_secs_f64(),
-        median: times[times.len() / 2],
-        p99: times[times.len() * 99 / 100],
-        longest,
+        median: percentile(&mut times, 50),
+        p99: percentile(&mut times, 99),
+        longest: percentile(&mut times, 100),
     }
 }

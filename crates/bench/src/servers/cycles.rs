@@ -2,7 +2,7 @@
 
 use {
     super::Options,
-    crate::end::job::Result,
+    crate::{end::job::Result, measure::memory_kib},
     futures::{StreamExt, stream},
     mosaik::{Bytes, Network, collections::Map, keepers::Cluster, topics::Topic},
     std::{fs, os::unix::fs::MetadataExt, path::Path, time::Instant},
@@ -62,16 +62,12 @@ async fn cycle(network: &Network, cluster: &Cluster, number: usize) -> Result<()
 }
 
 pub(super) fn resident_bytes(server: &Process) -> Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", server.id()))?;
-    let kibibytes = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
-    Ok(kibibytes.ok_or("no VmRSS")?.parse::<u64>()? << 10)
+    Ok((memory_kib(server.id(), "VmRSS")? as u64) << 10)
 }
 
 /// Counts allocated blocks. A file that a server removes meanwhile counts as empty.
 pub(super) fn disk_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let inside: u64 = entries.map(|entry| disk_bytes(&entry.path())).sum();
-    inside + fs::metadata(path).map_or(0, |it| it.blocks() * 512)
+    inside + fs::metadata(path).map_or(0, |file| file.blocks() * 512)
 }

@@ -2,17 +2,13 @@
 
 use {
     super::{CREDENTIALS, Options, Result, client, start_servers},
-    crate::nodes,
+    crate::{load, measure::percentile, nodes},
     core::time::Duration,
     mosaik::{
         Bytes, Network,
         collections::{Lock, Map},
         credentials::{Holder, Root},
-        futures::{
-            FutureExt, StreamExt,
-            future::{LocalBoxFuture, try_join_all},
-            stream::FuturesUnordered,
-        },
+        futures::{FutureExt, StreamExt, future::try_join_all, stream::FuturesUnordered},
         keepers::{self, Cluster, Grant, Right, Role},
         network::NetworkBuilder,
         topics::{Config, Start, Topic, WhenFull},
@@ -69,7 +65,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     ];
     // The worst case for a lookup: all grants are the measured service's.
     let grants: Vec<_> = (0..GRANTS)
-        .map(|it| Grant::new("billing", Right::Manage, &format!("tenant-{it}/*")))
+        .map(|tenant| Grant::new("billing", Right::Manage, &format!("tenant-{tenant}/*")))
         .collect();
     let (cluster, (file, id)) = (
         Cluster::new(&admin),
@@ -97,10 +93,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
             node.close().await;
         }
     }
-    let [without, with] = starts.map(|mut times| {
-        times.sort_unstable();
-        times[times.len() / 2]
-    });
+    let [without, with] = starts.map(|mut times| percentile(&mut times, 50));
     println!(
         "from a node's start to its first read, median: {without:.1?} open, {with:.1?} with credentials (goal: 20 ms more)"
     );
@@ -110,52 +103,38 @@ pub(super) async fn run(options: &Options) -> Result<()> {
 }
 
 async fn rates(nodes: &[Network], options: &Options) -> Result<()> {
-    let handles: Vec<_> = nodes
-        .iter()
-        .map(|it| {
-            (
-                Map::<u64, Bytes>::client(it, NAME),
-                Topic::<Bytes>::with_config(
-                    it,
-                    NAME,
-                    Config::default().when_full(WhenFull::DropOldest),
-                )
-                .publisher(),
-            )
-        })
-        .collect();
-    let value = Bytes::from(vec![7; 256]);
+    let open = |node| {
+        let config = Config::default().when_full(WhenFull::DropOldest);
+        let topic = Topic::<Bytes>::with_config(node, NAME, config);
+        (Map::<u64, Bytes>::client(node, NAME), topic.publisher())
+    };
+    let handles: Vec<_> = nodes.iter().map(open).collect();
+    let value = &Bytes::from(vec![7; 256]);
     for (operation, callers) in ["writes", "reads", "publishes"]
         .into_iter()
-        .flat_map(|it| [(it, 1), (it, 64)])
+        .flat_map(|operation| [(operation, 1), (operation, 64)])
     {
-        let mut totals = [(0, 0.0); 2];
+        let mut totals = [(0, Duration::ZERO); 2];
         for round in 0..=options.seconds * 4 {
             for side in [round % 2, 1 - round % 2] {
-                let ((map, publisher), started) = (&handles[side], Instant::now());
-                let counts = try_join_all((0..callers).map(async |key| -> Result<u32> {
-                    let mut count = 0;
-                    while started.elapsed() < TURN {
-                        match operation {
-                            "writes" => map.insert(key, value.clone()).await.map(drop)?,
-                            "reads" => map.get(&key).await.map(drop)?,
-                            _ => publisher.publish(value.clone()).await.map(drop)?,
-                        }
-                        count += 1;
+                let (map, publisher) = &handles[side];
+                let caller = |key| {
+                    async move || match operation {
+                        "writes" => Ok(map.insert(key, value.clone()).await.map(drop)?),
+                        "reads" => Ok(map.get(&key).await.map(drop)?),
+                        _ => Ok(publisher.publish(value.clone()).await.map(drop)?),
                     }
-                    Ok(count)
-                }))
-                .await?;
+                };
+                let started = Instant::now();
+                let count = load::count(TURN, (0..callers).map(caller)).await?;
                 // The first round creates the objects.
                 if round > 0 {
-                    totals[side] = (
-                        totals[side].0 + counts.iter().sum::<u32>(),
-                        totals[side].1 + started.elapsed().as_secs_f64(),
-                    );
+                    totals[side].0 += count;
+                    totals[side].1 += started.elapsed();
                 }
             }
         }
-        let [open, secured] = totals.map(|(count, seconds)| f64::from(count) / seconds);
+        let [open, secured] = totals.map(|(count, time)| count as f64 / time.as_secs_f64());
         println!(
             "{operation}, {callers} at once: {open:.0}/s open, {secured:.0}/s with grants, ratio {:.3} (goal: 0.95)",
             secured / open
@@ -181,21 +160,26 @@ async fn ending(
     replica.refreshed().await?;
     reader.online().await?;
     watch.next().await.ok_or("no content")??;
-    let (started, mut ends) = (Instant::now(), Vec::<LocalBoxFuture<'_, _>>::new());
-    ends.push(Box::pin(change.map(|it| ("the change", it.is_ok()))));
-    ends.push(Box::pin(
+    let started = Instant::now();
+    let mut ends = FuturesUnordered::from_iter([
+        change
+            .map(|changed| ("the change", changed.is_ok()))
+            .boxed_local(),
         watch
             .next()
-            .map(|it| ("a quiet watch", matches!(it, Some(Err(_))))),
-    ));
-    ends.push(Box::pin(
-        reader.next().map(|it| ("a waiting reader", it.is_err())),
-    ));
-    ends.push(Box::pin(guard.lost().map(|()| ("a lock", true))));
-    ends.push(Box::pin(
-        replica.when().unusable().map(|_| ("a replica", true)),
-    ));
-    let mut ends = FuturesUnordered::from_iter(ends);
+            .map(|update| ("a quiet watch", matches!(update, Some(Err(_)))))
+            .boxed_local(),
+        reader
+            .next()
+            .map(|item| ("a waiting reader", item.is_err()))
+            .boxed_local(),
+        guard.lost().map(|()| ("a lock", true)).boxed_local(),
+        replica
+            .when()
+            .unusable()
+            .map(|_| ("a replica", true))
+            .boxed_local(),
+    ]);
     while let Some((handle, is_expected)) = ends.next().await {
         is_expected
             .then_some(())

@@ -2,7 +2,11 @@
 
 use {
     super::{GREEDY, Options, client, first_line, join, start},
-    crate::{end::job::Result, measure::Counter},
+    crate::{
+        end::job::Result,
+        load::{repeat, timed},
+        measure::{Counter, percentile},
+    },
     futures::{
         StreamExt,
         future::{LocalBoxFuture, try_join_all},
@@ -66,14 +70,9 @@ pub(super) async fn run(network: &Network, options: &Options) -> Result<()> {
 async fn reads(network: &Network, state: &str, window: Duration) -> Result<Duration> {
     let map = Map::<String, Bytes>::client(network, MAP);
     map.online().await?;
-    let (started, mut times) = (Instant::now(), Vec::new());
-    while times.is_empty() || started.elapsed() < window {
-        let before = Instant::now();
-        map.get("small").await?.ok_or("no value")?;
-        times.push(before.elapsed());
-    }
-    times.sort_unstable();
-    let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
+    let get = async || -> Result<Bytes> { Ok(map.get("small").await?.ok_or("no value")?) };
+    let mut times = repeat(|elapsed| elapsed >= window, async || timed(get()).await).await?;
+    let [median, p99] = [50, 99].map(|percent| percentile(&mut times, percent));
     let before = Instant::now();
     map.with_prefix("small").next().await.ok_or("no entry")??;
     println!(

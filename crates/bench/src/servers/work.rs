@@ -2,7 +2,11 @@
 
 use {
     super::{Options, cycles::resident_bytes},
-    crate::end::job::Result,
+    crate::{
+        end::job::Result,
+        load,
+        measure::{self, median_of, percentile},
+    },
     futures::{StreamExt, TryStreamExt, stream},
     mosaik::{
         Bytes, Network,
@@ -68,11 +72,6 @@ async fn rate(topic: &Topic<Bytes>) -> Result<f64> {
     Ok(ROUND_ITEMS as f64 / started.elapsed().as_secs_f64())
 }
 
-fn percentile<T: Copy + PartialOrd>(values: &mut [T], percent: usize) -> T {
-    values.sort_by(|a, b| a.partial_cmp(b).expect("no value is NaN"));
-    values[(values.len() - 1) * percent / 100]
-}
-
 /// What the servers take for a stream of items.
 struct Cost {
     items_per_second: f64,
@@ -84,15 +83,10 @@ struct Cost {
 
 /// Returns the processor time that the servers have used.
 fn processor_time(servers: &[Process]) -> Result<Duration> {
-    let mut ticks = 0;
-    for server in servers {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", server.id()))?;
-        let fields = stat.rsplit_once(')').ok_or("no name in stat")?.1;
-        for field in fields.split_whitespace().skip(11).take(2) {
-            ticks += field.parse::<u64>()?;
-        }
-    }
-    Ok(Duration::from_millis(10 * ticks))
+    servers
+        .iter()
+        .map(|server| measure::processor_time(server.id()))
+        .sum()
 }
 
 /// Publishes at most [`IDS_PER_SECOND`] items a second for the time of a `round`.
@@ -131,16 +125,12 @@ async fn top_rate(
     round: Duration,
     options: impl Fn(Publish, usize) -> Publish,
 ) -> Result<f64> {
-    let flood = async {
-        let (publisher, started, mut count) = (topic.publisher(), Instant::now(), 0);
-        while started.elapsed() < round {
-            publish(&publisher, ROUND_ITEMS, |item, _| item).await?;
-            count += ROUND_ITEMS;
-        }
-        Ok(count as f64 / started.elapsed().as_secs_f64())
-    };
-    let (paced, flood) = tokio::try_join!(paced(topic, servers, round, options), flood)?;
-    Ok(paced.items_per_second + flood)
+    let publisher = topic.publisher();
+    let batch = async || publish(&publisher, ROUND_ITEMS, |item, _| item).await;
+    let flood = load::rate(round, [batch]);
+    let (paced, batches_per_second) =
+        tokio::try_join!(paced(topic, servers, round, options), flood)?;
+    Ok(paced.items_per_second + batches_per_second * ROUND_ITEMS as f64)
 }
 
 /// Compares the same stream of items without ids, for `--seconds`, and with ids.
@@ -208,7 +198,7 @@ pub(super) async fn delays(
     }
     println!(
         "other work keeps {:.2} of its rate (goal: 0.9)",
-        percentile(&mut ratios, 50)
+        median_of(&mut ratios)
     );
     println!("after that work: {:.0} MiB more", memory().await? - before);
 

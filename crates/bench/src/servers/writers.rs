@@ -2,7 +2,7 @@
 
 use {
     super::READY_TIMEOUT,
-    crate::end::job::Result,
+    crate::{end::job::Result, measure::percentile},
     futures::{TryStreamExt, future::try_join_all},
     mosaik::{
         Bytes, Network,
@@ -40,9 +40,10 @@ impl Writes {
             .iter()
             .filter(|write| write.end > window.start && write.start < window.end);
         let mut times: Vec<_> = inside.map(|write| write.end - write.start).collect();
-        times.sort_unstable();
-        let rank = (times.len() * percent).div_ceil(100);
-        Ok(times[rank.checked_sub(1).ok_or("nothing was written")?])
+        if times.is_empty() {
+            return Err("nothing was written".into());
+        }
+        Ok(percentile(&mut times, percent))
     }
 }
 
