@@ -164,10 +164,7 @@ async fn killed() -> f64 {
     let doomed = thread::spawn(move || {
         let runtime = Runtime::new().expect("the runtime starts");
         let held = runtime.block_on(async {
-            let known = mosaik::discovery::Config::builder().with_bootstrap(addr);
-            let node = Network::builder(nodes::NETWORK)
-                .with_preset(mosaik::network::Preset::Isolated)
-                .with_discovery(known);
+            let node = nodes::seeded(Some(addr));
             let node = node.build().await.expect("loopback can be bound");
             let handler = node.functions().handler_of(WAIT);
             let handler = handler.serve(|_, _| std::future::pending());

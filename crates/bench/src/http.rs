@@ -22,7 +22,6 @@ use {
     },
 };
 
-pub(crate) const COMMAND: &str = "http";
 const CONNECTIONS: usize = 64;
 const VALUE_BYTES: usize = 256;
 const ROUNDS: usize = 5;
@@ -295,10 +294,7 @@ async fn measure(tool: &str) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn main(words: &[String]) -> Result<()> {
-    let [tool] = words else {
-        return Err("expected the path of an optimised `mosaik`".into());
-    };
+pub(crate) fn run(tool: &Path) -> Result<()> {
     testkit::programs::on_path("etcd").ok_or("`etcd` is not on PATH")?;
     let tool = fs::canonicalize(tool)?;
     let runtime = tokio::runtime::Builder::new_current_thread()

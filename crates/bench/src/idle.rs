@@ -12,8 +12,6 @@ use {
     testkit::{ChildGuard, Namespace, without_key},
 };
 
-pub(crate) const COMMAND: &str = "idle";
-const NODE: &str = "node";
 const TIMEOUT: Duration = Duration::from_mins(2);
 /// Long enough for the connections of the start to be closed.
 const SETTLE: Duration = Duration::from_secs(50);
@@ -21,18 +19,10 @@ const WINDOW: Duration = Duration::from_secs(45);
 const OVERLOAD: Duration = Duration::from_secs(20);
 const BUSY_LOOPS_PER_PROCESSOR: usize = 16;
 
-pub(crate) fn main(words: &[String]) -> Result<()> {
-    match words {
-        [word, count] if word == NODE => node(count.parse()?),
-        [] => [20, 100].into_iter().try_for_each(measure),
-        counts => counts.iter().try_for_each(|count| measure(count.parse()?)),
-    }
-}
-
 /// Prints a line when the catalog is complete, and one more whenever it loses a peer.
 #[tokio::main]
-async fn node(count: usize) -> Result<()> {
-    let network = Network::builder(COMMAND)
+pub(crate) async fn node(count: usize) -> Result<()> {
+    let network = Network::builder("idle")
         .with_preset(Preset::Local)
         .build()
         .await?;
@@ -51,16 +41,13 @@ async fn node(count: usize) -> Result<()> {
     }
 }
 
-fn measure(count: usize) -> Result<()> {
-    if count < 2 {
-        return Err("the measurement needs two processes or more".into());
-    }
+pub(crate) fn measure(count: usize) -> Result<()> {
     let (host, directory) = (Namespace::hub()?, tempfile::tempdir()?);
     host.ip("link set lo up\n")?;
     let mut command = host.enter();
     without_key(&mut command)
         .arg(env::current_exe()?)
-        .args([COMMAND, NODE, &count.to_string()])
+        .args(["idle-node", &count.to_string()])
         .env("MOSAIK_RUNTIME_DIR", directory.path())
         .stdout(Stdio::piped());
     let started = Instant::now();

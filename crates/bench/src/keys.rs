@@ -1,7 +1,7 @@
 //! `mosaik-bench keys`: what a network key costs, beside a network that is open.
 
 use {
-    crate::{end::job::Result, measure::median_of, nodes},
+    crate::{end::job::Result, fleet::start_child, measure::median_of, nodes},
     iroh::EndpointAddr,
     mosaik::{
         Bytes, Network, SecretKey, discovery,
@@ -16,15 +16,10 @@ use {
         future::pending,
         time::{Duration, Instant},
     },
-    testkit::{LinkSettings, LongLink, NETWORK_KEY, Process, piped, without_key},
+    testkit::{LinkSettings, LongLink, NETWORK_KEY, Process, without_key},
     tokio::time::sleep,
 };
 
-pub(crate) const COMMAND: &str = "keys";
-const SERVE: &str = "serve";
-const CONNECT: &str = "connect";
-const TRANSFER: &str = "transfer";
-const TIMEOUT: Duration = Duration::from_mins(2);
 /// So long that the processors' work hardly changes the number of round trips.
 const LONG: Duration = Duration::from_millis(500);
 const SHORT: Duration = Duration::from_millis(10);
@@ -37,14 +32,21 @@ const ITEM: Bytes = Bytes::from_static(&[7; 256]);
 const NODES: usize = 48;
 const CROWD_ABOVE: usize = 16;
 
-pub(crate) fn main(words: &[String]) -> Result<()> {
+/// What the process at one end of the link does.
+#[derive(Clone, Copy, clap::ValueEnum)]
+pub(crate) enum End {
+    Serve,
+    Connect,
+    Transfer,
+}
+
+pub(crate) fn run(end: Option<End>) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
-    let figures = match words {
-        [] => return runtime.block_on(compare()),
-        [word] if word == SERVE => return runtime.block_on(serve()),
-        [word] if word == CONNECT => runtime.block_on(connect())?,
-        [word] if word == TRANSFER => runtime.block_on(transfer())?,
-        _ => return Err("`keys` takes no arguments".into()),
+    let figures = match end {
+        None => return runtime.block_on(compare()),
+        Some(End::Serve) => return runtime.block_on(serve()),
+        Some(End::Connect) => runtime.block_on(connect())?,
+        Some(End::Transfer) => runtime.block_on(transfer())?,
     };
     println!("{}", serde_json::to_string(&figures)?);
     Ok(())
@@ -58,11 +60,24 @@ async fn compare() -> Result<()> {
     let round_trips = 1.0 / LONG.as_secs_f64();
     let connecting = ["until a new node has the catalog", "until its first answer"];
     for (task, round_trip, unit, scale, names) in [
-        (CONNECT, LONG, "round trips", round_trips, connecting),
-        (CONNECT, Duration::ZERO, "ms without delay", 1e3, connecting),
-        (TRANSFER, SHORT, "bytes", 1.0, ["for a call", "for an item"]),
+        ("connect", LONG, "round trips", round_trips, connecting),
+        (
+            "connect",
+            Duration::ZERO,
+            "ms without delay",
+            1e3,
+            connecting,
+        ),
+        (
+            "transfer",
+            SHORT,
+            "bytes",
+            1.0,
+            ["for a call", "for an item"],
+        ),
     ] {
-        let (open, keyed) = (run(task, round_trip, false)?, run(task, round_trip, true)?);
+        let open = measure(task, round_trip, false)?;
+        let keyed = measure(task, round_trip, true)?;
         for ((name, open), keyed) in names.into_iter().zip(open.0).zip(keyed.0) {
             print(&format!("{unit} {name}"), open * scale, keyed * scale);
         }
@@ -81,7 +96,7 @@ fn print(what: &str, open: f64, keyed: f64) {
 }
 
 /// Runs a server at one end of a link, and `task` at the other.
-fn run(task: &str, round_trip: Duration, has_key: bool) -> Result<Figures> {
+fn measure(task: &str, round_trip: Duration, has_key: bool) -> Result<Figures> {
     let link = LongLink::new(LinkSettings {
         round_trip,
         ..LinkSettings::default()
@@ -89,18 +104,15 @@ fn run(task: &str, round_trip: Duration, has_key: bool) -> Result<Figures> {
     let directory = tempfile::tempdir()?;
     let start = |end: usize, word: &str| -> Result<(Process, String)> {
         let mut command = link.enter(end);
-        command.arg(env::current_exe()?).args([COMMAND, word]);
+        command.arg(env::current_exe()?).args(["keys", word]);
         // The ends stand for two machines, which share no runtime directory.
         command.env("MOSAIK_RUNTIME_DIR", directory.path().join(word));
         if !has_key {
             without_key(&mut command).env("MOSAIK_OPEN", "1");
         }
-        let process = Process::start(piped(&mut command));
-        let line = process.written_within(TIMEOUT, |lines| lines.first().cloned());
-        let line = line.ok_or_else(|| format!("`{word}` has failed: {:?}", process.said()))?;
-        Ok((process, line))
+        start_child(&mut command)
     };
-    let _server = start(0, SERVE)?;
+    let _server = start(0, "serve")?;
     Ok(serde_json::from_str(&start(1, task)?.1)?)
 }
 

@@ -1,10 +1,7 @@
 //! `mosaik-bench links`: a lossless stream over QUIC on awkward links, beside the kernel's TCP.
 
 use {
-    crate::end::{
-        self,
-        job::{Job, Measured, READY, Result, Role},
-    },
+    crate::end::job::{Job, Measured, READY, Result, Role},
     std::{
         env, fs,
         io::{self, Read},
@@ -17,20 +14,16 @@ use {
     testkit::{Bandwidth, ChildGuard, LinkSettings, LongLink},
 };
 
-pub(crate) const COMMAND: &str = "links";
 /// The commands whose processes are the ends of a flow.
-const MOSAIK: &str = end::COMMAND;
-const TCP: &str = COMMAND;
+const MOSAIK: &str = "end";
+const TCP: &str = "tcp-end";
 const PORT: u16 = 7_000;
 const ITEM_BYTES: usize = 4_096;
 const WARM_UP: Duration = Duration::from_secs(8);
 const WINDOW: Duration = Duration::from_secs(22);
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-pub(crate) fn main(words: &[String]) -> Result<()> {
-    if !words.is_empty() {
-        return tcp_end(&Job::parse(words.iter().cloned())?);
-    }
+pub(crate) fn run() -> Result<()> {
     print!(
         "TCP uses {}",
         fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control")?
@@ -134,7 +127,7 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
     ))
 }
 
-fn tcp_end(job: &Job) -> Result<()> {
+pub(crate) fn tcp_end(job: &Job) -> Result<()> {
     if job.role == Role::Publish {
         let listener = TcpListener::bind(job.bind)?;
         println!("{READY}");

@@ -6,6 +6,8 @@
 
 mod collections;
 mod end;
+#[cfg(target_os = "linux")]
+mod fleet;
 mod functions;
 mod groups;
 #[cfg(target_os = "linux")]
@@ -36,169 +38,200 @@ mod together;
 mod zones;
 
 use {
-    core::time::Duration,
+    clap::{CommandFactory, Parser, Subcommand, error::ErrorKind},
+    core::{fmt::Display, str::FromStr, time::Duration},
+    end::job::{self, Job, Result},
+    iroh::EndpointAddr,
     report::{Line, Report},
-    std::process::ExitCode,
-    suite::Settings,
+    std::{path::PathBuf, process::ExitCode},
+    tokio::runtime::Runtime,
 };
 
-const USAGE: &str = "\
-mosaik-bench [--only NAME]… [--seconds S] [--rounds N] [--json] [--list]
-mosaik-bench end ROLE …   one process of `cargo xtask compare`
-mosaik-bench regions …    groups, calls and bulk data across a long link
-mosaik-bench servers …    what dropped objects, greedy clients, repairs and backups cost servers
-mosaik-bench machines …   what a machine costs, and a sequencer through faults
-mosaik-bench http TOOL    the HTTP API of that program, beside etcd's gateway
-mosaik-bench keys         round trips, bytes and catalogs with a network key and without
-mosaik-bench links        a stream on awkward links, beside the kernel's TCP
-mosaik-bench idle [N]…    how soon N processes meet, and what they then cost (20 and 100)
-
-  --only NAME   measure figures whose name begins with NAME
-  --seconds S   how long each figure is measured in a round (2)
-  --rounds N    rounds; the report gives medians (3)
-  --json        print the report as JSON
-  --list        print the names of the figures
-";
-
+/// Measures mosaik. Without a command, all nodes run in this process, beside raw iroh.
+#[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Measure only the figures whose name begins with NAME
+    #[arg(long, value_name = "NAME")]
     only: Vec<String>,
+    /// How long each figure is measured in a round
+    #[arg(long, default_value_t = 2.0, value_parser = between(0.05_f64, 600.0))]
     seconds: f64,
+    /// The number of rounds, whose medians the report gives
+    #[arg(long, default_value_t = 3, value_parser = up_to(1_000))]
     rounds: usize,
+    /// Print the report as JSON
+    #[arg(long)]
     json: bool,
+    /// Print the names of the figures
+    #[arg(long)]
     list: bool,
 }
 
-fn arguments(given: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let mut arguments = Arguments {
-        only: Vec::new(),
-        seconds: 2.0,
-        rounds: 3,
-        json: false,
-        list: false,
-    };
-    let mut given = given;
-    while let Some(argument) = given.next() {
-        let mut value = || {
-            given
-                .next()
-                .ok_or_else(|| format!("{argument} needs a value"))
-        };
-        match argument.as_str() {
-            "--only" => arguments.only.push(value()?),
-            "--seconds" => {
-                let seconds: f64 = value()?.parse().map_err(|_| "--seconds takes a number")?;
-                if !(0.05..=600.0).contains(&seconds) {
-                    return Err("--seconds must be between 0.05 and 600".to_owned());
-                }
-                arguments.seconds = seconds;
-            }
-            "--rounds" => {
-                arguments.rounds = value()?.parse().map_err(|_| "--rounds takes a number")?;
-                if !(1..=1_000).contains(&arguments.rounds) {
-                    return Err("--rounds must be between 1 and 1000".to_owned());
-                }
-            }
-            "--json" => arguments.json = true,
-            "--list" => arguments.list = true,
-            other => return Err(format!("unknown argument {other}")),
-        }
-    }
-    Ok(arguments)
+#[derive(Subcommand)]
+enum Command {
+    /// One process of `cargo xtask compare`
+    #[command(after_help = job::USAGE)]
+    End {
+        // `Job` parses these, because the other systems' ends must read them in the same way.
+        #[arg(allow_hyphen_values = true, hide = true)]
+        words: Vec<String>,
+    },
+    #[cfg(target_os = "linux")]
+    #[command(flatten)]
+    Linux(Box<LinuxCommand>),
+    /// Prints a figure that needs a process of its own
+    #[command(hide = true)]
+    Isolated { figure: String },
+    /// Leads a group until it is killed
+    #[command(hide = true)]
+    Lead {
+        #[arg(value_parser = nodes::parse_seed)]
+        seed: EndpointAddr,
+    },
+    /// Fills a durable map, and waits to be killed
+    #[command(hide = true)]
+    Fill { directory: PathBuf },
 }
 
-/// Runs one measurement in this child process, isolated from other benchmarks, and prints the
-/// result.
-fn print_memory(what: &str) -> ExitCode {
-    let runtime = tokio::runtime::Runtime::new().expect("the runtime starts");
-    let measured = runtime.block_on(async {
-        match what {
-            "group-1000" | "group-1000-idle" | "group-memory" => Ok(groups::many_here(what).await),
-            _ if what.starts_with("collections-") => Ok(collections::large_here(what).await),
-            _ => nodes::memory_here(what).await,
-        }
-    });
-    match measured {
-        Ok(kib) => {
-            println!("{kib}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::from(2)
-        }
+#[cfg(target_os = "linux")]
+#[derive(Subcommand)]
+enum LinuxCommand {
+    /// Groups, calls and bulk data across a long link
+    Regions(regions::Arguments),
+    #[command(hide = true)]
+    RegionsNode { number: usize, directory: PathBuf },
+    /// What dropped objects, greedy clients, repairs and backups cost servers
+    #[command(subcommand)]
+    Servers(servers::Case),
+    /// What a machine costs, and a sequencer through faults
+    #[command(subcommand)]
+    Machines(machines::Case),
+    /// The HTTP API, beside etcd's gateway
+    Http {
+        /// The path of an optimised `mosaik`
+        tool: PathBuf,
+    },
+    /// Round trips, bytes and catalogs with a network key and without
+    Keys {
+        #[arg(hide = true)]
+        end: Option<keys::End>,
+    },
+    /// A stream on awkward links, beside the kernel's TCP
+    Links,
+    #[command(hide = true)]
+    TcpEnd {
+        #[arg(allow_hyphen_values = true)]
+        words: Vec<String>,
+    },
+    /// How soon processes meet, and what they then cost
+    Idle {
+        /// The number of processes in each measurement
+        #[arg(default_values = ["20", "100"], value_parser = between(2_usize, 100_000))]
+        counts: Vec<usize>,
+    },
+    #[command(hide = true)]
+    IdleNode { count: usize },
+}
+
+/// Returns a parser of the numbers from `least` to `most`. Their type must be the option's.
+fn between<T>(least: T, most: T) -> impl Fn(&str) -> Result<T> + Clone
+where
+    T: FromStr + PartialOrd + Display + Copy,
+{
+    move |word| match word.parse() {
+        Ok(number) if (least..=most).contains(&number) => Ok(number),
+        _ => Err(format!("expected a number from {least} to {most}").into()),
     }
 }
 
-/// Runs the body of a child process that a crash benchmark will kill.
-fn until_killed(doing: impl Future<Output = ()>) -> ExitCode {
-    let runtime = tokio::runtime::Runtime::new().expect("the runtime starts");
-    runtime.block_on(doing);
-    ExitCode::SUCCESS
+fn up_to(most: usize) -> impl Fn(&str) -> Result<usize> + Clone {
+    between(1, most)
+}
+
+/// Exits as for any invalid argument.
+fn refuse(why: impl Display) -> ! {
+    Arguments::command()
+        .error(ErrorKind::InvalidValue, why)
+        .exit()
+}
+
+fn parse_job(words: Vec<String>) -> Job {
+    Job::parse(words.into_iter())
+        .unwrap_or_else(|error| refuse(format!("{error}\n\n{}", job::USAGE)))
 }
 
 fn main() -> ExitCode {
-    let mut given = std::env::args().skip(1);
-    match (given.next().as_deref(), given.next()) {
-        (Some(end::COMMAND), _) => return end::main(std::env::args().skip(2)),
-        #[cfg(target_os = "linux")]
-        (Some(regions::COMMAND), _) => return regions::main(std::env::args().skip(2)),
-        #[cfg(target_os = "linux")]
-        (
-            Some(
-                command @ (http::COMMAND
-                | idle::COMMAND
-                | keys::COMMAND
-                | links::COMMAND
-                | machines::COMMAND),
-            ),
-            _,
-        ) => {
-            let run = match command {
-                http::COMMAND => http::main,
-                idle::COMMAND => idle::main,
-                keys::COMMAND => keys::main,
-                machines::COMMAND => machines::main,
-                _ => links::main,
-            };
-            let words: Vec<_> = std::env::args().skip(2).collect();
-            let outcome = run(&words).inspect_err(|error| eprintln!("{error}"));
-            return outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
-        }
-        #[cfg(target_os = "linux")]
-        (Some(servers::COMMAND), _) => {
-            return servers::main(&std::env::args().skip(2).collect::<Vec<_>>());
-        }
-        (Some(nodes::CHILD), what) => return print_memory(&what.unwrap_or_default()),
-        (Some(groups::LEADER), peer) => {
-            return until_killed(groups::lead_until_killed(&peer.unwrap_or_default()));
-        }
-        (Some(collections::KEEPER), directory) => {
-            let directory = directory.unwrap_or_default();
-            return until_killed(collections::keep_until_killed(&directory));
-        }
-        _ => {}
-    }
-    let arguments = match arguments(std::env::args().skip(1)) {
-        Ok(arguments) => arguments,
-        Err(error) => {
-            eprintln!("{error}\n\n{USAGE}");
-            return ExitCode::from(2);
-        }
+    let arguments = Arguments::parse();
+    let outcome = match arguments.command {
+        Some(command) => command.run(),
+        None => run_suite(&arguments),
     };
+    let outcome = outcome.inspect_err(|error| eprintln!("{error}"));
+    outcome.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+impl Command {
+    fn run(self) -> Result<()> {
+        match self {
+            Self::End { words } => end::run(&parse_job(words))?,
+            #[cfg(target_os = "linux")]
+            Self::Linux(command) => command.run()?,
+            Self::Isolated { figure } => println!("{}", measure_here(&figure)?),
+            Self::Lead { seed } => Runtime::new()?.block_on(groups::lead_until_killed(seed)),
+            Self::Fill { directory } => {
+                Runtime::new()?.block_on(collections::keep_until_killed(&directory));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(target_os = "linux")]
+impl LinuxCommand {
+    fn run(self) -> Result<()> {
+        match self {
+            Self::Regions(arguments) => regions::run(&arguments),
+            Self::RegionsNode { number, directory } => regions::run_node(number, directory),
+            Self::Servers(case) => case.run(),
+            Self::Machines(case) => case.run(),
+            Self::Http { tool } => http::run(&tool),
+            Self::Keys { end } => keys::run(end),
+            Self::Links => links::run(),
+            Self::TcpEnd { words } => links::tcp_end(&parse_job(words)),
+            Self::Idle { counts } => counts.into_iter().try_for_each(idle::measure),
+            Self::IdleNode { count } => idle::node(count),
+        }
+    }
+}
+
+fn measure_here(figure: &str) -> Result<f64> {
+    let runtime = Runtime::new()?;
+    match figure {
+        "group-1000" | "group-1000-idle" | "group-memory" => {
+            Ok(runtime.block_on(groups::many_here(figure)))
+        }
+        _ if figure.starts_with("collections-") => {
+            Ok(runtime.block_on(collections::large_here(figure)))
+        }
+        _ => runtime.block_on(nodes::memory_here(figure)),
+    }
+}
+
+fn run_suite(arguments: &Arguments) -> Result<()> {
     let figures = suite::select(&arguments.only);
     if figures.is_empty() {
-        eprintln!("no figure matches that name; see --list");
-        return ExitCode::from(2);
+        refuse("no figure matches that name; see --list");
     }
     if arguments.list {
         for figure in figures {
             println!("{:<16} {}", figure.name, figure.what);
         }
-        return ExitCode::SUCCESS;
+        return Ok(());
     }
-    let settings = Settings {
-        window: Duration::from_secs_f64(arguments.seconds),
-    };
+    let window = Duration::from_secs_f64(arguments.seconds);
     let mut outcomes = vec![Vec::new(); figures.len()];
     for round in 0..arguments.rounds {
         for (figure, outcomes) in figures.iter().zip(&mut outcomes) {
@@ -210,7 +243,7 @@ fn main() -> ExitCode {
                     figure.what
                 );
             }
-            outcomes.push(suite::measure(figure, settings));
+            outcomes.push(suite::measure(figure, window));
         }
     }
     if !arguments.json {
@@ -227,25 +260,57 @@ fn main() -> ExitCode {
             .collect(),
     };
     if arguments.json {
-        match serde_json::to_string_pretty(&report) {
-            Ok(json) => println!("{json}"),
-            Err(error) => {
-                eprintln!("the report cannot be written as JSON: {error}");
-                return ExitCode::FAILURE;
-            }
-        }
+        println!("{}", serde_json::to_string_pretty(&report)?);
     } else {
         println!("{}", report.table());
     }
-    ExitCode::SUCCESS
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Arguments, String> {
-        arguments(line.split_whitespace().map(str::to_owned))
+    pub(crate) fn parse(line: &str) -> core::result::Result<Arguments, clap::Error> {
+        Arguments::try_parse_from(["mosaik-bench"].into_iter().chain(line.split_whitespace()))
+    }
+
+    /// Clap notices only while parsing that an option and its parser differ in type.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn every_kind_of_command_line_is_accepted() {
+        Arguments::command().debug_assert();
+        let seed = format!("{}@127.0.0.1:1", mosaik::SecretKey::generate().public());
+        let placement = format!("--peer {seed} --data-dir data --node-name 1");
+        for line in [
+            "--only structs --only collections-insert-leader --seconds 1 --rounds 1",
+            "end large-topic --bind 127.0.0.1:41000 --bytes 8 --directory data",
+            "regions",
+            "regions group bulk --seconds 1.5 --round-trip 80 --loss 0 --bandwidth 2 --callers 3",
+            "regions-node 0 data",
+            "servers ids --servers 1 --seconds 20",
+            "servers grow mosaik --objects 200 --data 1024",
+            "servers backups mosaik --topic 1 --gain 1 --interval 1",
+            &format!("servers keeper 3 --credentials file {placement}"),
+            &format!("servers peer {seed} file"),
+            "machines faults",
+            &format!("machines server chain1 {placement}"),
+            "http mosaik",
+            "keys",
+            "keys transfer",
+            "links",
+            "tcp-end publish --bind 127.0.0.1:1",
+            "idle",
+            "idle 2 3",
+            "idle-node 2",
+            &format!("lead {seed}"),
+        ] {
+            assert_eq!(
+                parse(line).err().map(|error| error.to_string()),
+                None,
+                "{line}"
+            );
+        }
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Node benchmarks: start-up time, discovery time and idle memory.
 
 use {
-    crate::measure::memory_kib,
+    crate::{end::job::Result, measure::memory_kib},
     core::time::Duration,
+    iroh::EndpointAddr,
     mosaik::{
         Network, discovery,
         network::{NetworkBuilder, Preset},
@@ -34,21 +35,34 @@ const FIRST_STREAMS: usize = 8;
 /// Number of subscriptions over which memory use is averaged.
 const IDLE_STREAMS: usize = 512;
 
-/// The argument that makes a child process run one measurement and print the result.
-pub(crate) const CHILD: &str = "--memory-of";
-
 pub(crate) async fn start(peer: Option<&Network>) -> Network {
     builder(peer).build().await.expect("loopback can be bound")
 }
 
 pub(crate) fn builder(peer: Option<&Network>) -> NetworkBuilder {
+    seeded(peer.map(|peer| peer.local().addr()))
+}
+
+pub(crate) fn seeded(peer: Option<EndpointAddr>) -> NetworkBuilder {
     let mut discovery = discovery::Config::builder();
     if let Some(peer) = peer {
-        discovery = discovery.with_bootstrap(peer.local().addr());
+        discovery = discovery.with_bootstrap(peer);
     }
     Network::builder(NETWORK)
         .with_preset(Preset::Isolated)
         .with_discovery(discovery)
+}
+
+/// Returns a node's `ID@ADDRESS`, which the tool and [`parse_seed`] read.
+pub(crate) fn seed(node: &Network) -> String {
+    let peer = node.local().addr();
+    let address = peer.ip_addrs().next().expect("the node is bound");
+    format!("{}@{address}", node.local().id())
+}
+
+pub(crate) fn parse_seed(seed: &str) -> Result<EndpointAddr> {
+    let (id, address) = seed.split_once('@').ok_or("expected ID@ADDRESS")?;
+    Ok(EndpointAddr::new(id.parse()?).with_ip_addr(address.parse()?))
 }
 
 pub(crate) async fn close(nodes: Vec<Network>) {
@@ -111,11 +125,11 @@ async fn until_complete(nodes: Vec<Network>, started: Instant) -> f64 {
     took.as_secs_f64()
 }
 
-/// Starts this program with `flag` and `value`, and waits for its first line of output.
-pub(crate) async fn ready_child(flag: &str, value: &OsStr) -> Child {
+/// Starts this program with `command` and `value`, and waits for its first line of output.
+pub(crate) async fn ready_child(command: &str, value: &OsStr) -> Child {
     let program = std::env::current_exe().expect("the executable's path is available");
     let mut child = tokio::process::Command::new(program)
-        .arg(flag)
+        .arg(command)
         .arg(value)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -133,7 +147,7 @@ pub(crate) async fn ready_child(flag: &str, value: &OsStr) -> Child {
 pub(crate) fn memory_of(what: &str) -> f64 {
     let program = std::env::current_exe().expect("the executable's path is available");
     let output = Command::new(program)
-        .args([CHILD, what])
+        .args(["isolated", what])
         .output()
         .expect("the child process starts");
     let text = String::from_utf8_lossy(&output.stdout);
@@ -146,11 +160,11 @@ pub(crate) fn memory_of(what: &str) -> f64 {
 }
 
 /// Measures the resident memory per idle node or subscription in this process, in KiB.
-pub(crate) async fn memory_here(what: &str) -> Result<f64, String> {
+pub(crate) async fn memory_here(what: &str) -> Result<f64> {
     match what {
         "idle-node" => Ok(idle_node().await),
         "idle-subscription" => Ok(idle_subscription().await),
-        _ => Err(format!("unknown memory measurement {what}")),
+        _ => Err(format!("unknown memory measurement {what}").into()),
     }
 }
 

@@ -16,12 +16,6 @@ use {
     tokio::runtime::Runtime,
 };
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Settings {
-    /// The measurement time per benchmark and round.
-    pub(crate) window: Duration,
-}
-
 const MEGABYTE: f64 = 1e6;
 const KIB: usize = 1 << 10;
 
@@ -115,9 +109,10 @@ pub(crate) fn select(names: &[String]) -> Vec<Figure> {
     all.filter(wanted).copied().collect()
 }
 
-pub(crate) fn measure(figure: &Figure, settings: Settings) -> Outcome {
+/// Measures one round of `figure`, which lasts for `window` if it is a rate or a latency.
+pub(crate) fn measure(figure: &Figure, window: Duration) -> Outcome {
     let runtime = Runtime::new().expect("the runtime starts");
-    let outcome = measure_on(&runtime, figure, settings.window);
+    let outcome = measure_on(&runtime, figure, window);
     runtime.shutdown_background();
     outcome
 }
@@ -164,7 +159,10 @@ fn measure_on(runtime: &Runtime, figure: &Figure, window: Duration) -> Outcome {
     }
 }
 
-fn spawned(runtime: &Runtime, measurement: impl Future<Output = f64> + Send + 'static) -> f64 {
+pub(crate) fn spawned<T: Send + 'static>(
+    runtime: &Runtime,
+    measurement: impl Future<Output = T> + Send + 'static,
+) -> T {
     let task = runtime.spawn(measurement);
     runtime
         .block_on(task)

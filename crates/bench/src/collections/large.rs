@@ -124,7 +124,7 @@ pub(super) fn tenfold_time() -> Outcome {
 
 /// Runs the measurement named `what` in the child process. Returns either the memory per
 /// replica in KiB, or the milliseconds to fill a map and sync a reader.
-pub(super) async fn here(what: &str) -> f64 {
+pub(crate) async fn here(what: &str) -> f64 {
     let count = if what.ends_with("-10") {
         10 * MANY
     } else {

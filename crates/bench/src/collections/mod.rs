@@ -11,8 +11,7 @@ use {
     tokio::runtime::Runtime,
 };
 pub(crate) use {
-    maps::Numbers,
-    restart::{KEEPER, keep_until_killed},
+    large::here as large_here, maps::Numbers, restart::keep_until_killed,
     writing::rate as write_rate,
 };
 
@@ -103,9 +102,4 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
         "collections-ten-time" => large::tenfold_time(),
         _ => return None,
     })
-}
-
-/// Runs a large-map measurement in a dedicated child process.
-pub(crate) async fn large_here(what: &str) -> f64 {
-    large::here(what).await
 }

@@ -7,14 +7,12 @@ use {
     tokio::io::AsyncReadExt,
 };
 
-/// The argument that makes this program fill a map on disk and wait to be killed.
-pub(crate) const KEEPER: &str = "--keep-in";
 const WRITERS: usize = 3;
 
 /// Measures the seconds from restarting three killed nodes until all serve the map again.
 pub(super) async fn restarting() -> f64 {
     let directory = tempfile::tempdir().expect("a directory can be made");
-    let mut keeper = ready_child(KEEPER, directory.path().as_os_str()).await;
+    let mut keeper = ready_child("fill", directory.path().as_os_str()).await;
     keeper.kill().await.expect("killed");
     let started = Instant::now();
     let maps = Maps::open(WRITERS, 0, Some(directory.path())).await;
@@ -29,8 +27,8 @@ pub(super) async fn restarting() -> f64 {
 }
 
 /// Runs in the child process: fills a durable map, then waits until killed or stdin closes.
-pub(crate) async fn keep_until_killed(directory: &str) {
-    let maps = Maps::open(WRITERS, 0, Some(Path::new(directory))).await;
+pub(crate) async fn keep_until_killed(directory: &Path) {
+    let maps = Maps::open(WRITERS, 0, Some(directory)).await;
     maps.fill(0..MANY).await;
     println!("filled");
     // Stdin closes when the parent process exits.

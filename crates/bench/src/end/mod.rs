@@ -11,28 +11,11 @@ mod method;
 mod roles;
 mod topics;
 
-use {job::Job, std::process::ExitCode};
+use job::{Job, Result};
 
-pub(crate) const COMMAND: &str = "end";
-
-pub(crate) fn main(words: impl Iterator<Item = String>) -> ExitCode {
-    let job = match Job::parse(words) {
-        Ok(job) => job,
-        Err(error) => {
-            eprintln!("{error}\n\nmosaik-bench {}", job::USAGE);
-            return ExitCode::from(2);
-        }
-    };
-    let runtime = tokio::runtime::Runtime::new().expect("the runtime starts");
-    let measured = runtime.block_on(roles::run(&job));
-    match measured.and_then(|measured| Ok(serde_json::to_string(&measured)?)) {
-        Ok(line) => {
-            println!("{line}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
+pub(crate) fn run(job: &Job) -> Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let measured = runtime.block_on(roles::run(job))?;
+    println!("{}", serde_json::to_string(&measured)?);
+    Ok(())
 }

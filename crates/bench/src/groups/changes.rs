@@ -18,8 +18,6 @@ use {
     tokio::io::AsyncReadExt,
 };
 
-/// The argument that makes this program lead a group and do nothing else.
-pub(crate) const LEADER: &str = "--lead-with";
 /// Number of background callers, low enough not to saturate the machine.
 const BACKGROUND_TASKS: usize = 16;
 
@@ -75,8 +73,7 @@ pub(super) async fn leaving() -> f64 {
 /// Measures the seconds from killing the leader's process to the next commit.
 pub(super) async fn killed() -> f64 {
     let nodes = nodes_that_know_each_other(2, None).await;
-    let address = serde_json::to_string(&nodes[0].local().addr()).expect("an address is JSON");
-    let mut leader = nodes::ready_child(LEADER, OsStr::new(&address)).await;
+    let mut leader = nodes::ready_child("lead", OsStr::new(&nodes::seed(&nodes[0]))).await;
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),
         nodes,
@@ -97,8 +94,7 @@ pub(super) async fn killed() -> f64 {
 }
 
 /// Runs in the child process: leads the group until killed or stdin closes.
-pub(crate) async fn lead_until_killed(peer: &str) {
-    let peer: EndpointAddr = serde_json::from_str(peer).expect("an address of a node");
+pub(crate) async fn lead_until_killed(peer: EndpointAddr) {
     let node = node(Some(peer), None).await;
     let group = join(&node, "bench");
     group.when().is_leader().await;

@@ -5,9 +5,8 @@ use {
     core::time::Duration,
     iroh::EndpointAddr,
     mosaik::{
-        Network, UniqueId, discovery,
+        Network, UniqueId,
         groups::{ApplyContext, ConsensusConfig, Group, LogReplaySync, StateMachine},
-        network::Preset,
     },
     std::path::{Path, PathBuf},
 };
@@ -51,13 +50,7 @@ pub(super) struct Members {
 }
 
 pub(super) async fn node(peer: Option<EndpointAddr>, data: Option<PathBuf>) -> Network {
-    let mut config = discovery::Config::builder();
-    if let Some(peer) = peer {
-        config = config.with_bootstrap(peer);
-    }
-    let mut builder = Network::builder("mosaik-bench")
-        .with_preset(Preset::Isolated)
-        .with_discovery(config);
+    let mut builder = nodes::seeded(peer);
     if let Some(data) = data {
         builder = builder.with_data_dir(data);
     }

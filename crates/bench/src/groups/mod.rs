@@ -9,16 +9,13 @@ use {
     crate::{
         nodes,
         report::{Figure, Goal, Outcome},
+        suite::spawned,
     },
     calls::{MANY, durable, execute, execute_many, one_by_one, read, waiting},
     core::time::Duration,
     tokio::runtime::Runtime,
 };
-pub(crate) use {
-    changes::{LEADER, lead_until_killed},
-    many::many_here,
-    members::nodes_that_know_each_other,
-};
+pub(crate) use {changes::lead_until_killed, many::many_here, members::nodes_that_know_each_other};
 
 pub(crate) const FIGURES: &[Figure] = &[
     Figure::new(
@@ -157,14 +154,4 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Outcom
         "group-memory" => Outcome::alone(nodes::memory_of("group-memory")),
         other => unreachable!("{other} is listed but not measured"),
     }
-}
-
-fn spawned(
-    runtime: &Runtime,
-    measurement: impl Future<Output = Outcome> + Send + 'static,
-) -> Outcome {
-    let task = runtime.spawn(measurement);
-    runtime
-        .block_on(task)
-        .expect("the measurement does not panic")
 }

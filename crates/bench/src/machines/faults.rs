@@ -2,11 +2,11 @@
 //! and all its servers are replaced. An indexer checks every block, and a wallet its balance.
 
 use {
-    super::{
-        chain::{Block, Chain, Command, Transfer},
-        servers::{PATIENCE, Servers},
+    super::chain::{Block, Chain, Command, Transfer},
+    crate::{
+        end::job::Result,
+        fleet::{Fleet, READY_TIMEOUT},
     },
-    crate::end::job::Result,
     core::time::Duration,
     mosaik::{
         Digest, Network,
@@ -17,7 +17,7 @@ use {
         sync::{Arc, Mutex},
         time::SystemTime,
     },
-    tokio::{task::block_in_place, time::sleep},
+    tokio::time::sleep,
 };
 
 const BLOCK_TIME: Duration = Duration::from_millis(200);
@@ -45,8 +45,8 @@ pub(super) async fn member<const VERSION: u32>(network: &Network) -> Result<()> 
     Err(member.stopped().await.into())
 }
 
-fn leader(servers: &Servers) -> usize {
-    let latest = |nth: &usize| servers.running[*nth].0.lines().pop();
+fn leader(fleet: &Fleet) -> usize {
+    let latest = |nth: &usize| fleet.servers[*nth].process.lines().pop();
     (0..3).max_by_key(latest).unwrap_or_default()
 }
 
@@ -97,13 +97,19 @@ enum Fault {
     Replace,
 }
 
-async fn inject(servers: &mut Servers, fault: Fault, nth: usize, version: &str) -> Result<()> {
+/// Injects the `nth` fault of its kind, and waits until three servers are ready again.
+async fn inject(client: &Network, fleet: &mut Fleet, fault: Fault, nth: usize) -> Result<()> {
     let victim = match fault {
-        Fault::Activate => return Ok(L2::client(&servers.client).activate(2).await?),
-        Fault::Upgrade | Fault::Replace => nth,
-        Fault::Kill | Fault::Pause | Fault::Stop => leader(servers),
+        Fault::Activate => return Ok(L2::client(client).activate(2).await?),
+        Fault::Replace => {
+            fleet.destroy_oldest()?;
+            sleep(OUTAGE).await;
+            return fleet.add().map(drop);
+        }
+        Fault::Upgrade => nth,
+        Fault::Kill | Fault::Pause | Fault::Stop => leader(fleet),
     };
-    let (process, _) = &mut servers.running[victim];
+    let process = &mut fleet.servers[victim].process;
     match fault {
         Fault::Pause => {
             process.signal("STOP");
@@ -113,32 +119,34 @@ async fn inject(servers: &mut Servers, fault: Fault, nth: usize, version: &str) 
         }
         Fault::Stop | Fault::Upgrade => {
             process.terminate();
-            block_in_place(|| process.wait(PATIENCE));
+            process.wait(READY_TIMEOUT);
         }
         _ => process.kill(),
     }
     sleep(OUTAGE).await;
-    servers.restart(victim, version, fault == Fault::Replace)
+    fleet.restart(victim);
+    fleet.wait_ready(victim)
 }
 
 pub(super) async fn measure() -> Result<()> {
-    let mut servers = Servers::start("1").await?;
+    let (client, mut fleet) = super::start("chain1").await?;
     let times = Arc::<Mutex<Vec<SystemTime>>>::default();
-    let indexer = tokio::spawn(index(L2::outputs(&servers.client), Arc::clone(&times)));
-    let wallet = tokio::spawn(spend(L2::client(&servers.client)));
+    let indexer = tokio::spawn(index(L2::outputs(&client), Arc::clone(&times)));
+    let wallet = tokio::spawn(spend(L2::client(&client)));
     sleep(OUTAGE).await;
-    for (fault, count, version) in [
-        (Fault::Kill, 10, "1"),
-        (Fault::Pause, 10, "1"),
-        (Fault::Stop, 5, "1"),
-        (Fault::Upgrade, 3, "2"),
-        (Fault::Activate, 1, "2"),
-        (Fault::Replace, 3, "2"),
+    for (fault, count, machine) in [
+        (Fault::Kill, 10, "chain1"),
+        (Fault::Pause, 10, "chain1"),
+        (Fault::Stop, 5, "chain1"),
+        (Fault::Upgrade, 3, "chain2"),
+        (Fault::Activate, 1, "chain2"),
+        (Fault::Replace, 3, "chain2"),
     ] {
+        fleet.program = super::program(machine)?;
         let mut gaps = Vec::new();
         for nth in 0..count {
             let began = SystemTime::now();
-            inject(&mut servers, fault, nth, version).await?;
+            inject(&client, &mut fleet, fault, nth).await?;
             let ended = SystemTime::now() + OUTAGE;
             let has_arrived = || times.lock().expect("no holder panics").last() > Some(&ended);
             while !has_arrived() {

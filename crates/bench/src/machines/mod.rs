@@ -6,25 +6,76 @@ mod faults;
 mod pauses;
 mod rates;
 mod scaling;
-mod servers;
 mod simulation;
 
-use crate::end::job::Result;
+use {
+    crate::{
+        end::job::Result,
+        fleet::{self, Fleet, Placement, Program},
+    },
+    mosaik::{Network, keepers::Role},
+};
 
-pub(crate) const COMMAND: &str = "machines";
-const USAGE: &str = "usage: mosaik-bench machines rates|scaling|faults|pauses|simulation";
+#[derive(clap::Subcommand)]
+pub(crate) enum Case {
+    /// A client's commands beside its writes to a map, and a member's beside a plain group's
+    Rates,
+    /// The processor time for a command of a machine with shards, on three servers and on nine
+    Scaling,
+    /// The pauses of the example's sequencer during faults, an upgrade and replacements
+    Faults,
+    /// How long a member with a million accounts answers nothing while it saves them
+    Pauses,
+    /// How fast the simulation runs the example's sequencer
+    Simulation,
+    #[command(hide = true)]
+    Server {
+        machine: Machine,
+        #[command(flatten)]
+        placement: Placement,
+    },
+}
 
-pub(crate) fn main(words: &[String]) -> Result<()> {
-    let words: Vec<_> = words.iter().map(String::as_str).collect();
-    tokio::runtime::Runtime::new()?.block_on(async {
-        match words[..] {
-            ["rates"] => rates::measure().await,
-            ["scaling"] => scaling::measure().await,
-            ["faults"] => faults::measure().await,
-            ["pauses"] => pauses::measure().await,
-            ["simulation"] => simulation::measure(),
-            [servers::CHILD, program, seed, data] => servers::run(program, seed, data).await,
-            _ => Err(USAGE.into()),
+/// The machine of which a server is a member.
+#[derive(Clone, Copy, clap::ValueEnum)]
+pub(crate) enum Machine {
+    Table,
+    Sums,
+    Chain1,
+    Chain2,
+}
+
+impl Case {
+    pub(crate) fn run(self) -> Result<()> {
+        let runtime = tokio::runtime::Runtime::new()?;
+        match self {
+            Self::Rates => runtime.block_on(rates::measure()),
+            Self::Scaling => runtime.block_on(scaling::measure()),
+            Self::Faults => runtime.block_on(faults::measure()),
+            Self::Pauses => runtime.block_on(pauses::measure()),
+            Self::Simulation => simulation::measure(),
+            Self::Server { machine, placement } => {
+                let builder = placement.builder().with_role(Role::Server { copies: 3 });
+                let member = async |network: &Network| match machine {
+                    Machine::Table => rates::member(network).await,
+                    Machine::Sums => scaling::member(network).await,
+                    Machine::Chain1 => faults::member::<1>(network).await,
+                    Machine::Chain2 => faults::member::<2>(network).await,
+                };
+                runtime.block_on(fleet::serve(builder.allow_any_server(), member))
+            }
         }
-    })
+    }
+}
+
+/// Returns the program of a server that is a member of the [`Machine`] with this name.
+fn program(machine: &str) -> Result<Program> {
+    Program::own(&["machines", "server", machine])
+}
+
+/// Starts a client, and three servers that are members of `machine`.
+async fn start(machine: &str) -> Result<(Network, Fleet)> {
+    let client = fleet::client().build().await?;
+    let fleet = Fleet::start(&client, program(machine)?, 3)?;
+    Ok((client, fleet))
 }

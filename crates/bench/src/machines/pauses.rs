@@ -1,13 +1,12 @@
 //! How long a durable member with a million accounts answers nothing while it saves and hashes them.
 
 use {
-    crate::{end::job::Result, nodes::NETWORK},
+    crate::{end::job::Result, nodes},
     bytes::Bytes,
     core::time::Duration,
     mosaik::{
-        Digest, Network,
+        Digest,
         machines::{Context, Machine, Member},
-        network::Preset,
     },
     serde::{Deserialize, Serialize},
     std::time::Instant,
@@ -51,8 +50,8 @@ impl<const FREEZES: bool> Machine for Ledger<FREEZES> {
 
 async fn longest_pause<const FREEZES: bool>() -> Result<Duration> {
     let directory = tempfile::tempdir()?;
-    let builder = Network::builder(NETWORK).with_preset(Preset::Isolated);
-    let network = builder.with_data_dir(directory.path()).build().await?;
+    let builder = nodes::builder(None).with_data_dir(directory.path());
+    let network = builder.build().await?;
     let member = Member::<Ledger<FREEZES>>::new(&network, "ledger")?;
     for batch in 0..ACCOUNTS / BATCH {
         member.execute((batch * BATCH, BATCH, Bytes::new())).await?;

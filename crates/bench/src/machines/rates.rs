@@ -1,9 +1,9 @@
 //! A client's commands beside its writes to a map, and a member's beside those of a plain group.
 
 use {
-    super::servers::{PATIENCE, Servers},
     crate::{
         end::job::Result,
+        fleet::READY_TIMEOUT,
         load,
         measure::{WARM_UP, median_of},
     },
@@ -18,10 +18,7 @@ use {
     },
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, io},
-    tokio::{
-        io::{AsyncBufReadExt, BufReader},
-        task::block_in_place,
-    },
+    tokio::io::{AsyncBufReadExt, BufReader},
 };
 
 const VALUE: Bytes = Bytes::from_static(&[7; 256]);
@@ -147,9 +144,9 @@ pub(super) async fn member(network: &Network) -> Result<()> {
 }
 
 pub(super) async fn measure() -> Result<()> {
-    let mut servers = Servers::start("rates").await?;
-    let machine = Tables::client(&servers.client);
-    let map = Map::<u64, Bytes>::client(&servers.client, "table");
+    let (client, mut fleet) = super::start("table").await?;
+    let machine = Tables::client(&client);
+    let map = Map::<u64, Bytes>::client(&client, "table");
     for callers in CALLERS {
         let ours = async |key| Ok(machine.execute((key, VALUE)).await.map(drop)?);
         let theirs = async |key| Ok(map.insert(key, VALUE).await.map(drop)?);
@@ -157,15 +154,15 @@ pub(super) async fn measure() -> Result<()> {
         println!("a client's commands, against its map writes; {compared}");
     }
 
-    let leader = servers.running[0].0.wait_lines(1).remove(0);
-    for (server, _) in &mut servers.running {
-        server.write(&format!("{leader}\n"));
+    let leader = fleet.servers[0].process.wait_lines(1).remove(0);
+    for server in &mut fleet.servers {
+        server.process.write(&format!("{leader}\n"));
     }
-    let (leader, _) = &mut servers.running[0];
+    let leader = &mut fleet.servers[0].process;
     leader.write("measure\n");
     let all = |lines: &[String]| (lines.len() > CALLERS.len()).then(|| lines[1..].to_vec());
-    let lines = block_in_place(|| leader.written_within(PATIENCE, all));
-    for compared in lines.ok_or_else(|| format!("the leader has failed: {:?}", leader.said()))? {
+    let lines = leader.written_within(READY_TIMEOUT, all);
+    for compared in lines.ok_or("the leader has failed")? {
         println!("the leader's commands, against a plain group's; {compared}");
     }
     Ok(())

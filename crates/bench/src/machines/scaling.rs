@@ -1,8 +1,7 @@
 //! The busiest server's processor time for each command of a machine with shards, on three servers and on nine.
 
 use {
-    super::servers::Servers,
-    crate::{end::job::Result, measure::processor_time, servers::has_spread},
+    crate::{end::job::Result, fleet::Fleet, servers::has_spread},
     core::time::Duration,
     futures::future::try_join_all,
     mosaik::{
@@ -14,7 +13,6 @@ use {
     tokio::time::{interval, sleep},
 };
 
-pub(super) const PROGRAM: &str = "shards";
 const SERVERS: usize = 9;
 /// The load is the same in both cases, and leaves two cores time for nine servers.
 const COMMAND_INTERVAL: Duration = Duration::from_millis(20);
@@ -72,22 +70,14 @@ async fn load(shards: &[ClientOf<Sum>], arrival: Arrival, time: Duration) -> Res
     Ok(try_join_all(loads).await?.into_iter().sum())
 }
 
-/// Returns the processor time of each server's threads so far. Needs Linux.
-fn times(servers: &Servers) -> Result<Vec<Duration>> {
-    servers
-        .running
-        .iter()
-        .map(|(process, _)| processor_time(process.id()))
-        .collect()
-}
-
 /// Returns the busiest server's time for each command, for each kind of arrival.
-async fn busiest(servers: &Servers, shards: &[ClientOf<Sum>]) -> Result<Vec<Duration>> {
+async fn busiest(fleet: &Fleet, shards: &[ClientOf<Sum>]) -> Result<Vec<Duration>> {
     load(shards, Arrival::Together, WARM_UP).await?;
     let mut longest = Vec::new();
     for arrival in ARRIVALS {
-        let (before, commands) = (times(servers)?, load(shards, arrival, WINDOW).await?);
-        let spent = times(servers)?.into_iter().zip(before);
+        let before = fleet.processor_times()?;
+        let commands = load(shards, arrival, WINDOW).await?;
+        let spent = fleet.processor_times()?.into_iter().zip(before);
         let each: Vec<_> = spent
             .map(|(after, before)| after.saturating_sub(before) / commands)
             .collect();
@@ -101,15 +91,16 @@ async fn busiest(servers: &Servers, shards: &[ClientOf<Sum>]) -> Result<Vec<Dura
 }
 
 pub(super) async fn measure() -> Result<()> {
-    let mut servers = Servers::start(PROGRAM).await?;
-    let shards = Sums::client(&servers.client).shards().await?;
-    let on_three = busiest(&servers, &shards).await?;
-    servers.grow(PROGRAM, SERVERS)?;
-    let cluster = Cluster::new(&servers.client);
+    let (client, mut fleet) = super::start("sums").await?;
+    let shards = Sums::client(&client).shards().await?;
+    let on_three = busiest(&fleet, &shards).await?;
+    fleet.grow(SERVERS);
+    fleet.wait_all_ready()?;
+    let cluster = Cluster::new(&client);
     while !has_spread(&cluster.plan().await?, SERVERS) {
         sleep(Duration::from_millis(200)).await;
     }
-    let on_nine = busiest(&servers, &shards).await?;
+    let on_nine = busiest(&fleet, &shards).await?;
     for ((nine, three), arrival) in on_nine.into_iter().zip(on_three).zip(ARRIVALS) {
         let ratio = nine.div_duration_f64(three);
         println!("{arrival:?}: ratio of the busiest servers {ratio:.2} (goal: at most 0.45)");

@@ -18,9 +18,9 @@ const COMMAND_BYTES: usize = 256 << 10;
 const STATE_ENTRIES: u64 = 100_000;
 const STATE_ENTRY_BYTES: usize = 1_000;
 
-pub(super) fn run(arguments: &Arguments) -> Result<()> {
+pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut is_clean = true;
-    for &case in &arguments.cases {
+    for case in arguments.cases.concat() {
         for link in links(case, arguments) {
             println!("{}", title(case, link));
             let Incidents {
@@ -43,18 +43,19 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
 
 /// Returns the links on which `case` is measured.
 fn links(case: Case, arguments: &Arguments) -> Vec<LinkSettings> {
+    // The round trip in ms, the loss in percent and the bandwidth in MB/s.
     let own: &[_] = match case {
-        Case::Group => &[(80, 0.01, None), (250, 0.01, None)],
-        Case::Narrow => &[(80, 0.0, Some(2_000_000)), (80, 0.0, Some(20_000_000))],
-        Case::Answers | Case::Replication | Case::Snapshot => &[(80, 0.01, None)],
+        Case::Group => &[(80.0, 1.0, None), (250.0, 1.0, None)],
+        Case::Narrow => &[(80.0, 0.0, Some(2.0)), (80.0, 0.0, Some(20.0))],
+        Case::Answers | Case::Replication | Case::Snapshot => &[(80.0, 1.0, None)],
     };
-    let link = |&(round_trip_ms, loss, rate): &(u64, f64, Option<u64>)| LinkSettings {
-        round_trip: (arguments.round_trip).unwrap_or(Duration::from_millis(round_trip_ms)),
-        loss: arguments.loss.unwrap_or(loss),
+    let link = |&(round_trip, loss, bandwidth): &(f64, f64, Option<f64>)| LinkSettings {
+        round_trip: Duration::from_secs_f64(arguments.round_trip.unwrap_or(round_trip) / 1e3),
+        loss: arguments.loss.unwrap_or(loss) / 100.0,
         seed: 1,
-        bandwidth: arguments.bytes_per_second.or(rate).map(|rate| Bandwidth {
-            bytes_per_second: rate,
-            queue_bytes: rate,
+        bandwidth: arguments.bandwidth.or(bandwidth).map(|rate| Bandwidth {
+            bytes_per_second: (rate * 1e6) as u64,
+            queue_bytes: (rate * 1e6) as u64,
         }),
         ..LinkSettings::default()
     };
@@ -75,15 +76,15 @@ fn title(case: Case, link: LinkSettings) -> String {
 /// Prints the figures of `case`, and returns its nodes.
 fn measure(case: Case, link: LinkSettings, arguments: &Arguments) -> Result<World> {
     let (nodes, tasks, seconds) = match case {
-        Case::Group => (3, 64, 600),
-        Case::Narrow => (2, 1, 20),
-        Case::Replication => (3, 64, 10),
-        Case::Answers | Case::Snapshot => (2, 1, 10),
+        Case::Group => (3, 64, 600.0),
+        Case::Narrow => (2, 1, 20.0),
+        Case::Replication => (3, 64, 10.0),
+        Case::Answers | Case::Snapshot => (2, 1, 10.0),
     };
     let world = World::start(link, nodes)?;
     let tasks = arguments.callers.unwrap_or(tasks);
     let load = |writers, callers, bytes| {
-        let window = arguments.window.unwrap_or(Duration::from_secs(seconds));
+        let window = Duration::from_secs_f64(arguments.seconds.unwrap_or(seconds));
         let load = Load {
             writers,
             callers,

@@ -11,30 +11,5 @@ mod node;
 mod orders;
 mod world;
 
-use {arguments::Arguments, std::process::ExitCode};
-
-pub(crate) const COMMAND: &str = "regions";
-
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-pub(crate) fn main(words: impl Iterator<Item = String>) -> ExitCode {
-    let mut words = words.peekable();
-    let outcome = if words.next_if_eq(node::COMMAND).is_some() {
-        node::main(words)
-    } else {
-        match Arguments::parse(words) {
-            Ok(arguments) => cases::run(&arguments),
-            Err(error) => {
-                eprintln!("{error}\n\n{}", arguments::USAGE);
-                return ExitCode::from(2);
-            }
-        }
-    };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
-}
+use crate::end::job::Result;
+pub(crate) use {arguments::Arguments, cases::run, node::run as run_node};

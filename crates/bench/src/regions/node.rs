@@ -7,7 +7,7 @@ use {
         world,
     },
     iroh::EndpointAddr,
-    mosaik::{Bytes, Network, SecretKey, collections::Map, futures::SinkExt, network::Preset},
+    mosaik::{Bytes, Network, SecretKey, collections::Map, futures::SinkExt},
     serde_json::{Value, to_value},
     std::{
         any::Any,
@@ -21,8 +21,6 @@ use {
     },
     tokio::io::{AsyncBufReadExt, BufReader},
 };
-
-pub(super) const COMMAND: &str = "node";
 
 const MAP: &str = "regions";
 const ITEM_BYTES: usize = 1_024;
@@ -41,13 +39,10 @@ struct Node {
     kept: Vec<Box<dyn Any>>,
 }
 
-/// Runs the node whose number and data directory are given.
-pub(super) fn main(mut words: impl Iterator<Item = String>) -> Result<()> {
-    let number = words.next().ok_or("a node needs a number")?.parse()?;
-    let directory = words.next().ok_or("a node needs a directory")?;
+pub(crate) fn run(number: usize, directory: PathBuf) -> Result<()> {
     incidents::install(number)?;
     tokio::runtime::Runtime::new()?.block_on(async {
-        let mut node = Node::start(number, directory.into()).await?;
+        let mut node = Node::start(number, directory).await?;
         let mut orders = BufReader::new(tokio::io::stdin()).lines();
         while let Some(order) = orders.next_line().await? {
             println!("{}", node.obey(serde_json::from_str(&order)?).await?);
@@ -72,8 +67,7 @@ async fn until(holds: impl Fn() -> bool) {
 
 impl Node {
     async fn start(number: usize, directory: PathBuf) -> Result<Self> {
-        let network = Network::builder(crate::nodes::NETWORK)
-            .with_preset(Preset::Isolated)
+        let network = crate::nodes::builder(None)
             .with_addresses(BTreeSet::from([world::address(number)]))
             .with_secret_key(key(number))
             .with_data_dir(directory)

@@ -1,7 +1,7 @@
 //! [`World`]: a long link and the processes at its ends.
 
 use {
-    super::{Result, incidents::Incidents, node, orders::Order},
+    super::{Result, incidents::Incidents, orders::Order},
     serde::de::DeserializeOwned,
     std::{
         io::Write,
@@ -48,7 +48,7 @@ impl World {
             let mut command = link.enter(end(number));
             command
                 .arg(std::env::current_exe()?)
-                .args([super::COMMAND, node::COMMAND, &number.to_string()])
+                .args(["regions-node", &number.to_string()])
                 .arg(directory.path().join(number.to_string()))
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped());

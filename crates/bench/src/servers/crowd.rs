@@ -2,12 +2,11 @@
 
 use {
     super::{
-        Options,
-        fleet::Fleet,
+        ToolOptions,
         growth::has_spread,
         writers::{Writes, keep_writing},
     },
-    crate::end::job::Result,
+    crate::{end::job::Result, fleet::Fleet},
     futures::{StreamExt, TryStreamExt, future::try_join_all, stream},
     mosaik::{
         Network,
@@ -51,7 +50,7 @@ impl Object {
     }
 }
 
-pub(super) async fn run(network: &Network, options: &Options, fleet: &mut Fleet) -> Result<()> {
+pub(super) async fn run(network: &Network, options: &ToolOptions, fleet: &mut Fleet) -> Result<()> {
     let began = Instant::now();
     let creations =
         stream::iter(0..options.objects).map(|number| Object::open(network, number).write(0));
@@ -83,9 +82,7 @@ pub(super) async fn run(network: &Network, options: &Options, fleet: &mut Fleet)
 
     let (cluster, mut rounds) = (Cluster::new(network), Vec::new());
     let began = Instant::now();
-    while fleet.machines.len() < SERVERS {
-        fleet.start_blank();
-    }
+    fleet.grow(SERVERS);
     let mut is_done = false;
     while !is_done && began.elapsed() < TIMEOUT {
         let since = Instant::now();

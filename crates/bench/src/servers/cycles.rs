@@ -2,28 +2,21 @@
 
 use {
     super::Options,
-    crate::{end::job::Result, measure::memory_kib},
+    crate::{end::job::Result, fleet::Fleet},
     futures::{StreamExt, stream},
     mosaik::{Bytes, Network, collections::Map, keepers::Cluster, topics::Topic},
     std::{fs, os::unix::fs::MetadataExt, path::Path, time::Instant},
-    testkit::Process,
 };
 
 const VALUE: &[u8] = &[7; 256];
 
-pub(super) async fn run(
-    network: &Network,
-    options: &Options,
-    servers: &[Process],
-    directory: &Path,
-) -> Result<()> {
+pub(super) async fn run(network: &Network, options: &Options, fleet: &Fleet) -> Result<()> {
     let (cluster, mut first) = (Cluster::new(network), None);
     println!(
         "{} cycles at once; sizes are per server, and ratios are to the first line (goal: at most 1.2)",
         options.at_once
     );
     println!("  cycles  memory MiB  ratio    disk MiB  ratio    ms/cycle  ratio");
-    let mebibytes = |bytes: u64| bytes as f64 / f64::from(1_u32 << 20) / servers.len() as f64;
     for from in (0..options.cycles).step_by(options.every) {
         let (to, started) = (options.cycles.min(from + options.every), Instant::now());
         let mut cycles = stream::iter(from..to)
@@ -33,8 +26,9 @@ pub(super) async fn run(
             outcome?;
         }
         let time_ms = started.elapsed().as_secs_f64() * 1e3 / (to - from) as f64;
-        let memory = servers.iter().map(resident_bytes).sum::<Result<u64>>()?;
-        let figures = [mebibytes(memory), mebibytes(disk_bytes(directory)), time_ms];
+        let memory_mib = fleet.mean_resident_mib()?;
+        let disk_mib = disk_bytes(fleet.directory.path()) as f64 / f64::from(1_u32 << 20);
+        let figures = [memory_mib, disk_mib / options.servers as f64, time_ms];
         print!("{to:8}");
         for (now, then) in figures.into_iter().zip(*first.get_or_insert(figures)) {
             print!("{now:12.2}{:7.2}", now / then);
@@ -59,10 +53,6 @@ async fn cycle(network: &Network, cluster: &Cluster, number: usize) -> Result<()
         }
     }
     Ok(())
-}
-
-pub(super) fn resident_bytes(server: &Process) -> Result<u64> {
-    Ok((memory_kib(server.id(), "VmRSS")? as u64) << 10)
 }
 
 /// Counts allocated blocks. A file that a server removes meanwhile counts as empty.

@@ -1,8 +1,13 @@
 //! Compares an open cluster with one that has 10,000 grants, and times how soon a change ends open handles.
 
 use {
-    super::{CREDENTIALS, Options, Result, client, start_servers},
-    crate::{load, measure::percentile, nodes},
+    super::{Options, Result},
+    crate::{
+        fleet::{Fleet, client},
+        load,
+        measure::percentile,
+        nodes,
+    },
     core::time::Duration,
     mosaik::{
         Bytes, Network,
@@ -13,13 +18,8 @@ use {
         network::NetworkBuilder,
         topics::{Config, Start, Topic, WhenFull},
     },
-    std::{
-        fs::File,
-        io::Write,
-        os::unix::fs::OpenOptionsExt,
-        path::{Path, PathBuf},
-        time::Instant,
-    },
+    std::{fs, path::PathBuf, time::Instant},
+    tempfile::TempDir,
 };
 
 const GRANTS: usize = 10_000;
@@ -28,49 +28,53 @@ const LEASE: Duration = Duration::from_mins(10);
 /// The clusters take short turns, so that both meet the same disturbances.
 const TURN: Duration = Duration::from_millis(250);
 
-/// Writes a private file of credentials, and returns its path and its id.
-pub(super) fn issue(
-    root: &Root,
-    directory: &Path,
-    name: &str,
-    holder: &Holder,
-) -> Result<(PathBuf, String)> {
-    let (path, issued) = (
-        directory.join(name),
-        root.issue(holder, Duration::from_hours(24))?,
-    );
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&path)?;
-    file.write_all(issued.to_text().as_bytes())?;
-    Ok((path, issued.id()))
+/// A cluster's root, and the files of credentials that it has issued.
+pub(super) struct Issuer {
+    root: Root,
+    directory: TempDir,
+}
+
+impl Issuer {
+    pub(super) fn new() -> Result<Self> {
+        Ok(Self {
+            root: Root::generate(),
+            directory: tempfile::tempdir()?,
+        })
+    }
+
+    /// Writes a private file of credentials, and returns its path and its id.
+    pub(super) fn issue(&self, holder: &Holder) -> Result<(PathBuf, String)> {
+        let issued = self.root.issue(holder, Duration::from_hours(24))?;
+        let file = tempfile::NamedTempFile::new_in(&self.directory)?;
+        fs::write(&file, issued.to_text().as_bytes())?;
+        Ok((file.keep()?.1, issued.id()))
+    }
+
+    /// Starts an administrator's client, and the cluster's servers.
+    pub(super) async fn start(&self, options: &Options) -> Result<(Network, Fleet)> {
+        let (file, _) = self.issue(&Holder::Admin("admin".into()))?;
+        let admin = client().with_credentials_file(file).build().await?;
+        let (file, _) = self.issue(&Holder::Server)?;
+        let mut keeper = options.keeper()?;
+        keeper
+            .arguments
+            .push(format!("--credentials={}", file.display()));
+        let fleet = Fleet::start(&admin, keeper, options.servers)?;
+        Ok((admin, fleet))
+    }
 }
 
 pub(super) async fn run(options: &Options) -> Result<()> {
-    let (root, plain, secured) = (Root::generate(), tempfile::tempdir()?, tempfile::tempdir()?);
-    let issue = |name: &str, holder| issue(&root, secured.path(), name, &holder);
-    issue(CREDENTIALS, Holder::Server)?;
-    let (open, admin) = (
-        client().build().await?,
-        client()
-            .with_credentials_file(issue("admin", Holder::Admin("admin".into()))?.0)
-            .build()
-            .await?,
-    );
-    let _servers = [
-        start_servers(&open, options, plain.path())?,
-        start_servers(&admin, options, secured.path())?,
-    ];
+    let open = client().build().await?;
+    let _open_fleet = Fleet::start(&open, options.keeper()?, options.servers)?;
+    let issuer = Issuer::new()?;
+    let (admin, _secured_fleet) = issuer.start(options).await?;
     // The worst case for a lookup: all grants are the measured service's.
     let grants: Vec<_> = (0..GRANTS)
         .map(|tenant| Grant::new("billing", Right::Manage, &format!("tenant-{tenant}/*")))
         .collect();
-    let (cluster, (file, id)) = (
-        Cluster::new(&admin),
-        issue("billing", Holder::Service("billing".into()))?,
-    );
+    let (file, id) = issuer.issue(&Holder::Service("billing".into()))?;
+    let cluster = Cluster::new(&admin);
     cluster.grant(&grants).await?;
     cluster
         .limit("tenant-5000/*", Some(100), Some(1 << 40))

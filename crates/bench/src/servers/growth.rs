@@ -1,8 +1,8 @@
 //! How data spreads when a filled cluster grows from three servers to nine, and what writers notice.
 
 use {
-    super::{Options, fleet::Fleet, repairs::fill, writers::Writers},
-    crate::end::job::Result,
+    super::{ToolOptions, repairs::fill, writers::Writers},
+    crate::{end::job::Result, fleet::Fleet},
     mosaik::{
         Network,
         keepers::{Cluster, Plan, PlanState, Selection},
@@ -24,14 +24,12 @@ pub(crate) fn has_spread(plan: &Plan, servers: usize) -> bool {
     plan.state == PlanState::Steady && holders.count() == servers
 }
 
-pub(super) async fn run(network: &Network, options: &Options, fleet: &mut Fleet) -> Result<()> {
+pub(super) async fn run(network: &Network, options: &ToolOptions, fleet: &mut Fleet) -> Result<()> {
     fill(network, options).await?;
     let (writers, cluster) = (Writers::start(network).await?, Cluster::new(network));
     let first: Vec<_> = cluster.plan().await?.servers;
     let began = Instant::now();
-    while fleet.machines.len() < SERVERS {
-        fleet.start_blank();
-    }
+    fleet.grow(SERVERS);
     // Each appearance of a server among an object's holders is one copy.
     let (mut holders, mut moved) = (BTreeMap::new(), 0);
     let (plan, total) = loop {

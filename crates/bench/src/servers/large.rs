@@ -1,8 +1,8 @@
 //! How well large values use a slow link, and whether they cause elections. The caller limits the link.
 
 use {
-    super::fleet::Fleet,
-    crate::end::job::Result,
+    super::ToolOptions,
+    crate::{end::job::Result, fleet::Fleet},
     mosaik::{
         Bytes, CollectionConfig, Network, collections::Map, groups::ConsensusConfig,
         network::control,
@@ -20,11 +20,11 @@ const SETTLE: Duration = Duration::from_secs(15);
 
 /// Returns the sum of the terms of all groups, which each election raises.
 async fn terms(fleet: &Fleet) -> Result<u64> {
-    let status = control::status(&fleet.machines[0].data).await?;
+    let status = control::status(&fleet.servers[0].data).await?;
     Ok(status.groups.iter().map(|group| group.term).sum())
 }
 
-pub(super) async fn run(network: &Network, fleet: &Fleet) -> Result<()> {
+pub(super) async fn run(network: &Network, _: &ToolOptions, fleet: &mut Fleet) -> Result<()> {
     let hasty = ConsensusConfig::builder()
         .with_heartbeat_interval(Duration::from_millis(60))
         .with_heartbeat_jitter(Duration::from_millis(20))

@@ -2,11 +2,13 @@
 
 use {
     super::{
-        Options, READY_TIMEOUT,
-        fleet::{Fleet, Machine, POLL_INTERVAL},
+        ToolOptions,
         writers::{ITEM_BYTES, Writers, fill_map, fill_topic},
     },
-    crate::end::job::Result,
+    crate::{
+        end::job::Result,
+        fleet::{Fleet, POLL_INTERVAL, READY_TIMEOUT, Server},
+    },
     futures::{StreamExt, TryStreamExt, stream},
     mosaik::{Network, network::control},
     std::time::{Duration, Instant},
@@ -18,14 +20,18 @@ const FILLED_AT_ONCE: usize = 8;
 const SETTLE: Duration = Duration::from_secs(4);
 
 /// Destroys each server as soon as the replacement of the one before is ready.
-pub(super) async fn churn(network: &Network, options: &Options, fleet: &mut Fleet) -> Result<()> {
+pub(super) async fn churn(
+    network: &Network,
+    options: &ToolOptions,
+    fleet: &mut Fleet,
+) -> Result<()> {
     let writers = Writers::start(network).await?;
     sleep(SETTLE).await;
     let mut rounds = Vec::new();
     for number in 1..=options.replacements {
         let began = Instant::now();
         fleet.destroy_oldest()?;
-        fleet.start_blank().wait_ready()?;
+        fleet.add()?;
         println!(
             "replacement {number} is ready after {:.1?}",
             began.elapsed()
@@ -44,7 +50,7 @@ pub(super) async fn churn(network: &Network, options: &Options, fleet: &mut Flee
 }
 
 /// Fills topics and maps of equal size.
-pub(super) async fn fill(network: &Network, options: &Options) -> Result<()> {
+pub(super) async fn fill(network: &Network, options: &ToolOptions) -> Result<()> {
     let items = (options.data_mib << 20).div_ceil(ITEM_BYTES * options.objects);
     let fills = stream::iter(0..options.objects).map(|number| async move {
         let name = format!("object-{number}");
@@ -58,19 +64,23 @@ pub(super) async fn fill(network: &Network, options: &Options) -> Result<()> {
 }
 
 /// Replaces one server of a filled cluster, and then adds a spare, which does nothing but copy.
-pub(super) async fn copy(network: &Network, options: &Options, fleet: &mut Fleet) -> Result<()> {
+pub(super) async fn copy(
+    network: &Network,
+    options: &ToolOptions,
+    fleet: &mut Fleet,
+) -> Result<()> {
     fill(network, options).await?;
     let writers = Writers::start(network).await?;
     sleep(SETTLE).await;
-    fleet.wait_ready()?;
+    fleet.wait_all_ready()?;
 
     let began = Instant::now();
     sleep(Duration::from_secs(options.seconds as u64)).await;
     let usual = began..Instant::now();
 
     fleet.destroy_oldest()?;
-    let (began, blank) = (Instant::now(), fleet.start_blank());
-    blank.wait_ready()?;
+    let began = Instant::now();
+    let blank = fleet.add()?;
     let repair = began..Instant::now();
     timeout(READY_TIMEOUT, wait_resilient(blank, options.objects))
         .await
@@ -82,7 +92,7 @@ pub(super) async fn copy(network: &Network, options: &Options, fleet: &mut Fleet
     );
 
     let began = Instant::now();
-    fleet.start_blank().wait_ready()?;
+    fleet.add()?;
     let spare = began..Instant::now();
     println!("a spare is complete after {:.1?}", began.elapsed());
 
@@ -100,14 +110,14 @@ pub(super) async fn copy(network: &Network, options: &Options, fleet: &mut Fleet
 }
 
 /// Asks the groups themselves, so that the figure does not rest on the server's idea of readiness.
-async fn wait_resilient(machine: &Machine, objects: usize) -> Result<()> {
+async fn wait_resilient(server: &Server, objects: usize) -> Result<()> {
     let is_resilient = |group: &control::GroupOverview| {
         let mut members = group.members.iter();
         group.can_lose >= Some(1)
             && members.any(|member| member.is_self && member.standing == "voter")
     };
     loop {
-        let groups = control::status(&machine.data).await?.groups;
+        let groups = control::status(&server.data).await?.groups;
         if groups.len() > objects && groups.iter().all(is_resilient) {
             return Ok(());
         }

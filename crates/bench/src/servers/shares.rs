@@ -1,23 +1,31 @@
 //! One client's reads, alone and beside a process that holds its shares of the servers.
 
 use {
-    super::{GREEDY, Options, client, first_line, join, start},
+    super::Options,
     crate::{
         end::job::Result,
+        fleet::{Fleet, start_child},
         load::{repeat, timed},
         measure::{Counter, percentile},
+        nodes,
     },
     futures::{
         StreamExt,
         future::{LocalBoxFuture, try_join_all},
         stream::FuturesUnordered,
     },
+    iroh::EndpointAddr,
     mosaik::{
         Bytes, Network,
         collections::{Lock, Map},
+        keepers::Role,
         topics::{Start, Topic},
     },
-    std::time::{Duration, Instant},
+    std::{
+        env,
+        process::Command,
+        time::{Duration, Instant},
+    },
     tokio::time::sleep,
 };
 
@@ -36,7 +44,7 @@ const SESSION_INTERVAL: Duration = Duration::from_millis(30);
 const BATCH: usize = 32;
 const SETTLE: Duration = Duration::from_secs(4);
 
-pub(super) async fn run(network: &Network, options: &Options) -> Result<()> {
+pub(super) async fn run(network: &Network, options: &Options, _: &Fleet) -> Result<()> {
     let map = Map::<String, Bytes>::client(network, MAP);
     map.online().await?;
     let value = Bytes::from(vec![7; VALUE_BYTES]);
@@ -47,10 +55,12 @@ pub(super) async fn run(network: &Network, options: &Options) -> Result<()> {
     map.insert("small".to_owned(), value.slice(..256)).await?;
     sleep(SETTLE).await;
 
-    let window = Duration::from_secs(options.seconds as u64);
+    let window = options.window();
     let alone = Box::pin(reads(network, "alone", window)).await?;
-    let greedy = start(network, &[GREEDY])?;
-    println!("{}", first_line(&greedy)?);
+    let mut command = Command::new(env::current_exe()?);
+    let (greedy, holdings) =
+        start_child(command.args(["servers", "greedy", &nodes::seed(network)]))?;
+    println!("{holdings}");
     let beside = Box::pin(reads(network, "beside it", window)).await?;
     println!(
         "ratio of the p99: {:.2} (goal: at most 3)",
@@ -90,9 +100,11 @@ async fn open_session(topic: &Topic<u64>) -> Result<()> {
 }
 
 /// Runs the greedy client, which prints a line once it holds its shares.
-pub(super) async fn take_all(seed: &str) -> Result<()> {
-    let network = client().build().await?;
-    join(&network, seed).await?;
+pub(super) async fn take_all(seed: EndpointAddr) -> Result<()> {
+    let network = nodes::seeded(Some(seed))
+        .with_role(Role::Client)
+        .build()
+        .await?;
     let map = Map::<String, Bytes>::client(&network, MAP);
     map.online().await?;
     let [quiet, busy] = ["quiet", "busy"].map(|name| Topic::<u64>::new(&network, name));

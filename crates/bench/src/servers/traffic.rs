@@ -1,28 +1,28 @@
 //! Compares streams and calls between two services under grants with those between nodes without credentials.
 
 use {
-    super::{
-        CREDENTIALS, Options, Result, client, first_line, grants::issue, join, start, start_servers,
-    },
-    crate::{measure::median_of, nodes},
-    core::time::Duration,
+    super::{Options, Result, grants::Issuer},
+    crate::{fleet::start_child, measure::median_of, nodes},
     mosaik::{
         Bytes, Network,
-        credentials::{Holder, Root},
+        credentials::Holder,
         functions::Caller,
         futures::SinkExt,
         keepers::{Cluster, Grant, Right},
+        network::NetworkBuilder,
         streams::Consumer,
     },
-    std::{fs, process, time::Instant},
+    std::{
+        env, fs,
+        path::PathBuf,
+        process::{self, Command},
+        time::Instant,
+    },
     testkit::Process,
     tokio::sync::mpsc,
 };
 
-/// The command of the process at the other end.
-pub(super) const PEER: &str = "peer";
 const NAME: &str = "billing/invoices";
-const NO_FILE: &str = "-";
 const ITEM: Bytes = Bytes::from_static(&[7; 256]);
 /// The size of a turn, which is short so that all sides meet the same disturbances.
 const CALLS: u32 = 50;
@@ -37,9 +37,10 @@ struct Side {
 }
 
 impl Side {
-    async fn start(node: Network, peers_file: &str) -> Result<Self> {
-        let peer = start(&node, &[PEER, peers_file])?;
-        first_line(&peer)?;
+    async fn start(node: Network, peers_file: Option<PathBuf>) -> Result<Self> {
+        let mut command = Command::new(env::current_exe()?);
+        command.args(["servers", "peer", &nodes::seed(&node)]);
+        let (peer, _) = start_child(command.args(peers_file))?;
         let caller = node.functions().caller().with_function_id(NAME).build();
         let consumer = node.streams().consumer().with_stream_id(NAME).build();
         consumer.when().subscribed().await;
@@ -86,13 +87,8 @@ fn processor_seconds(processes: [u32; 2]) -> Result<f64> {
 }
 
 pub(super) async fn run(options: &Options) -> Result<()> {
-    let (root, directory) = (Root::generate(), tempfile::tempdir()?);
-    let file =
-        |name: &str, holder| issue(&root, directory.path(), name, &holder).map(|issued| issued.0);
-    file(CREDENTIALS, Holder::Server)?;
-    let admin = client().with_credentials_file(file("admin", Holder::Admin("admin".into()))?);
-    let admin = admin.build().await?;
-    let _servers = start_servers(&admin, options, directory.path())?;
+    let issuer = Issuer::new()?;
+    let (admin, _fleet) = issuer.start(options).await?;
     let grants = [
         ("billing", Right::Write),
         ("billing", Right::Work),
@@ -101,18 +97,18 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     ];
     let grants = grants.map(|(service, right)| Grant::new(service, right, NAME));
     Cluster::new(&admin).grant(&grants).await?;
-    let web = nodes::builder(Some(&admin))
-        .with_credentials_file(file("web", Holder::Service("web".into()))?);
-    let billing = file("billing", Holder::Service("billing".into()))?;
+    let (web, _) = issuer.issue(&Holder::Service("web".into()))?;
+    let web = nodes::builder(Some(&admin)).with_credentials_file(web);
+    let (billing, _) = issuer.issue(&Holder::Service("billing".into()))?;
     // Two equal sides show the noise.
     let mut sides = [
-        Side::start(nodes::start(None).await, NO_FILE).await?,
-        Side::start(nodes::start(None).await, NO_FILE).await?,
-        Side::start(web.build().await?, &billing.to_string_lossy()).await?,
+        Side::start(nodes::start(None).await, None).await?,
+        Side::start(nodes::start(None).await, None).await?,
+        Side::start(web.build().await?, Some(billing)).await?,
     ];
     for (what, calls, items) in [("a call", CALLS, 0), ("an item", 1, ITEMS)] {
         let (mut rounds, started) = (Vec::new(), Instant::now());
-        while started.elapsed() < Duration::from_secs(options.seconds as u64) {
+        while started.elapsed() < options.window() {
             let mut round = [[0.0; 2]; 3];
             for side in (0..3).map(|nth| (nth + rounds.len()) % 3) {
                 round[side] = sides[side].turn(calls, items).await?;
@@ -135,13 +131,9 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn serve(file: &str, seed: &str) -> Result<()> {
-    let mut builder = nodes::builder(None);
-    if file != NO_FILE {
-        builder = builder.with_credentials_file(file);
-    }
+/// Runs the process at the other end.
+pub(super) async fn serve(builder: NetworkBuilder) -> Result<()> {
     let network = builder.build().await?;
-    join(&network, seed).await?;
     let (sender, mut orders) = mpsc::channel(1);
     let handler = network.functions().handler().with_function_id(NAME);
     let _handler = handler.serve(move |items: u32, _| {

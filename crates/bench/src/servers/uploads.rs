@@ -2,12 +2,11 @@
 
 use {
     super::{
-        Options,
+        ToolOptions,
         cycles::disk_bytes,
-        fleet::Fleet,
         writers::{ITEM_BYTES, fill_topic},
     },
-    crate::end::job::Result,
+    crate::{end::job::Result, fleet::Fleet},
     mosaik::Network,
     std::time::{Duration, Instant},
 };
@@ -15,17 +14,23 @@ use {
 const TOPIC: &str = "backed-up";
 const BACKUP_TIMEOUT: Duration = Duration::from_mins(5);
 
-pub(super) async fn run(network: &Network, options: &Options, fleet: &mut Fleet) -> Result<()> {
+pub(super) async fn run(network: &Network, options: &ToolOptions, fleet: &mut Fleet) -> Result<()> {
     let mebibytes = |bytes: u64| bytes as f64 / f64::from(1_u32 << 20);
     fill_topic(network, TOPIC, (options.topic_mib << 20) / ITEM_BYTES).await?;
     // The servers get the location only now, so that their first backup has the whole topic.
     let location = fleet.directory.path().join("backups");
     std::fs::create_dir(&location)?;
     let (began, interval) = (Instant::now(), Duration::from_secs(options.interval as u64));
-    fleet.restart_with(&[
-        &format!("--backup-to={}", location.display()),
-        &format!("--backup-every={}s", options.interval),
+    fleet.program.arguments.extend([
+        format!("--backup-to={}", location.display()),
+        format!("--backup-every={}s", options.interval),
     ]);
+    for server in &mut fleet.servers {
+        server.process.kill();
+    }
+    for nth in 0..fleet.servers.len() {
+        fleet.restart(nth);
+    }
     let first = uploaded_bytes(fleet, 1, BACKUP_TIMEOUT)?;
     let stored = disk_bytes(&location);
     println!(
@@ -59,9 +64,9 @@ fn uploaded_bytes(fleet: &Fleet, count: usize, timeout: Duration) -> Result<u64>
     };
     let sum = testkit::poll(timeout, 100, || {
         let lines = fleet
-            .machines
+            .servers
             .iter()
-            .flat_map(|machine| machine.process.said());
+            .flat_map(|server| server.process.said());
         let uploads: Vec<_> = lines.filter_map(upload).collect();
         (uploads.len() >= count).then(|| uploads.iter().sum::<u64>())
     });

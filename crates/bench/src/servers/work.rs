@@ -1,11 +1,12 @@
 //! What ids and delayed items cost a server and other work, what a filter saves, and how soon a test's network is ready.
 
 use {
-    super::{Options, cycles::resident_bytes},
+    super::Options,
     crate::{
         end::job::Result,
+        fleet::Fleet,
         load,
-        measure::{self, median_of, percentile},
+        measure::{median_of, percentile},
     },
     futures::{StreamExt, TryStreamExt, stream},
     mosaik::{
@@ -17,7 +18,6 @@ use {
         fs,
         time::{Duration, Instant, SystemTime},
     },
-    testkit::Process,
     tokio::time::sleep,
 };
 
@@ -81,38 +81,34 @@ struct Cost {
     processor_us: f64,
 }
 
-/// Returns the processor time that the servers have used.
-fn processor_time(servers: &[Process]) -> Result<Duration> {
-    servers
-        .iter()
-        .map(|server| measure::processor_time(server.id()))
-        .sum()
-}
-
 /// Publishes at most [`IDS_PER_SECOND`] items a second for the time of a `round`.
 async fn paced(
     topic: &Topic<Bytes>,
-    servers: &[Process],
+    fleet: &Fleet,
     round: Duration,
     options: impl Fn(Publish, usize) -> Publish,
 ) -> Result<Cost> {
-    let (publisher, started, before) =
-        (topic.publisher(), Instant::now(), processor_time(servers)?);
-    let (mut count, mut peak) = (0, 0);
+    let processor_time = || {
+        fleet
+            .processor_times()
+            .map(|times| times.iter().sum::<Duration>())
+    };
+    let (before, started) = (processor_time()?, Instant::now());
+    let publisher = topic.publisher();
+    let mut count = 0;
+    let mut peak_mib = 0.0;
     while started.elapsed() < round {
         let step = IDS_PER_SECOND as usize / 4;
         publish(&publisher, step, |item, nth| options(item, count + nth)).await?;
         count += step;
-        for server in servers {
-            peak = peak.max(resident_bytes(server)?);
-        }
+        peak_mib = fleet.resident_mib()?.into_iter().fold(peak_mib, f64::max);
         let due = Duration::from_secs(count as u64) / IDS_PER_SECOND;
         sleep(due.saturating_sub(started.elapsed())).await;
     }
-    let used = processor_time(servers)?.saturating_sub(before);
+    let used = processor_time()?.saturating_sub(before);
     Ok(Cost {
         items_per_second: count as f64 / started.elapsed().as_secs_f64(),
-        peak_mib: peak as f64 / f64::from(1_u32 << 20),
+        peak_mib,
         processor_us: used.as_secs_f64() * 1e6 / count as f64,
     })
 }
@@ -121,33 +117,32 @@ async fn paced(
 /// further items have no ids, because a topic has no room for more.
 async fn top_rate(
     topic: &Topic<Bytes>,
-    servers: &[Process],
+    fleet: &Fleet,
     round: Duration,
     options: impl Fn(Publish, usize) -> Publish,
 ) -> Result<f64> {
     let publisher = topic.publisher();
     let batch = async || publish(&publisher, ROUND_ITEMS, |item, _| item).await;
     let flood = load::rate(round, [batch]);
-    let (paced, batches_per_second) =
-        tokio::try_join!(paced(topic, servers, round, options), flood)?;
+    let (paced, batches_per_second) = tokio::try_join!(paced(topic, fleet, round, options), flood)?;
     Ok(paced.items_per_second + batches_per_second * ROUND_ITEMS as f64)
 }
 
 /// Compares the same stream of items without ids, for `--seconds`, and with ids.
-pub(super) async fn ids(network: &Network, options: &Options, servers: &[Process]) -> Result<()> {
+pub(super) async fn ids(network: &Network, options: &Options, fleet: &Fleet) -> Result<()> {
     let config = Config::default()
         .with_max_bytes(256 << 20)
         .when_full(WhenFull::DropOldest);
     let topic = Topic::<Bytes>::with_config(network, "ids", config);
-    let round = Duration::from_secs(options.seconds as u64);
-    let without = paced(&topic, servers, round, |item, _| item).await?;
+    let round = options.window();
+    let without = paced(&topic, fleet, round, |item, _| item).await?;
     let with_id = |item: Publish, nth: usize| item.id(nth.to_le_bytes());
-    let with = paced(&topic, servers, ID_ROUND, with_id).await?;
+    let with = paced(&topic, fleet, ID_ROUND, with_id).await?;
     let with_further_id = |item, nth| with_id(item, usize::MAX - nth);
-    let top_with = top_rate(&topic, servers, round, with_further_id).await?;
+    let top_with = top_rate(&topic, fleet, round, with_further_id).await?;
     // This comes last, because a server keeps the memory that a flood has taken.
-    paced(&topic, servers, ID_ROUND, |item, _| item).await?;
-    let top_without = top_rate(&topic, servers, round, |item, _| item).await?;
+    paced(&topic, fleet, ID_ROUND, |item, _| item).await?;
+    let top_without = top_rate(&topic, fleet, round, |item, _| item).await?;
     for (name, cost, top) in [
         ("without", &without, top_without),
         ("with", &with, top_with),
@@ -165,16 +160,11 @@ pub(super) async fn ids(network: &Network, options: &Options, servers: &[Process
     Ok(())
 }
 
-pub(super) async fn delays(
-    network: &Network,
-    options: &Options,
-    servers: &[Process],
-) -> Result<()> {
+pub(super) async fn delays(network: &Network, options: &Options, fleet: &Fleet) -> Result<()> {
     let [plain, delayed] = ["plain", "delayed"].map(|name| Topic::<Bytes>::new(network, name));
     let memory = async || -> Result<f64> {
         sleep(SETTLE).await;
-        let bytes = servers.iter().map(resident_bytes).sum::<Result<u64>>()?;
-        Ok(bytes as f64 / f64::from(1_u32 << 20) / servers.len() as f64)
+        fleet.mean_resident_mib()
     };
     let with_id = |item: Publish, nth: usize| item.id(nth.to_le_bytes());
     publish(&plain.publisher(), options.items, with_id).await?;
@@ -231,7 +221,7 @@ async fn read(mut reader: Reader<Bytes>) -> Result<(u64, u64)> {
     Ok((count, loopback_bytes()? - before))
 }
 
-pub(super) async fn filters(network: &Network, options: &Options) -> Result<()> {
+pub(super) async fn filters(network: &Network, options: &Options, _: &Fleet) -> Result<()> {
     let topic = Topic::<Bytes>::new(network, "tenants");
     publish(&topic.publisher(), options.items, |item, nth| {
         item.key(format!("{:03}", nth % 1_000))

@@ -1,8 +1,7 @@
-//! The loads on a [fleet](super::fleet): steady writes that are timed and read back, and bulk data.
+//! The loads on a [fleet](crate::fleet): steady writes that are timed and read back, and bulk data.
 
 use {
-    super::READY_TIMEOUT,
-    crate::{end::job::Result, measure::percentile},
+    crate::{end::job::Result, fleet::READY_TIMEOUT, measure::percentile},
     futures::{TryStreamExt, future::try_join_all},
     mosaik::{
         Bytes, Network,
