@@ -43,7 +43,6 @@ const FIGURES: &[Figure] = &[
     Figure::new("items-1k", "1 KiB items, one consumer, lossless", "MB/s")
         .against("raw")
         .with_goal(Goal::RatioAtLeast(0.65)),
-    Figure::new("items-8", "8 B items, one consumer, lossless", "items/s"),
     Figure::new("structs-64", "64 B structs of eight fields", "items/s"),
     Figure::new("structs-text", "1 KiB structs with one text", "items/s"),
     Figure::new("structs-list", "1 KiB lists of 146 structs", "items/s"),
@@ -129,7 +128,6 @@ fn measure_on(runtime: &Runtime, figure: &Figure, window: Duration) -> Outcome {
         "raw-round-trip-task" => Outcome::alone(spawned(runtime, raw_round_trip(window))),
         "items-64k" => runtime.block_on(blobs(64 * KIB, 16, window)),
         "items-1k" => runtime.block_on(blobs(KIB, 1_024, window)),
-        "items-8" => runtime.block_on(items(0.0_f64, window)),
         "structs-64" => runtime.block_on(items(structs::quote(), window)),
         "structs-text" => runtime.block_on(items(structs::text(), window)),
         "structs-list" => runtime.block_on(items(structs::levels(), window)),
