@@ -36,14 +36,6 @@ pub(crate) fn client() -> NetworkBuilder {
     nodes::builder(None).with_role(Role::Client)
 }
 
-/// Starts a child process, and returns it with its first line of output.
-pub(crate) fn start_child(command: &mut Command) -> Result<(Process, String)> {
-    let child = Process::start(piped(command));
-    let line = child.written_within(READY_TIMEOUT, |lines| lines.first().cloned());
-    let line = line.ok_or_else(|| format!("a child process is not ready: {:?}", child.said()))?;
-    Ok((child, line))
-}
-
 /// A program that accepts a [`Placement`] after its own arguments.
 pub(crate) struct Program {
     path: PathBuf,

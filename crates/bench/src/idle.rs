@@ -1,11 +1,10 @@
 //! `mosaik-bench idle`: processes that find each other by the network's name, and then do nothing.
 
 use {
-    crate::{end::job::Result, measure::processor_time},
+    crate::{child::Child, end::job::Result, measure::processor_time},
     mosaik::{Network, network::Preset},
     std::{
         env,
-        process::Stdio,
         thread::sleep,
         time::{Duration, Instant},
     },
@@ -48,16 +47,15 @@ pub(crate) fn measure(count: usize) -> Result<()> {
     without_key(&mut command)
         .arg(env::current_exe()?)
         .args(["idle-node", &count.to_string()])
-        .env("MOSAIK_RUNTIME_DIR", directory.path())
-        .stdout(Stdio::piped());
+        .env("MOSAIK_RUNTIME_DIR", directory.path());
     let started = Instant::now();
-    let mut nodes: Vec<_> = (0..count)
-        .map(|_| ChildGuard::spawn(&mut command))
-        .collect();
-    let lines: Vec<_> = nodes.iter_mut().map(|node| node.reports(Some)).collect();
-    lines
-        .iter()
-        .try_for_each(|lines| lines.recv_timeout(TIMEOUT).map(drop))?;
+    let mut nodes: Vec<_> = (0..count).map(|_| Child::start(&mut command)).collect();
+    let wait_for_all = |nodes: &[Child]| {
+        nodes
+            .iter()
+            .try_for_each(|node| node.line(TIMEOUT).map(drop))
+    };
+    wait_for_all(&nodes)?;
     println!(
         "{count} processes: all know all after {:.1?}",
         started.elapsed()
@@ -65,7 +63,7 @@ pub(crate) fn measure(count: usize) -> Result<()> {
     sleep(SETTLE);
 
     let totals = || -> Result<_> {
-        let times = nodes.iter().map(|node| processor_time(node.id()));
+        let times = nodes.iter().map(|node| processor_time(node.process.id()));
         let seconds = times.sum::<Result<Duration>>()?.as_secs_f64();
         Ok((seconds, host.packets(|_| true)?.1 as f64, Instant::now()))
     };
@@ -74,7 +72,7 @@ pub(crate) fn measure(count: usize) -> Result<()> {
         sleep(time);
         let after = totals()?;
         let each = count as f64 * (after.2 - before.2).as_secs_f64();
-        let lost: usize = lines.iter().map(|lines| lines.try_iter().count()).sum();
+        let lost: usize = nodes.iter().map(|node| node.lines.try_iter().count()).sum();
         println!(
             "  {state}: {:.3} % of a processor and {:.1} packets/s each, {lost} false departures",
             100.0 * (after.0 - before.0) / each,
@@ -92,9 +90,7 @@ pub(crate) fn measure(count: usize) -> Result<()> {
 
     drop(nodes.pop());
     let killed = Instant::now();
-    lines[..count - 1]
-        .iter()
-        .try_for_each(|lines| lines.recv_timeout(TIMEOUT).map(drop))?;
+    wait_for_all(&nodes)?;
     println!(
         "  a killed process has left every catalog after {:.1?}",
         killed.elapsed()

@@ -1,7 +1,7 @@
 //! `mosaik-bench keys`: what a network key costs, beside a network that is open.
 
 use {
-    crate::{end::job::Result, fleet::start_child, measure::median_of, nodes},
+    crate::{child::Child, end::job::Result, measure::median_of, nodes},
     iroh::EndpointAddr,
     mosaik::{
         Bytes, Network, SecretKey, discovery,
@@ -16,10 +16,11 @@ use {
         future::pending,
         time::{Duration, Instant},
     },
-    testkit::{LinkSettings, LongLink, NETWORK_KEY, Process, without_key},
+    testkit::{LinkSettings, LongLink, NETWORK_KEY, without_key},
     tokio::time::sleep,
 };
 
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// So long that the processors' work hardly changes the number of round trips.
 const LONG: Duration = Duration::from_millis(500);
 const SHORT: Duration = Duration::from_millis(10);
@@ -102,7 +103,7 @@ fn measure(task: &str, round_trip: Duration, has_key: bool) -> Result<Figures> {
         ..LinkSettings::default()
     })?;
     let directory = tempfile::tempdir()?;
-    let start = |end: usize, word: &str| -> Result<(Process, String)> {
+    let start = |end: usize, word: &str| -> Result<Child> {
         let mut command = link.enter(end);
         command.arg(env::current_exe()?).args(["keys", word]);
         // The ends stand for two machines, which share no runtime directory.
@@ -110,10 +111,11 @@ fn measure(task: &str, round_trip: Duration, has_key: bool) -> Result<Figures> {
         if !has_key {
             without_key(&mut command).env("MOSAIK_OPEN", "1");
         }
-        start_child(&mut command)
+        Ok(Child::start(&mut command))
     };
-    let _server = start(0, "serve")?;
-    Ok(serde_json::from_str(&start(1, task)?.1)?)
+    let server = start(0, "serve")?;
+    server.line(TIMEOUT)?;
+    Ok(serde_json::from_str(&start(1, task)?.line(TIMEOUT)?)?)
 }
 
 fn server() -> (SecretKey, EndpointAddr, core::net::SocketAddr) {

@@ -1,17 +1,18 @@
 //! `mosaik-bench links`: a lossless stream over QUIC on awkward links, beside the kernel's TCP.
 
 use {
-    crate::end::job::{Job, Measured, READY, Result, Role},
+    crate::{
+        child::Child,
+        end::job::{Job, Measured, READY, Result, Role},
+    },
     std::{
         env, fs,
         io::{self, Read},
         net::{TcpListener, TcpStream},
-        process::Stdio,
-        sync::mpsc::Receiver,
         thread::sleep,
         time::{Duration, Instant},
     },
-    testkit::{Bandwidth, ChildGuard, LinkSettings, LongLink},
+    testkit::{Bandwidth, LinkSettings, LongLink},
 };
 
 /// The commands whose processes are the ends of a flow.
@@ -84,32 +85,23 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
         "table ip t {{ chain c {{ type filter hook input priority 0; tcp dport != {PORT} drop; }}; }}"
     );
     link.namespace(0).nft(&firewall)?;
-    let mut processes = Vec::new();
-    let mut start = |flow: &str, end: usize, role: &str| -> Result<Receiver<String>> {
+    let start = |flow: &str, end: usize, role: &str| -> Result<Child> {
         let options = format!(
             "{flow} {role} --bind {}:{PORT} --bytes {ITEM_BYTES} --warm-up {} --seconds {}",
             LongLink::address(end),
             WARM_UP.as_secs(),
             WINDOW.as_secs()
         );
-        let mut child = ChildGuard::spawn(
-            link.enter(end)
-                .arg(env::current_exe()?)
-                .args(options.split(' '))
-                .stdout(Stdio::piped()),
-        );
-        let lines = child.reports(Some);
-        processes.push(child);
-        Ok(lines)
+        let mut command = link.enter(end);
+        command.arg(env::current_exe()?).args(options.split(' '));
+        Ok(Child::start(&mut command))
     };
-    let mut results = Vec::new();
+    let subscribe = format!("subscribe --peer {}:{PORT}", LongLink::address(0));
+    let mut ends = Vec::new();
     for flow in flows {
-        start(flow, 0, "publish")?.recv_timeout(TIMEOUT)?;
-        results.push(start(
-            flow,
-            1,
-            &format!("subscribe --peer {}:{PORT}", LongLink::address(0)),
-        )?);
+        let publisher = start(flow, 0, "publish")?;
+        publisher.line(TIMEOUT)?;
+        ends.push((publisher, start(flow, 1, &subscribe)?));
     }
     let count_after = |time| -> Result<_> {
         sleep(time);
@@ -117,8 +109,8 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
     };
     let (before, after) = (count_after(WARM_UP)?, count_after(WINDOW)?);
     let mut rates = [0.0; N];
-    for (rate, result) in rates.iter_mut().zip(results) {
-        let measured: Measured = serde_json::from_str(&result.recv_timeout(TIMEOUT)?)?;
+    for (rate, (_, subscriber)) in rates.iter_mut().zip(&ends) {
+        let measured: Measured = serde_json::from_str(&subscriber.line(TIMEOUT)?)?;
         *rate = measured.value * ITEM_BYTES as f64 / 1e6;
     }
     Ok((

@@ -4,6 +4,7 @@
 //! therefore the ratio to raw iroh, which is measured alongside each benchmark.
 //! `docs/internals/measurements.md` explains the report.
 
+mod child;
 mod collections;
 mod end;
 #[cfg(target_os = "linux")]

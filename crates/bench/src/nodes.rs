@@ -1,7 +1,7 @@
 //! Node benchmarks: start-up time, discovery time and idle memory.
 
 use {
-    crate::{end::job::Result, measure::memory_kib},
+    crate::{child::own_command, end::job::Result, measure::memory_kib},
     core::time::Duration,
     iroh::EndpointAddr,
     mosaik::{
@@ -10,16 +10,8 @@ use {
         primitives::Digest,
         streams::{Consumer, Producer},
     },
-    std::{
-        ffi::OsStr,
-        process::{Command, Stdio},
-        time::Instant,
-    },
-    tokio::{
-        io::{AsyncBufReadExt, BufReader},
-        process::Child,
-        task::JoinSet,
-    },
+    std::time::Instant,
+    tokio::task::JoinSet,
 };
 
 pub(crate) const NETWORK: &str = "mosaik-bench";
@@ -125,28 +117,9 @@ async fn until_complete(nodes: Vec<Network>, started: Instant) -> f64 {
     took.as_secs_f64()
 }
 
-/// Starts this program with `command` and `value`, and waits for its first line of output.
-pub(crate) async fn ready_child(command: &str, value: &OsStr) -> Child {
-    let program = std::env::current_exe().expect("the executable's path is available");
-    let mut child = tokio::process::Command::new(program)
-        .arg(command)
-        .arg(value)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the child process starts");
-    let stdout = child.stdout.take().expect("stdout is piped");
-    let read = BufReader::new(stdout).read_line(&mut String::new()).await;
-    let read = read.expect("the child's stdout is readable");
-    assert_ne!(read, 0, "the child process exited early");
-    child
-}
-
 /// Runs the measurement `what` in a child process and returns its result (KiB, for memory).
 pub(crate) fn memory_of(what: &str) -> f64 {
-    let program = std::env::current_exe().expect("the executable's path is available");
-    let output = Command::new(program)
+    let output = own_command()
         .args(["isolated", what])
         .output()
         .expect("the child process starts");

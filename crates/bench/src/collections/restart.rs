@@ -2,8 +2,11 @@
 
 use {
     super::maps::{MANY, Maps, key, value, within},
-    crate::nodes::ready_child,
-    std::{path::Path, time::Instant},
+    crate::child::{Child, own_command},
+    std::{
+        path::Path,
+        time::{Duration, Instant},
+    },
     tokio::io::AsyncReadExt,
 };
 
@@ -12,8 +15,9 @@ const WRITERS: usize = 3;
 /// Measures the seconds from restarting three killed nodes until all serve the map again.
 pub(super) async fn restarting() -> f64 {
     let directory = tempfile::tempdir().expect("a directory can be made");
-    let mut keeper = ready_child("fill", directory.path().as_os_str()).await;
-    keeper.kill().await.expect("killed");
+    let mut keeper = Child::start(own_command().arg("fill").arg(directory.path()));
+    keeper.line(Duration::MAX).expect("the child fills the map");
+    keeper.process.kill_and_wait();
     let started = Instant::now();
     let maps = Maps::open(WRITERS, 0, Some(directory.path())).await;
     let written = maps.maps[0].insert(key(0), value()).await;

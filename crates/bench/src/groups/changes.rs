@@ -7,14 +7,18 @@ use {
             COMMAND, Count, Members, TIMEOUT, join, node, nodes_that_know_each_other, online,
         },
     },
-    crate::{nodes, report::Outcome},
+    crate::{
+        child::{Child, own_command},
+        nodes,
+        report::Outcome,
+    },
     core::time::Duration,
     iroh::EndpointAddr,
     mosaik::{
         Network,
         groups::{Group, Index},
     },
-    std::{ffi::OsStr, time::Instant},
+    std::time::Instant,
     tokio::io::AsyncReadExt,
 };
 
@@ -73,7 +77,8 @@ pub(super) async fn leaving() -> f64 {
 /// Measures the seconds from killing the leader's process to the next commit.
 pub(super) async fn killed() -> f64 {
     let nodes = nodes_that_know_each_other(2, None).await;
-    let mut leader = nodes::ready_child("lead", OsStr::new(&nodes::seed(&nodes[0]))).await;
+    let mut leader = Child::start(own_command().args(["lead", &nodes::seed(&nodes[0])]));
+    leader.line(TIMEOUT).expect("the child leads");
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),
         nodes,
@@ -84,7 +89,7 @@ pub(super) async fn killed() -> f64 {
     members.settle(3).await;
     let group = members.groups.pop().expect("there are two");
     execute(group.clone()).await;
-    leader.kill().await.expect("killed");
+    leader.process.kill_and_wait();
     let started = Instant::now();
     execute(group.clone()).await;
     let took = started.elapsed();

@@ -2,16 +2,11 @@
 
 use {
     super::{Result, incidents::Incidents, orders::Order},
+    crate::child::Child,
     serde::de::DeserializeOwned,
-    std::{
-        io::Write,
-        net::SocketAddr,
-        process::{ChildStdin, Stdio},
-        sync::mpsc::Receiver,
-        time::Duration,
-    },
+    std::{io::Write, net::SocketAddr, time::Duration},
     tempfile::TempDir,
-    testkit::{ChildGuard, LinkSettings, LongLink},
+    testkit::{LinkSettings, LongLink},
 };
 
 const FIRST_PORT: u16 = 7_000;
@@ -27,14 +22,8 @@ pub(super) fn address(number: usize) -> SocketAddr {
     (LongLink::address(end(number)), FIRST_PORT + number as u16).into()
 }
 
-struct Process {
-    _child: ChildGuard,
-    orders: ChildStdin,
-    answers: Receiver<String>,
-}
-
 pub(super) struct World {
-    nodes: Vec<Process>,
+    nodes: Vec<Child>,
     _directory: TempDir,
     _link: LongLink,
 }
@@ -49,16 +38,8 @@ impl World {
             command
                 .arg(std::env::current_exe()?)
                 .args(["regions-node", &number.to_string()])
-                .arg(directory.path().join(number.to_string()))
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped());
-            let mut child = ChildGuard::spawn(&mut command);
-            let answers = child.reports(Some);
-            nodes.push(Process {
-                orders: child.stdin.take().expect("it is piped"),
-                _child: child,
-                answers,
-            });
+                .arg(directory.path().join(number.to_string()));
+            nodes.push(Child::start(&mut command));
         }
         let world = Self {
             nodes,
@@ -89,12 +70,13 @@ impl World {
 
     pub(super) fn ask<T: DeserializeOwned>(&self, number: usize, order: Order) -> Result<T> {
         let node = &self.nodes[number];
-        writeln!(&node.orders, "{}", serde_json::to_string(&order)?)?;
+        let mut orders = node.process.stdin.as_ref().expect("it is piped");
+        writeln!(orders, "{}", serde_json::to_string(&order)?)?;
         let timeout = match order {
             Order::Load(load) => TIMEOUT + load.window,
             _ => TIMEOUT,
         };
-        let answer = node.answers.recv_timeout(timeout);
+        let answer = node.line(timeout);
         let answer = answer.map_err(|why| format!("node {number} failed at {order:?}: {why}"))?;
         Ok(serde_json::from_str(&answer)?)
     }

@@ -3,8 +3,9 @@
 use {
     super::Options,
     crate::{
+        child::own_command,
         end::job::Result,
-        fleet::{Fleet, start_child},
+        fleet::{Fleet, READY_TIMEOUT},
         load::{repeat, timed},
         measure::{Counter, percentile},
         nodes,
@@ -21,11 +22,8 @@ use {
         keepers::Role,
         topics::{Start, Topic},
     },
-    std::{
-        env,
-        process::Command,
-        time::{Duration, Instant},
-    },
+    std::time::{Duration, Instant},
+    testkit::{Process, piped},
     tokio::time::sleep,
 };
 
@@ -57,9 +55,11 @@ pub(super) async fn run(network: &Network, options: &Options, _: &Fleet) -> Resu
 
     let window = options.window();
     let alone = Box::pin(reads(network, "alone", window)).await?;
-    let mut command = Command::new(env::current_exe()?);
-    let (greedy, holdings) =
-        start_child(command.args(["servers", "greedy", &nodes::seed(network)]))?;
+    let words = ["servers", "greedy", &nodes::seed(network)];
+    let greedy = Process::start(piped(own_command().args(words)));
+    let holdings = greedy.written_within(READY_TIMEOUT, |lines| lines.first().cloned());
+    let holdings =
+        holdings.ok_or_else(|| format!("the greedy client has failed: {:?}", greedy.said()))?;
     println!("{holdings}");
     let beside = Box::pin(reads(network, "beside it", window)).await?;
     println!(

@@ -2,7 +2,12 @@
 
 use {
     super::{Options, Result, grants::Issuer},
-    crate::{fleet::start_child, measure::median_of, nodes},
+    crate::{
+        child::{Child, own_command},
+        fleet::READY_TIMEOUT,
+        measure::median_of,
+        nodes,
+    },
     mosaik::{
         Bytes, Network,
         credentials::Holder,
@@ -12,13 +17,7 @@ use {
         network::NetworkBuilder,
         streams::Consumer,
     },
-    std::{
-        env, fs,
-        path::PathBuf,
-        process::{self, Command},
-        time::Instant,
-    },
-    testkit::Process,
+    std::{fs, path::PathBuf, process, time::Instant},
     tokio::sync::mpsc,
 };
 
@@ -32,15 +31,15 @@ const ITEMS: u32 = 2_000;
 struct Side {
     caller: Caller<u32, Bytes>,
     consumer: Consumer<Bytes>,
-    peer: Process,
+    peer: Child,
     _node: Network,
 }
 
 impl Side {
     async fn start(node: Network, peers_file: Option<PathBuf>) -> Result<Self> {
-        let mut command = Command::new(env::current_exe()?);
-        command.args(["servers", "peer", &nodes::seed(&node)]);
-        let (peer, _) = start_child(command.args(peers_file))?;
+        let words = ["servers", "peer", &nodes::seed(&node)];
+        let peer = Child::start(own_command().args(words).args(peers_file));
+        peer.line(READY_TIMEOUT)?;
         let caller = node.functions().caller().with_function_id(NAME).build();
         let consumer = node.streams().consumer().with_stream_id(NAME).build();
         consumer.when().subscribed().await;
@@ -54,7 +53,7 @@ impl Side {
 
     /// Returns the seconds that a turn takes on the clock, and on the processors for both ends.
     async fn turn(&mut self, calls: u32, items: u32) -> Result<[f64; 2]> {
-        let ends = [process::id(), self.peer.id()];
+        let ends = [process::id(), self.peer.process.id()];
         let (used, started) = (processor_seconds(ends)?, Instant::now());
         for _ in 0..calls {
             self.caller
