@@ -3,7 +3,7 @@
 use {
     crate::{
         child::Child,
-        end::job::{Job, Measured, READY, Result, Role},
+        end::job::{BEGUN, ENDED, Job, Measured, READY, Result, Role},
     },
     std::{
         env, fs,
@@ -110,7 +110,11 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
     let (before, after) = (count_after(WARM_UP)?, count_after(WINDOW)?);
     let mut rates = [0.0; N];
     for (rate, (_, subscriber)) in rates.iter_mut().zip(&ends) {
-        let measured: Measured = serde_json::from_str(&subscriber.line(TIMEOUT)?)?;
+        let mut line = subscriber.line(TIMEOUT)?;
+        while line == BEGUN || line == ENDED {
+            line = subscriber.line(TIMEOUT)?;
+        }
+        let measured: Measured = serde_json::from_str(&line)?;
         *rate = measured.value * ITEM_BYTES as f64 / 1e6;
     }
     Ok((
