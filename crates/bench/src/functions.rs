@@ -6,7 +6,7 @@ use {
         measure::{Counter, Rate},
         nodes,
         raw::{PING_BYTES, raw_rate, raw_round_trip},
-        report::{Figure, Goal, Outcome},
+        report::{Benchmark, Figure, Goal, Outcome},
     },
     core::time::Duration,
     mosaik::{
@@ -18,35 +18,43 @@ use {
     tokio::runtime::Runtime,
 };
 
-pub(crate) const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Benchmark] = &[
     Figure::new(
         "calls-one",
         "one call after another, 64 B, from the main task",
         "µs",
     )
     .against("raw round trip")
-    .with_goal(Goal::RatioAtMost(1.4)),
-    Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s"),
+    .with_goal(Goal::RatioAtMost(1.4))
+    .by(|runtime, window| runtime.block_on(one_by_one(window))),
+    Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s").by(|runtime, window| {
+        let rate = runtime.block_on(Stage::rate(CONCURRENCY, small(), |_| 1, window));
+        Outcome::alone(rate.a_second)
+    }),
     Figure::new("calls-10m", "answers of 10 MiB, one after another", "MB/s")
         .against("raw")
-        .with_goal(Goal::RatioAtLeast(0.7)),
+        .with_goal(Goal::RatioAtLeast(0.7))
+        .by(|runtime, window| runtime.block_on(large(window))),
     Figure::new(
         "calls-killed",
         "handler killed with 1,000 idempotent calls: the last answer",
         "s",
     )
-    .with_goal(Goal::AtMost(1.0)),
+    .with_goal(Goal::AtMost(1.0))
+    .by(|runtime, _| Outcome::alone(runtime.block_on(killed()))),
     Figure::new(
         "calls-crowded",
         "10,000 calls of 1 ms at once, two handlers for 32 each",
         "calls/s",
-    ),
+    )
+    .by(|runtime, _| Outcome::alone(runtime.block_on(crowded()))),
     Figure::new(
         "calls-nearest",
         "calls that leave their location, of 100,000 with 200 at a time",
         "calls",
     )
-    .with_goal(Goal::AtMost(0.0)),
+    .with_goal(Goal::AtMost(0.0))
+    .by(|runtime, _| Outcome::alone(runtime.block_on(nearest()))),
 ];
 
 const MEGABYTE: f64 = 1e6;
@@ -60,22 +68,6 @@ const FILL: FunctionDef<(u32, Bytes), Bytes> =
 /// A function that simulates a slow handler. The request is the delay in milliseconds.
 const WAIT: FunctionDef<Option<u64>, ()> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/wait"));
-
-/// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.
-pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
-    Some(match name {
-        "calls-one" => runtime.block_on(one_by_one(window)),
-        "calls-64" => {
-            let rate = runtime.block_on(Stage::rate(CONCURRENCY, small(), |_| 1, window));
-            Outcome::alone(rate.a_second)
-        }
-        "calls-10m" => runtime.block_on(large(window)),
-        "calls-killed" => Outcome::alone(runtime.block_on(killed())),
-        "calls-crowded" => Outcome::alone(runtime.block_on(crowded())),
-        "calls-nearest" => Outcome::alone(runtime.block_on(nearest())),
-        _ => return None,
-    })
-}
 
 struct Stage {
     nodes: Vec<Network>,

@@ -43,7 +43,7 @@ use {
     core::{fmt::Display, str::FromStr, time::Duration},
     end::job::{self, Job, Result},
     iroh::EndpointAddr,
-    report::{Line, Report},
+    report::{Benchmark, Line, Report},
     std::{path::PathBuf, process::ExitCode},
     tokio::runtime::Runtime,
 };
@@ -222,29 +222,29 @@ fn measure_here(figure: &str) -> Result<f64> {
 }
 
 fn run_suite(arguments: &Arguments) -> Result<()> {
-    let figures = suite::select(&arguments.only);
-    if figures.is_empty() {
+    let benchmarks = suite::select(&arguments.only);
+    if benchmarks.is_empty() {
         refuse("no figure matches that name; see --list");
     }
     if arguments.list {
-        for figure in figures {
+        for Benchmark { figure, .. } in benchmarks {
             println!("{:<16} {}", figure.name, figure.what);
         }
         return Ok(());
     }
     let window = Duration::from_secs_f64(arguments.seconds);
-    let mut outcomes = vec![Vec::new(); figures.len()];
+    let mut outcomes = vec![Vec::new(); benchmarks.len()];
     for round in 0..arguments.rounds {
-        for (figure, outcomes) in figures.iter().zip(&mut outcomes) {
+        for (benchmark, outcomes) in benchmarks.iter().zip(&mut outcomes) {
             if !arguments.json {
                 eprint!(
                     "\r\x1b[2K{}/{} {}",
                     round + 1,
                     arguments.rounds,
-                    figure.what
+                    benchmark.figure.what
                 );
             }
-            outcomes.push(suite::measure(figure, window));
+            outcomes.push(suite::measure(benchmark, window));
         }
     }
     if !arguments.json {
@@ -254,10 +254,10 @@ fn run_suite(arguments: &Arguments) -> Result<()> {
         processors: std::thread::available_parallelism().map_or(1, usize::from),
         seconds: arguments.seconds,
         rounds: arguments.rounds,
-        figures: figures
+        figures: benchmarks
             .iter()
             .zip(&outcomes)
-            .map(|(one, all)| Line::new(one, all))
+            .map(|(benchmark, outcomes)| Line::new(&benchmark.figure, outcomes))
             .collect(),
     };
     if arguments.json {
@@ -335,7 +335,7 @@ mod tests {
         assert!(
             suite::select(&some.only)
                 .iter()
-                .all(|one| one.name.starts_with("raw"))
+                .all(|one| one.figure.name.starts_with("raw"))
         );
         assert!(some.json);
         assert!(suite::select(&["nothing".to_owned()]).is_empty());

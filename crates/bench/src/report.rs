@@ -2,8 +2,9 @@
 
 use {
     crate::measure::{Rate, median_of},
-    core::fmt::Write,
+    core::{fmt::Write, time::Duration},
     serde::Serialize,
+    tokio::runtime::Runtime,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +58,20 @@ impl Figure {
         self.goal = Some(goal);
         self
     }
+
+    pub(crate) const fn by(self, measure: fn(&Runtime, Duration) -> Outcome) -> Benchmark {
+        Benchmark {
+            figure: self,
+            measure,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Benchmark {
+    pub(crate) figure: Figure,
+    /// Measures one round, given the time for a rate or a latency.
+    pub(crate) measure: fn(&Runtime, Duration) -> Outcome,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@ use {
     crate::{
         measure::Counter,
         nodes,
-        report::{Figure, Goal, Outcome},
+        report::{Benchmark, Figure, Goal, Outcome},
         streams::Stage,
     },
     core::time::Duration,
@@ -22,47 +22,54 @@ use {
         },
     },
     std::time::{Instant, SystemTime},
-    tokio::runtime::Runtime,
 };
 
-pub(crate) const FIGURES: &[Figure] = &[
-    Figure::new("tickets-check", "check of an EdDSA token", "µs").with_goal(Goal::AtMost(200.0)),
+pub(crate) const FIGURES: &[Benchmark] = &[
+    Figure::new("tickets-check", "check of an EdDSA token", "µs")
+        .with_goal(Goal::AtMost(200.0))
+        .by(|runtime, window| runtime.block_on(check_token(false, window))),
     Figure::new(
         "tickets-known",
         "admission of a peer whose ticket was checked before",
         "µs",
     )
-    .with_goal(Goal::AtMost(1.0)),
+    .with_goal(Goal::AtMost(1.0))
+    .by(|runtime, window| runtime.block_on(check_token(true, window))),
     Figure::new(
         "tickets-tdx",
         "check of a TDX quote from a new machine",
         "µs",
     )
-    .with_goal(Goal::AtMost(1_000.0)),
+    .with_goal(Goal::AtMost(1_000.0))
+    .by(|_, window| check_tdx(window)),
     Figure::new(
         "tickets-snp",
         "uncached check of a real SEV-SNP report",
         "µs",
     )
-    .with_goal(Goal::AtMost(1_000.0)),
+    .with_goal(Goal::AtMost(1_000.0))
+    .by(|_, window| check_snp(window)),
     Figure::new(
         "tickets-cca",
         "uncached check of a simulated CCA token, on P-384",
         "µs",
     )
-    .with_goal(Goal::AtMost(5_000.0)),
+    .with_goal(Goal::AtMost(5_000.0))
+    .by(|_, window| check_cca(window)),
     Figure::new(
         "tickets-beside",
         "8 B items while 1,000 new peers' TDX tickets are validated",
         "items/s",
     )
     .against("alone")
-    .with_goal(Goal::RatioAtLeast(0.9)),
+    .with_goal(Goal::RatioAtLeast(0.9))
+    .by(|runtime, window| runtime.block_on(beside(window)).0),
     Figure::new(
         "tickets-thousand",
         "validation of 1,000 new peers' TDX tickets beside a saturated stream",
         "s",
-    ),
+    )
+    .by(|runtime, window| runtime.block_on(beside(window)).1),
 ];
 
 /// The number of peers that request admission simultaneously.
@@ -71,45 +78,32 @@ const PEERS: usize = 1_000;
 /// The number of ticket checks that are timed together as one batch.
 const ROUNDS: u32 = 100;
 
-/// Runs the benchmark `name`. Returns `None` if it is not in [`FIGURES`].
-pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
-    let known = match name {
-        "tickets-check" => false,
-        "tickets-known" => true,
-        "tickets-tdx" => return Some(check_tdx(window)),
-        "tickets-cca" => return Some(check_cca(window)),
-        "tickets-snp" => return Some(check_snp(window)),
-        "tickets-beside" => return Some(runtime.block_on(beside(window)).0),
-        "tickets-thousand" => return Some(runtime.block_on(beside(window)).1),
-        _ => return None,
-    };
-    let time = runtime.block_on(async {
-        let builder = Network::builder(Digest::random()).with_preset(Preset::Isolated);
-        let network = builder.build().await.expect("a node starts on loopback");
-        let peer = network.local().id();
-        let key = EdDsaSigningKey::random();
-        let tickets = JwtTicketBuilder::new(key.clone()).expires_in(ChronoDuration::hours(1));
-        let ticket = tickets.build(&peer);
-        let policy = Jwt::with_key(key.verifying_key());
-        network.discovery().add_ticket(ticket.clone());
-        let (started, mut time, mut rounds) = (Instant::now(), Duration::ZERO, 0);
-        while started.elapsed() < window {
-            time += if known {
-                time_of_known_verdicts(&network, policy.clone(), ROUNDS).await
-            } else {
-                let (token, now) = (ticket.data(), SystemTime::now().into());
-                let since = Instant::now();
-                for _ in 0..ROUNDS {
-                    let checked = policy.check(token, peer.as_bytes(), now);
-                    assert!(checked.is_ok(), "the ticket is valid");
-                }
-                since.elapsed()
-            };
-            rounds += ROUNDS;
-        }
-        time.as_secs_f64() * 1e6 / f64::from(rounds)
-    });
-    Some(Outcome::alone(time))
+/// Measures the check of a token, or the admission of a peer whose token is `known`.
+async fn check_token(known: bool, window: Duration) -> Outcome {
+    let builder = Network::builder(Digest::random()).with_preset(Preset::Isolated);
+    let network = builder.build().await.expect("a node starts on loopback");
+    let peer = network.local().id();
+    let key = EdDsaSigningKey::random();
+    let tickets = JwtTicketBuilder::new(key.clone()).expires_in(ChronoDuration::hours(1));
+    let ticket = tickets.build(&peer);
+    let policy = Jwt::with_key(key.verifying_key());
+    network.discovery().add_ticket(ticket.clone());
+    let (started, mut time, mut rounds) = (Instant::now(), Duration::ZERO, 0);
+    while started.elapsed() < window {
+        time += if known {
+            time_of_known_verdicts(&network, policy.clone(), ROUNDS).await
+        } else {
+            let (token, now) = (ticket.data(), SystemTime::now().into());
+            let since = Instant::now();
+            for _ in 0..ROUNDS {
+                let checked = policy.check(token, peer.as_bytes(), now);
+                assert!(checked.is_ok(), "the ticket is valid");
+            }
+            since.elapsed()
+        };
+        rounds += ROUNDS;
+    }
+    Outcome::alone(time.as_secs_f64() * 1e6 / f64::from(rounds))
 }
 
 /// Measures the time to verify quotes from distinct machines that share the same collateral.

@@ -6,7 +6,7 @@ use {
         load::Load,
         measure::Counter,
         nodes,
-        report::{Figure, Goal, Outcome},
+        report::{Benchmark, Figure, Goal, Outcome},
     },
     core::time::Duration,
     mosaik::{
@@ -18,15 +18,16 @@ use {
         streams::{Consumer, Producer},
     },
     std::sync::Arc,
-    tokio::{runtime::Runtime, sync::Mutex},
+    tokio::sync::Mutex,
 };
 
-pub(crate) const FIGURES: &[Figure] = &[Figure::new(
+pub(crate) const FIGURES: &[Benchmark] = &[Figure::new(
     "together",
     "a stream, calls and a map at once: their rates as parts of those alone, added up",
     "",
 )
-.with_goal(Goal::AtLeast(0.8))];
+.with_goal(Goal::AtLeast(0.8))
+.by(|runtime, window| Outcome::alone(runtime.block_on(shares(window))))];
 
 /// Number of concurrent function calls, and of concurrent map writes.
 const CONCURRENCY: usize = 64;
@@ -34,11 +35,6 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 
 const ECHO: FunctionDef<Bytes, Bytes> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/echo"));
-
-/// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.
-pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
-    (name == "together").then(|| Outcome::alone(runtime.block_on(shares(window))))
-}
 
 /// Two nodes that run all three workloads, and a third that only joins the map.
 struct Stage {

@@ -6,7 +6,7 @@ use {
         groups::nodes_that_know_each_other,
         measure::Rate,
         nodes,
-        report::{Figure, Goal, Outcome},
+        report::{Benchmark, Figure, Goal, Outcome},
         streams::Stage,
     },
     core::time::Duration,
@@ -18,44 +18,36 @@ use {
         zones::{Image, Manifest, Member, Owner, OwnerSecret, Rules, Zone},
     },
     std::{path::Path, time::SystemTime},
-    tokio::runtime::Runtime,
 };
 
-pub(crate) const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Benchmark] = &[
     Figure::new(
         "zone-stream",
         "1 KiB items in a zone, one consumer, lossless",
         "items/s",
     )
     .against("outside")
-    .with_goal(Goal::RatioAtLeast(0.95)),
+    .with_goal(Goal::RatioAtLeast(0.95))
+    .by(|runtime, window| runtime.block_on(stream(window))),
     Figure::new(
         "zone-insert",
         "durable map of 3 in a zone, 64 waiting insert of 64 B",
         "entries/s",
     )
     .against("outside")
-    .with_goal(Goal::RatioAtLeast(0.85)),
+    .with_goal(Goal::RatioAtLeast(0.85))
+    .by(|runtime, window| runtime.block_on(writes((64, 1), window))),
     Figure::new(
         "zone-extend",
         "durable map of 3 in a zone, extend by 1,000",
         "entries/s",
     )
     .against("outside")
-    .with_goal(Goal::RatioAtLeast(0.85)),
+    .with_goal(Goal::RatioAtLeast(0.85))
+    .by(|runtime, window| runtime.block_on(writes((4, 1_000), window))),
 ];
 
 const BUFFER: usize = 1_024;
-
-/// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.
-pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
-    Some(match name {
-        "zone-stream" => runtime.block_on(stream(window)),
-        "zone-insert" => runtime.block_on(writes((64, 1), window)),
-        "zone-extend" => runtime.block_on(writes((4, 1_000), window)),
-        _ => return None,
-    })
-}
 
 /// The members of a zone on simulated processors, and their parent nodes.
 struct Guests {
