@@ -2,10 +2,11 @@
 
 use {
     crate::{
-        measure::{Counter, Rate, abort, median},
+        load::{Load, Sampler},
+        measure::{Counter, Rate},
         nodes,
         raw::{PING_BYTES, raw_rate, raw_round_trip},
-        report::{Figure, Goal, Outcome},
+        report::{Benchmark, Figure, Goal, Outcome},
     },
     core::time::Duration,
     mosaik::{
@@ -14,42 +15,51 @@ use {
         futures::future::join_all,
     },
     std::{sync::mpsc, thread, time::Instant},
-    tokio::{runtime::Runtime, task::JoinHandle},
+    tokio::runtime::Runtime,
 };
 
-pub(crate) const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Benchmark] = &[
     Figure::new(
         "calls-one",
         "one call after another, 64 B, from the main task",
         "µs",
     )
     .against("raw round trip")
-    .with_goal(Goal::RatioAtMost(1.4)),
-    Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s"),
+    .with_goal(Goal::RatioAtMost(1.4))
+    .by(|runtime, window| runtime.block_on(one_by_one(window))),
+    Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s").by(|runtime, window| {
+        let rate = runtime.block_on(Stage::rate(CONCURRENCY, small(), |_| 1, window));
+        Outcome::alone(rate.a_second)
+    }),
     Figure::new("calls-10m", "answers of 10 MiB, one after another", "MB/s")
         .against("raw")
-        .with_goal(Goal::RatioAtLeast(0.7)),
+        .with_goal(Goal::RatioAtLeast(0.7))
+        .by(|runtime, window| runtime.block_on(large(window))),
     Figure::new(
         "calls-killed",
         "handler killed with 1,000 idempotent calls: the last answer",
         "s",
     )
-    .with_goal(Goal::AtMost(1.0)),
+    .with_goal(Goal::AtMost(1.0))
+    .by(|runtime, _| Outcome::alone(runtime.block_on(killed()))),
     Figure::new(
         "calls-crowded",
         "10,000 calls of 1 ms at once, two handlers for 32 each",
         "calls/s",
-    ),
+    )
+    .by(|runtime, _| Outcome::alone(runtime.block_on(crowded()))),
     Figure::new(
         "calls-nearest",
         "calls that leave their location, of 100,000 with 200 at a time",
         "calls",
     )
-    .with_goal(Goal::AtMost(0.0)),
+    .with_goal(Goal::AtMost(0.0))
+    .by(|runtime, _| Outcome::alone(runtime.block_on(nearest()))),
 ];
 
 const MEGABYTE: f64 = 1e6;
 const CONCURRENCY: usize = 64;
+const LARGE_BYTES: u32 = 10 << 20;
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A function that returns the requested number of bytes.
@@ -58,19 +68,6 @@ const FILL: FunctionDef<(u32, Bytes), Bytes> =
 /// A function that simulates a slow handler. The request is the delay in milliseconds.
 const WAIT: FunctionDef<Option<u64>, ()> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/wait"));
-
-/// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.
-pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
-    Some(match name {
-        "calls-one" => runtime.block_on(one_by_one(window)),
-        "calls-64" => Outcome::alone(runtime.block_on(waiting(window)).a_second),
-        "calls-10m" => runtime.block_on(large(window)),
-        "calls-killed" => Outcome::alone(runtime.block_on(killed())),
-        "calls-crowded" => Outcome::alone(runtime.block_on(crowded())),
-        "calls-nearest" => Outcome::alone(runtime.block_on(nearest())),
-        _ => return None,
-    })
-}
 
 struct Stage {
     nodes: Vec<Network>,
@@ -81,7 +78,7 @@ struct Stage {
 impl Stage {
     async fn set() -> Self {
         let hub = nodes::start(None).await;
-        let answer = Bytes::from(vec![7; 10 << 20]);
+        let answer = Bytes::from(vec![7; LARGE_BYTES as usize]);
         let handler = hub.functions().handler_of(FILL);
         let handler = handler.serve(move |(len, _), _| {
             let answer = answer.slice(..len as usize);
@@ -95,6 +92,24 @@ impl Stage {
             handler: handler.expect("the function has no other handler"),
             caller,
         }
+    }
+
+    /// Measures the rate of `callers` that repeat `request`. Each answer counts as its `amount`.
+    async fn rate(
+        callers: usize,
+        request: (u32, Bytes),
+        amount: fn(Bytes) -> usize,
+        window: Duration,
+    ) -> Rate {
+        let stage = Self::set().await;
+        let caller = stage.caller.clone();
+        let call = move |_| {
+            let (caller, request) = (caller.clone(), request.clone());
+            async move { amount(caller.call(request).await.expect("answered")) }
+        };
+        let rate = Load::start(callers, call).measure(window).await;
+        stage.close().await;
+        rate
     }
 
     async fn close(self) {
@@ -115,54 +130,20 @@ fn small() -> (u32, Bytes) {
 async fn one_by_one(window: Duration) -> Outcome {
     let raw = raw_round_trip(window).await;
     let stage = Stage::set().await;
-    let mut samples = Vec::with_capacity(1 << 17);
-    for _ in 0..200 {
-        stage.caller.call(small()).await.expect("answered");
-    }
-    let started = Instant::now();
-    while started.elapsed() < window {
+    let mut sampler = Sampler::new(window);
+    while sampler.needs_more() {
         let before = Instant::now();
         stage.caller.call(small()).await.expect("answered");
-        samples.push(before.elapsed());
+        sampler.push(before.elapsed());
     }
     stage.close().await;
-    Outcome::against(median(&mut samples), raw)
-}
-
-async fn waiting(window: Duration) -> Rate {
-    let stage = Stage::set().await;
-    let counter = Counter::default();
-    let calls = (0..CONCURRENCY).map(|_| {
-        let (caller, counter) = (stage.caller.clone(), counter.clone());
-        tokio::spawn(async move {
-            loop {
-                caller.call(small()).await.expect("answered");
-                counter.add(1);
-            }
-        })
-    });
-    let calls: Vec<JoinHandle<()>> = calls.collect();
-    let rate = counter.rate(window).await;
-    abort(calls).await;
-    stage.close().await;
-    rate
+    Outcome::against(sampler.median_us(), raw)
 }
 
 async fn large(window: Duration) -> Outcome {
-    const LEN: usize = 10 << 20;
     let raw = raw_rate(None, window).await;
-    let stage = Stage::set().await;
-    let (caller, counter) = (stage.caller.clone(), Counter::default());
-    let counted = counter.clone();
-    let calls = tokio::spawn(async move {
-        loop {
-            let answer = caller.call((LEN as u32, Bytes::new())).await;
-            counted.add(answer.expect("answered").len());
-        }
-    });
-    let rate = counter.rate(window).await;
-    abort([calls]).await;
-    stage.close().await;
+    let request = (LARGE_BYTES, Bytes::new());
+    let rate = Stage::rate(1, request, |answer| answer.len(), window).await;
     Outcome::rates(rate.per(MEGABYTE), raw.per(MEGABYTE))
 }
 
@@ -175,10 +156,7 @@ async fn killed() -> f64 {
     let doomed = thread::spawn(move || {
         let runtime = Runtime::new().expect("the runtime starts");
         let held = runtime.block_on(async {
-            let known = mosaik::discovery::Config::builder().with_bootstrap(addr);
-            let node = Network::builder(nodes::NETWORK)
-                .with_preset(mosaik::network::Preset::Isolated)
-                .with_discovery(known);
+            let node = nodes::seeded(Some(addr));
             let node = node.build().await.expect("loopback can be bound");
             let handler = node.functions().handler_of(WAIT);
             let handler = handler.serve(|_, _| std::future::pending());

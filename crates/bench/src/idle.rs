@@ -1,19 +1,16 @@
 //! `mosaik-bench idle`: processes that find each other by the network's name, and then do nothing.
 
 use {
-    crate::end::job::Result,
+    crate::{child::Child, end::job::Result, measure::processor_time},
     mosaik::{Network, network::Preset},
     std::{
-        env, fs,
-        process::Stdio,
+        env,
         thread::sleep,
         time::{Duration, Instant},
     },
     testkit::{ChildGuard, Namespace, without_key},
 };
 
-pub(crate) const COMMAND: &str = "idle";
-const NODE: &str = "node";
 const TIMEOUT: Duration = Duration::from_mins(2);
 /// Long enough for the connections of the start to be closed.
 const SETTLE: Duration = Duration::from_secs(50);
@@ -21,50 +18,44 @@ const WINDOW: Duration = Duration::from_secs(45);
 const OVERLOAD: Duration = Duration::from_secs(20);
 const BUSY_LOOPS_PER_PROCESSOR: usize = 16;
 
-pub(crate) fn main(words: &[String]) -> Result<()> {
-    match words {
-        [word, count] if word == NODE => node(count.parse()?),
-        [] => [20, 100].into_iter().try_for_each(measure),
-        counts => counts.iter().try_for_each(|count| measure(count.parse()?)),
-    }
-}
-
 /// Prints a line when the catalog is complete, and one more whenever it loses a peer.
 #[tokio::main]
-async fn node(count: usize) -> Result<()> {
-    let network = Network::builder(COMMAND)
+pub(crate) async fn node(count: usize) -> Result<()> {
+    let network = Network::builder("idle")
         .with_preset(Preset::Local)
         .build()
         .await?;
     let mut catalog = network.discovery().catalog_watch();
-    catalog.wait_for(|it| it.peers_count() + 1 == count).await?;
+    catalog
+        .wait_for(|catalog| catalog.peers_count() + 1 == count)
+        .await?;
     loop {
         println!();
-        catalog.wait_for(|it| it.peers_count() + 1 == count).await?;
-        catalog.wait_for(|it| it.peers_count() + 1 < count).await?;
+        catalog
+            .wait_for(|catalog| catalog.peers_count() + 1 == count)
+            .await?;
+        catalog
+            .wait_for(|catalog| catalog.peers_count() + 1 < count)
+            .await?;
     }
 }
 
-fn measure(count: usize) -> Result<()> {
-    if count < 2 {
-        return Err("the measurement needs two processes or more".into());
-    }
+pub(crate) fn measure(count: usize) -> Result<()> {
     let (host, directory) = (Namespace::hub()?, tempfile::tempdir()?);
     host.ip("link set lo up\n")?;
     let mut command = host.enter();
     without_key(&mut command)
         .arg(env::current_exe()?)
-        .args([COMMAND, NODE, &count.to_string()])
-        .env("MOSAIK_RUNTIME_DIR", directory.path())
-        .stdout(Stdio::piped());
+        .args(["idle-node", &count.to_string()])
+        .env("MOSAIK_RUNTIME_DIR", directory.path());
     let started = Instant::now();
-    let mut nodes: Vec<_> = (0..count)
-        .map(|_| ChildGuard::spawn(&mut command))
-        .collect();
-    let lines: Vec<_> = nodes.iter_mut().map(|node| node.reports(Some)).collect();
-    lines
-        .iter()
-        .try_for_each(|lines| lines.recv_timeout(TIMEOUT).map(drop))?;
+    let mut nodes: Vec<_> = (0..count).map(|_| Child::start(&mut command)).collect();
+    let wait_for_all = |nodes: &[Child]| {
+        nodes
+            .iter()
+            .try_for_each(|node| node.line(TIMEOUT).map(drop))
+    };
+    wait_for_all(&nodes)?;
     println!(
         "{count} processes: all know all after {:.1?}",
         started.elapsed()
@@ -72,10 +63,8 @@ fn measure(count: usize) -> Result<()> {
     sleep(SETTLE);
 
     let totals = || -> Result<_> {
-        let seconds = nodes
-            .iter()
-            .map(|node| processor_seconds(node.id()))
-            .sum::<Result<f64>>()?;
+        let times = nodes.iter().map(|node| processor_time(node.process.id()));
+        let seconds = times.sum::<Result<Duration>>()?.as_secs_f64();
         Ok((seconds, host.packets(|_| true)?.1 as f64, Instant::now()))
     };
     let report = |state: &str, time| -> Result<()> {
@@ -83,7 +72,7 @@ fn measure(count: usize) -> Result<()> {
         sleep(time);
         let after = totals()?;
         let each = count as f64 * (after.2 - before.2).as_secs_f64();
-        let lost: usize = lines.iter().map(|lines| lines.try_iter().count()).sum();
+        let lost: usize = nodes.iter().map(|node| node.lines.try_iter().count()).sum();
         println!(
             "  {state}: {:.3} % of a processor and {:.1} packets/s each, {lost} false departures",
             100.0 * (after.0 - before.0) / each,
@@ -101,27 +90,10 @@ fn measure(count: usize) -> Result<()> {
 
     drop(nodes.pop());
     let killed = Instant::now();
-    lines[..count - 1]
-        .iter()
-        .try_for_each(|lines| lines.recv_timeout(TIMEOUT).map(drop))?;
+    wait_for_all(&nodes)?;
     println!(
         "  a killed process has left every catalog after {:.1?}",
         killed.elapsed()
     );
     Ok(())
-}
-
-/// Returns the user and system time, which `proc_pid_stat(5)` gives in hundredths of a second.
-fn processor_seconds(process: u32) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    let fields = stat
-        .rsplit(')')
-        .next()
-        .unwrap_or_default()
-        .split_whitespace();
-    fields
-        .skip(11)
-        .take(2)
-        .map(|ticks| Ok(ticks.parse::<f64>()? / 100.0))
-        .sum()
 }

@@ -1,36 +1,30 @@
 //! `mosaik-bench links`: a lossless stream over QUIC on awkward links, beside the kernel's TCP.
 
 use {
-    crate::end::{
-        self,
-        job::{Job, Measured, READY, Result, Role},
+    crate::{
+        child::Child,
+        end::job::{BEGUN, ENDED, Job, Measured, READY, Result, Role},
     },
     std::{
         env, fs,
         io::{self, Read},
         net::{TcpListener, TcpStream},
-        process::Stdio,
-        sync::mpsc::Receiver,
         thread::sleep,
         time::{Duration, Instant},
     },
-    testkit::{Bandwidth, ChildGuard, LinkSettings, LongLink},
+    testkit::{Bandwidth, LinkSettings, LongLink},
 };
 
-pub(crate) const COMMAND: &str = "links";
 /// The commands whose processes are the ends of a flow.
-const MOSAIK: &str = end::COMMAND;
-const TCP: &str = COMMAND;
+const MOSAIK: &str = "end";
+const TCP: &str = "tcp-end";
 const PORT: u16 = 7_000;
 const ITEM_BYTES: usize = 4_096;
 const WARM_UP: Duration = Duration::from_secs(8);
 const WINDOW: Duration = Duration::from_secs(22);
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-pub(crate) fn main(words: &[String]) -> Result<()> {
-    if !words.is_empty() {
-        return tcp_end(&Job::parse(words.iter().cloned())?);
-    }
+pub(crate) fn run() -> Result<()> {
     print!(
         "TCP uses {}",
         fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control")?
@@ -91,32 +85,23 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
         "table ip t {{ chain c {{ type filter hook input priority 0; tcp dport != {PORT} drop; }}; }}"
     );
     link.namespace(0).nft(&firewall)?;
-    let mut processes = Vec::new();
-    let mut start = |flow: &str, end: usize, role: &str| -> Result<Receiver<String>> {
+    let start = |flow: &str, end: usize, role: &str| -> Result<Child> {
         let options = format!(
             "{flow} {role} --bind {}:{PORT} --bytes {ITEM_BYTES} --warm-up {} --seconds {}",
             LongLink::address(end),
             WARM_UP.as_secs(),
             WINDOW.as_secs()
         );
-        let mut child = ChildGuard::spawn(
-            link.enter(end)
-                .arg(env::current_exe()?)
-                .args(options.split(' '))
-                .stdout(Stdio::piped()),
-        );
-        let lines = child.reports(Some);
-        processes.push(child);
-        Ok(lines)
+        let mut command = link.enter(end);
+        command.arg(env::current_exe()?).args(options.split(' '));
+        Ok(Child::start(&mut command))
     };
-    let mut results = Vec::new();
+    let subscribe = format!("subscribe --peer {}:{PORT}", LongLink::address(0));
+    let mut ends = Vec::new();
     for flow in flows {
-        start(flow, 0, "publish")?.recv_timeout(TIMEOUT)?;
-        results.push(start(
-            flow,
-            1,
-            &format!("subscribe --peer {}:{PORT}", LongLink::address(0)),
-        )?);
+        let publisher = start(flow, 0, "publish")?;
+        publisher.line(TIMEOUT)?;
+        ends.push((publisher, start(flow, 1, &subscribe)?));
     }
     let count_after = |time| -> Result<_> {
         sleep(time);
@@ -124,8 +109,12 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
     };
     let (before, after) = (count_after(WARM_UP)?, count_after(WINDOW)?);
     let mut rates = [0.0; N];
-    for (rate, result) in rates.iter_mut().zip(results) {
-        let measured: Measured = serde_json::from_str(&result.recv_timeout(TIMEOUT)?)?;
+    for (rate, (_, subscriber)) in rates.iter_mut().zip(&ends) {
+        let mut line = subscriber.line(TIMEOUT)?;
+        while line == BEGUN || line == ENDED {
+            line = subscriber.line(TIMEOUT)?;
+        }
+        let measured: Measured = serde_json::from_str(&line)?;
         *rate = measured.value * ITEM_BYTES as f64 / 1e6;
     }
     Ok((
@@ -134,7 +123,7 @@ fn measure<const N: usize>(settings: LinkSettings, flows: [&str; N]) -> Result<(
     ))
 }
 
-fn tcp_end(job: &Job) -> Result<()> {
+pub(crate) fn tcp_end(job: &Job) -> Result<()> {
     if job.role == Role::Publish {
         let listener = TcpListener::bind(job.bind)?;
         println!("{READY}");

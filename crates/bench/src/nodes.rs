@@ -1,23 +1,17 @@
 //! Node benchmarks: start-up time, discovery time and idle memory.
 
 use {
+    crate::{child::own_command, end::job::Result, measure::memory_kib},
     core::time::Duration,
+    iroh::EndpointAddr,
     mosaik::{
         Network, discovery,
         network::{NetworkBuilder, Preset},
         primitives::Digest,
         streams::{Consumer, Producer},
     },
-    std::{
-        ffi::OsStr,
-        process::{Command, Stdio},
-        time::Instant,
-    },
-    tokio::{
-        io::{AsyncBufReadExt, BufReader},
-        process::Child,
-        task::JoinSet,
-    },
+    std::time::Instant,
+    tokio::task::JoinSet,
 };
 
 pub(crate) const NETWORK: &str = "mosaik-bench";
@@ -33,21 +27,34 @@ const FIRST_STREAMS: usize = 8;
 /// Number of subscriptions over which memory use is averaged.
 const IDLE_STREAMS: usize = 512;
 
-/// The argument that makes a child process run one measurement and print the result.
-pub(crate) const CHILD: &str = "--memory-of";
-
 pub(crate) async fn start(peer: Option<&Network>) -> Network {
     builder(peer).build().await.expect("loopback can be bound")
 }
 
 pub(crate) fn builder(peer: Option<&Network>) -> NetworkBuilder {
+    seeded(peer.map(|peer| peer.local().addr()))
+}
+
+pub(crate) fn seeded(peer: Option<EndpointAddr>) -> NetworkBuilder {
     let mut discovery = discovery::Config::builder();
     if let Some(peer) = peer {
-        discovery = discovery.with_bootstrap(peer.local().addr());
+        discovery = discovery.with_bootstrap(peer);
     }
     Network::builder(NETWORK)
         .with_preset(Preset::Isolated)
         .with_discovery(discovery)
+}
+
+/// Returns a node's `ID@ADDRESS`, which the tool and [`parse_seed`] read.
+pub(crate) fn seed(node: &Network) -> String {
+    let peer = node.local().addr();
+    let address = peer.ip_addrs().next().expect("the node is bound");
+    format!("{}@{address}", node.local().id())
+}
+
+pub(crate) fn parse_seed(seed: &str) -> Result<EndpointAddr> {
+    let (id, address) = seed.split_once('@').ok_or("expected ID@ADDRESS")?;
+    Ok(EndpointAddr::new(id.parse()?).with_ip_addr(address.parse()?))
 }
 
 pub(crate) async fn close(nodes: Vec<Network>) {
@@ -110,29 +117,10 @@ async fn until_complete(nodes: Vec<Network>, started: Instant) -> f64 {
     took.as_secs_f64()
 }
 
-/// Starts this program with `flag` and `value`, and waits for its first line of output.
-pub(crate) async fn ready_child(flag: &str, value: &OsStr) -> Child {
-    let program = std::env::current_exe().expect("the executable's path is available");
-    let mut child = tokio::process::Command::new(program)
-        .arg(flag)
-        .arg(value)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the child process starts");
-    let stdout = child.stdout.take().expect("stdout is piped");
-    let read = BufReader::new(stdout).read_line(&mut String::new()).await;
-    let read = read.expect("the child's stdout is readable");
-    assert_ne!(read, 0, "the child process exited early");
-    child
-}
-
 /// Runs the measurement `what` in a child process and returns its result (KiB, for memory).
 pub(crate) fn memory_of(what: &str) -> f64 {
-    let program = std::env::current_exe().expect("the executable's path is available");
-    let output = Command::new(program)
-        .args([CHILD, what])
+    let output = own_command()
+        .args(["isolated", what])
         .output()
         .expect("the child process starts");
     let text = String::from_utf8_lossy(&output.stdout);
@@ -145,11 +133,11 @@ pub(crate) fn memory_of(what: &str) -> f64 {
 }
 
 /// Measures the resident memory per idle node or subscription in this process, in KiB.
-pub(crate) async fn memory_here(what: &str) -> Result<f64, String> {
+pub(crate) async fn memory_here(what: &str) -> Result<f64> {
     match what {
         "idle-node" => Ok(idle_node().await),
         "idle-subscription" => Ok(idle_subscription().await),
-        _ => Err(format!("unknown memory measurement {what}")),
+        _ => Err(format!("unknown memory measurement {what}").into()),
     }
 }
 
@@ -217,9 +205,5 @@ async fn subscribe(
 }
 
 pub(crate) fn resident_kib() -> f64 {
-    let status =
-        std::fs::read_to_string("/proc/self/status").expect("measuring memory requires /proc");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse().ok())
-        .expect("/proc reports VmRSS in kB")
+    memory_kib(std::process::id(), "VmRSS").expect("measuring memory requires /proc")
 }

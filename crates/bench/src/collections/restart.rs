@@ -2,20 +2,22 @@
 
 use {
     super::maps::{MANY, Maps, key, value, within},
-    crate::nodes::ready_child,
-    std::{path::Path, time::Instant},
+    crate::child::{Child, own_command},
+    std::{
+        path::Path,
+        time::{Duration, Instant},
+    },
     tokio::io::AsyncReadExt,
 };
 
-/// The argument that makes this program fill a map on disk and wait to be killed.
-pub(crate) const KEEPER: &str = "--keep-in";
 const WRITERS: usize = 3;
 
 /// Measures the seconds from restarting three killed nodes until all serve the map again.
 pub(super) async fn restarting() -> f64 {
     let directory = tempfile::tempdir().expect("a directory can be made");
-    let mut keeper = ready_child(KEEPER, directory.path().as_os_str()).await;
-    keeper.kill().await.expect("killed");
+    let mut keeper = Child::start(own_command().arg("fill").arg(directory.path()));
+    keeper.line(Duration::MAX).expect("the child fills the map");
+    keeper.process.kill_and_wait();
     let started = Instant::now();
     let maps = Maps::open(WRITERS, 0, Some(directory.path())).await;
     let written = maps.maps[0].insert(key(0), value()).await;
@@ -29,8 +31,8 @@ pub(super) async fn restarting() -> f64 {
 }
 
 /// Runs in the child process: fills a durable map, then waits until killed or stdin closes.
-pub(crate) async fn keep_until_killed(directory: &str) {
-    let maps = Maps::open(WRITERS, 0, Some(Path::new(directory))).await;
+pub(crate) async fn keep_until_killed(directory: &Path) {
+    let maps = Maps::open(WRITERS, 0, Some(directory)).await;
     maps.fill(0..MANY).await;
     println!("filled");
     // Stdin closes when the parent process exits.

@@ -2,24 +2,26 @@
 
 use {
     super::{
-        calls::{MANY, Running, execute, execute_many},
+        calls::{MANY, execute, execute_many, load},
         members::{
             COMMAND, Count, Members, TIMEOUT, join, node, nodes_that_know_each_other, online,
         },
     },
-    crate::{nodes, report::Outcome},
+    crate::{
+        child::{Child, own_command},
+        nodes,
+        report::Outcome,
+    },
     core::time::Duration,
     iroh::EndpointAddr,
     mosaik::{
         Network,
         groups::{Group, Index},
     },
-    std::{ffi::OsStr, time::Instant},
+    std::time::Instant,
     tokio::io::AsyncReadExt,
 };
 
-/// The argument that makes this program lead a group and do nothing else.
-pub(crate) const LEADER: &str = "--lead-with";
 /// Number of background callers, low enough not to saturate the machine.
 const BACKGROUND_TASKS: usize = 16;
 
@@ -75,8 +77,8 @@ pub(super) async fn leaving() -> f64 {
 /// Measures the seconds from killing the leader's process to the next commit.
 pub(super) async fn killed() -> f64 {
     let nodes = nodes_that_know_each_other(2, None).await;
-    let address = serde_json::to_string(&nodes[0].local().addr()).expect("an address is JSON");
-    let mut leader = nodes::ready_child(LEADER, OsStr::new(&address)).await;
+    let mut leader = Child::start(own_command().args(["lead", &nodes::seed(&nodes[0])]));
+    leader.line(TIMEOUT).expect("the child leads");
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),
         nodes,
@@ -87,7 +89,7 @@ pub(super) async fn killed() -> f64 {
     members.settle(3).await;
     let group = members.groups.pop().expect("there are two");
     execute(group.clone()).await;
-    leader.kill().await.expect("killed");
+    leader.process.kill_and_wait();
     let started = Instant::now();
     execute(group.clone()).await;
     let took = started.elapsed();
@@ -97,8 +99,7 @@ pub(super) async fn killed() -> f64 {
 }
 
 /// Runs in the child process: leads the group until killed or stdin closes.
-pub(crate) async fn lead_until_killed(peer: &str) {
-    let peer: EndpointAddr = serde_json::from_str(peer).expect("an address of a node");
+pub(crate) async fn lead_until_killed(peer: EndpointAddr) {
     let node = node(Some(peer), None).await;
     let group = join(&node, "bench");
     group.when().is_leader().await;
@@ -148,7 +149,7 @@ pub(super) async fn late() -> f64 {
 pub(super) async fn late_beside_others(window: Duration) -> (f64, Outcome) {
     let (mut members, last) = long_log().await;
     let leader = members.leader().clone();
-    let running = Running::start(&leader, BACKGROUND_TASKS, execute, 1);
+    let running = load(&leader, BACKGROUND_TASKS, execute, 1);
     let before = running.counter.rate(window).await;
     let (upto, started, committed) = (leader.committed(), Instant::now(), running.counter.get());
     let late = caught_up(&last, upto).await;

@@ -1,29 +1,25 @@
 //! Compares an open cluster with one that has 10,000 grants, and times how soon a change ends open handles.
 
 use {
-    super::{CREDENTIALS, Options, Result, client, start_servers},
-    crate::nodes,
+    super::{Options, Result},
+    crate::{
+        fleet::{Fleet, client},
+        load,
+        measure::percentile,
+        nodes,
+    },
     core::time::Duration,
     mosaik::{
         Bytes, Network,
         collections::{Lock, Map},
         credentials::{Holder, Root},
-        futures::{
-            FutureExt, StreamExt,
-            future::{LocalBoxFuture, try_join_all},
-            stream::FuturesUnordered,
-        },
+        futures::{FutureExt, StreamExt, future::try_join_all, stream::FuturesUnordered},
         keepers::{self, Cluster, Grant, Right, Role},
         network::NetworkBuilder,
         topics::{Config, Start, Topic, WhenFull},
     },
-    std::{
-        fs::File,
-        io::Write,
-        os::unix::fs::OpenOptionsExt,
-        path::{Path, PathBuf},
-        time::Instant,
-    },
+    std::{fs, path::PathBuf, time::Instant},
+    tempfile::TempDir,
 };
 
 const GRANTS: usize = 10_000;
@@ -32,49 +28,53 @@ const LEASE: Duration = Duration::from_mins(10);
 /// The clusters take short turns, so that both meet the same disturbances.
 const TURN: Duration = Duration::from_millis(250);
 
-/// Writes a private file of credentials, and returns its path and its id.
-pub(super) fn issue(
-    root: &Root,
-    directory: &Path,
-    name: &str,
-    holder: &Holder,
-) -> Result<(PathBuf, String)> {
-    let (path, issued) = (
-        directory.join(name),
-        root.issue(holder, Duration::from_hours(24))?,
-    );
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&path)?;
-    file.write_all(issued.to_text().as_bytes())?;
-    Ok((path, issued.id()))
+/// A cluster's root, and the files of credentials that it has issued.
+pub(super) struct Issuer {
+    root: Root,
+    directory: TempDir,
+}
+
+impl Issuer {
+    pub(super) fn new() -> Result<Self> {
+        Ok(Self {
+            root: Root::generate(),
+            directory: tempfile::tempdir()?,
+        })
+    }
+
+    /// Writes a private file of credentials, and returns its path and its id.
+    pub(super) fn issue(&self, holder: &Holder) -> Result<(PathBuf, String)> {
+        let issued = self.root.issue(holder, Duration::from_hours(24))?;
+        let file = tempfile::NamedTempFile::new_in(&self.directory)?;
+        fs::write(&file, issued.to_text().as_bytes())?;
+        Ok((file.keep()?.1, issued.id()))
+    }
+
+    /// Starts an administrator's client, and the cluster's servers.
+    pub(super) async fn start(&self, options: &Options) -> Result<(Network, Fleet)> {
+        let (file, _) = self.issue(&Holder::Admin("admin".into()))?;
+        let admin = client().with_credentials_file(file).build().await?;
+        let (file, _) = self.issue(&Holder::Server)?;
+        let mut keeper = options.keeper()?;
+        keeper
+            .arguments
+            .push(format!("--credentials={}", file.display()));
+        let fleet = Fleet::start(&admin, keeper, options.servers)?;
+        Ok((admin, fleet))
+    }
 }
 
 pub(super) async fn run(options: &Options) -> Result<()> {
-    let (root, plain, secured) = (Root::generate(), tempfile::tempdir()?, tempfile::tempdir()?);
-    let issue = |name: &str, holder| issue(&root, secured.path(), name, &holder);
-    issue(CREDENTIALS, Holder::Server)?;
-    let (open, admin) = (
-        client().build().await?,
-        client()
-            .with_credentials_file(issue("admin", Holder::Admin("admin".into()))?.0)
-            .build()
-            .await?,
-    );
-    let _servers = [
-        start_servers(&open, options, plain.path())?,
-        start_servers(&admin, options, secured.path())?,
-    ];
+    let open = client().build().await?;
+    let _open_fleet = Fleet::start(&open, options.keeper()?, options.servers)?;
+    let issuer = Issuer::new()?;
+    let (admin, _secured_fleet) = issuer.start(options).await?;
     // The worst case for a lookup: all grants are the measured service's.
     let grants: Vec<_> = (0..GRANTS)
-        .map(|it| Grant::new("billing", Right::Manage, &format!("tenant-{it}/*")))
+        .map(|tenant| Grant::new("billing", Right::Manage, &format!("tenant-{tenant}/*")))
         .collect();
-    let (cluster, (file, id)) = (
-        Cluster::new(&admin),
-        issue("billing", Holder::Service("billing".into()))?,
-    );
+    let (file, id) = issuer.issue(&Holder::Service("billing".into()))?;
+    let cluster = Cluster::new(&admin);
     cluster.grant(&grants).await?;
     cluster
         .limit("tenant-5000/*", Some(100), Some(1 << 40))
@@ -97,10 +97,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
             node.close().await;
         }
     }
-    let [without, with] = starts.map(|mut times| {
-        times.sort_unstable();
-        times[times.len() / 2]
-    });
+    let [without, with] = starts.map(|mut times| percentile(&mut times, 50));
     println!(
         "from a node's start to its first read, median: {without:.1?} open, {with:.1?} with credentials (goal: 20 ms more)"
     );
@@ -110,52 +107,38 @@ pub(super) async fn run(options: &Options) -> Result<()> {
 }
 
 async fn rates(nodes: &[Network], options: &Options) -> Result<()> {
-    let handles: Vec<_> = nodes
-        .iter()
-        .map(|it| {
-            (
-                Map::<u64, Bytes>::client(it, NAME),
-                Topic::<Bytes>::with_config(
-                    it,
-                    NAME,
-                    Config::default().when_full(WhenFull::DropOldest),
-                )
-                .publisher(),
-            )
-        })
-        .collect();
-    let value = Bytes::from(vec![7; 256]);
+    let open = |node| {
+        let config = Config::default().when_full(WhenFull::DropOldest);
+        let topic = Topic::<Bytes>::with_config(node, NAME, config);
+        (Map::<u64, Bytes>::client(node, NAME), topic.publisher())
+    };
+    let handles: Vec<_> = nodes.iter().map(open).collect();
+    let value = &Bytes::from(vec![7; 256]);
     for (operation, callers) in ["writes", "reads", "publishes"]
         .into_iter()
-        .flat_map(|it| [(it, 1), (it, 64)])
+        .flat_map(|operation| [(operation, 1), (operation, 64)])
     {
-        let mut totals = [(0, 0.0); 2];
+        let mut totals = [(0, Duration::ZERO); 2];
         for round in 0..=options.seconds * 4 {
             for side in [round % 2, 1 - round % 2] {
-                let ((map, publisher), started) = (&handles[side], Instant::now());
-                let counts = try_join_all((0..callers).map(async |key| -> Result<u32> {
-                    let mut count = 0;
-                    while started.elapsed() < TURN {
-                        match operation {
-                            "writes" => map.insert(key, value.clone()).await.map(drop)?,
-                            "reads" => map.get(&key).await.map(drop)?,
-                            _ => publisher.publish(value.clone()).await.map(drop)?,
-                        }
-                        count += 1;
+                let (map, publisher) = &handles[side];
+                let caller = |key| {
+                    async move || match operation {
+                        "writes" => Ok(map.insert(key, value.clone()).await.map(drop)?),
+                        "reads" => Ok(map.get(&key).await.map(drop)?),
+                        _ => Ok(publisher.publish(value.clone()).await.map(drop)?),
                     }
-                    Ok(count)
-                }))
-                .await?;
+                };
+                let started = Instant::now();
+                let count = load::count(TURN, (0..callers).map(caller)).await?;
                 // The first round creates the objects.
                 if round > 0 {
-                    totals[side] = (
-                        totals[side].0 + counts.iter().sum::<u32>(),
-                        totals[side].1 + started.elapsed().as_secs_f64(),
-                    );
+                    totals[side].0 += count;
+                    totals[side].1 += started.elapsed();
                 }
             }
         }
-        let [open, secured] = totals.map(|(count, seconds)| f64::from(count) / seconds);
+        let [open, secured] = totals.map(|(count, time)| count as f64 / time.as_secs_f64());
         println!(
             "{operation}, {callers} at once: {open:.0}/s open, {secured:.0}/s with grants, ratio {:.3} (goal: 0.95)",
             secured / open
@@ -181,21 +164,26 @@ async fn ending(
     replica.refreshed().await?;
     reader.online().await?;
     watch.next().await.ok_or("no content")??;
-    let (started, mut ends) = (Instant::now(), Vec::<LocalBoxFuture<'_, _>>::new());
-    ends.push(Box::pin(change.map(|it| ("the change", it.is_ok()))));
-    ends.push(Box::pin(
+    let started = Instant::now();
+    let mut ends = FuturesUnordered::from_iter([
+        change
+            .map(|changed| ("the change", changed.is_ok()))
+            .boxed_local(),
         watch
             .next()
-            .map(|it| ("a quiet watch", matches!(it, Some(Err(_))))),
-    ));
-    ends.push(Box::pin(
-        reader.next().map(|it| ("a waiting reader", it.is_err())),
-    ));
-    ends.push(Box::pin(guard.lost().map(|()| ("a lock", true))));
-    ends.push(Box::pin(
-        replica.when().unusable().map(|_| ("a replica", true)),
-    ));
-    let mut ends = FuturesUnordered::from_iter(ends);
+            .map(|update| ("a quiet watch", matches!(update, Some(Err(_)))))
+            .boxed_local(),
+        reader
+            .next()
+            .map(|item| ("a waiting reader", item.is_err()))
+            .boxed_local(),
+        guard.lost().map(|()| ("a lock", true)).boxed_local(),
+        replica
+            .when()
+            .unusable()
+            .map(|_| ("a replica", true))
+            .boxed_local(),
+    ]);
     while let Some((handle, is_expected)) = ends.next().await {
         is_expected
             .then_some(())

@@ -1,19 +1,29 @@
 //! One client's reads, alone and beside a process that holds its shares of the servers.
 
 use {
-    super::{GREEDY, Options, client, first_line, join, start},
-    crate::{end::job::Result, measure::Counter},
+    super::Options,
+    crate::{
+        child::own_command,
+        end::job::Result,
+        fleet::{Fleet, READY_TIMEOUT},
+        load::{repeat, timed},
+        measure::{Counter, percentile},
+        nodes,
+    },
     futures::{
         StreamExt,
         future::{LocalBoxFuture, try_join_all},
         stream::FuturesUnordered,
     },
+    iroh::EndpointAddr,
     mosaik::{
         Bytes, Network,
         collections::{Lock, Map},
+        keepers::Role,
         topics::{Start, Topic},
     },
     std::time::{Duration, Instant},
+    testkit::{Process, piped},
     tokio::time::sleep,
 };
 
@@ -32,7 +42,7 @@ const SESSION_INTERVAL: Duration = Duration::from_millis(30);
 const BATCH: usize = 32;
 const SETTLE: Duration = Duration::from_secs(4);
 
-pub(super) async fn run(network: &Network, options: &Options) -> Result<()> {
+pub(super) async fn run(network: &Network, options: &Options, _: &Fleet) -> Result<()> {
     let map = Map::<String, Bytes>::client(network, MAP);
     map.online().await?;
     let value = Bytes::from(vec![7; VALUE_BYTES]);
@@ -43,10 +53,14 @@ pub(super) async fn run(network: &Network, options: &Options) -> Result<()> {
     map.insert("small".to_owned(), value.slice(..256)).await?;
     sleep(SETTLE).await;
 
-    let window = Duration::from_secs(options.seconds as u64);
+    let window = options.window();
     let alone = Box::pin(reads(network, "alone", window)).await?;
-    let greedy = start(network, &[GREEDY])?;
-    println!("{}", first_line(&greedy)?);
+    let words = ["servers", "greedy", &nodes::seed(network)];
+    let greedy = Process::start(piped(own_command().args(words)));
+    let holdings = greedy.written_within(READY_TIMEOUT, |lines| lines.first().cloned());
+    let holdings =
+        holdings.ok_or_else(|| format!("the greedy client has failed: {:?}", greedy.said()))?;
+    println!("{holdings}");
     let beside = Box::pin(reads(network, "beside it", window)).await?;
     println!(
         "ratio of the p99: {:.2} (goal: at most 3)",
@@ -66,14 +80,9 @@ pub(super) async fn run(network: &Network, options: &Options) -> Result<()> {
 async fn reads(network: &Network, state: &str, window: Duration) -> Result<Duration> {
     let map = Map::<String, Bytes>::client(network, MAP);
     map.online().await?;
-    let (started, mut times) = (Instant::now(), Vec::new());
-    while times.is_empty() || started.elapsed() < window {
-        let before = Instant::now();
-        map.get("small").await?.ok_or("no value")?;
-        times.push(before.elapsed());
-    }
-    times.sort_unstable();
-    let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
+    let get = async || -> Result<Bytes> { Ok(map.get("small").await?.ok_or("no value")?) };
+    let mut times = repeat(|elapsed| elapsed >= window, async || timed(get()).await).await?;
+    let [median, p99] = [50, 99].map(|percent| percentile(&mut times, percent));
     let before = Instant::now();
     map.with_prefix("small").next().await.ok_or("no entry")??;
     println!(
@@ -91,9 +100,11 @@ async fn open_session(topic: &Topic<u64>) -> Result<()> {
 }
 
 /// Runs the greedy client, which prints a line once it holds its shares.
-pub(super) async fn take_all(seed: &str) -> Result<()> {
-    let network = client().build().await?;
-    join(&network, seed).await?;
+pub(super) async fn take_all(seed: EndpointAddr) -> Result<()> {
+    let network = nodes::seeded(Some(seed))
+        .with_role(Role::Client)
+        .build()
+        .await?;
     let map = Map::<String, Bytes>::client(&network, MAP);
     map.online().await?;
     let [quiet, busy] = ["quiet", "busy"].map(|name| Topic::<u64>::new(&network, name));
