@@ -7,7 +7,10 @@ mod bypass;
 mod tunnel;
 
 use {
-    bypass::Bypass, core::fmt, data_encoding::HEXLOWER_PERMISSIVE, iroh::RelayUrl, std::fmt::Write,
+    bypass::Bypass,
+    core::fmt,
+    iroh::RelayUrl,
+    percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode},
 };
 
 /// The proxy settings of a node.
@@ -78,6 +81,9 @@ impl Proxies {
 
 impl Proxy {
     /// Parses `[http://][user[:password]@]host[:port][/]`.
+    ///
+    /// hyper-util's `Matcher` does not fit: it ends a password at an unescaped `@`, `/` or `#`, and
+    /// can take a part of it for the address, which is logged.
     fn parse(variable: &'static str, value: &str) -> Result<Self, ProxyError> {
         // Errors do not quote the value, because any part of a malformed one may be the password.
         let invalid = |why| {
@@ -102,8 +108,8 @@ impl Proxy {
             credentials: credentials.map(|text| {
                 let (user, password) = text.split_once(':').unwrap_or((text, ""));
                 Credentials {
-                    user: percent_decode(user),
-                    password: percent_decode(password),
+                    user: percent_decode_str(user).collect(),
+                    password: percent_decode_str(password).collect(),
                 }
             }),
         })
@@ -118,7 +124,7 @@ impl Proxy {
         let Some(Credentials { user, password }) = &self.credentials else {
             return self.address.clone();
         };
-        let (user, password) = (percent_encode(user), percent_encode(password));
+        let [user, password] = [user, password].map(|part| percent_encode(part, NON_ALPHANUMERIC));
         let url = format!("http://{user}:{password}@{}", authority(&self.address));
         url.parse().expect("every part is valid in a URL")
     }
@@ -142,38 +148,11 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// Returns a URL's host without a final dot, which lists of hosts do not have.
-fn host(url: &RelayUrl) -> &str {
-    url.host_str().unwrap_or_default().trim_end_matches('.')
-}
-
-/// Returns `host:port`.
+/// Returns `host:port`, without the host's final dot.
 fn authority(url: &RelayUrl) -> String {
-    let host = Some(host(url)).filter(|host| !host.is_empty());
+    let host = url.host_str().map(|host| host.trim_end_matches('.'));
+    let host = host.filter(|host| !host.is_empty());
     format!("{}:{}", host.unwrap_or("."), super::relay::port(url))
-}
-
-/// Decodes `%XX`, and keeps a `%` that two hex digits do not follow.
-fn percent_decode(text: &str) -> Vec<u8> {
-    let (mut rest, mut decoded) = (text.as_bytes(), Vec::new());
-    while let Some((byte, after)) = rest.split_first() {
-        let digits = after.get(..2).filter(|_| *byte == b'%');
-        if let Some(Ok(escaped)) = digits.map(|digits| HEXLOWER_PERMISSIVE.decode(digits)) {
-            decoded.extend(escaped);
-            rest = &after[2..];
-        } else {
-            decoded.push(*byte);
-            rest = after;
-        }
-    }
-    decoded
-}
-
-fn percent_encode(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "%{byte:02X}").expect("writing to a String cannot fail");
-        text
-    })
 }
 
 #[cfg(test)]

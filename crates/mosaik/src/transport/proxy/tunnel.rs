@@ -1,4 +1,7 @@
 //! Opens a tunnel through a proxy with `CONNECT` (RFC 9110, section 9.3.6).
+//!
+//! hyper-util's `Tunnel` does not fit, because its errors omit the proxy's status, which the log
+//! and `mosaik doctor` show.
 
 use {
     super::{Credentials, Proxy, ProxyError, authority},
@@ -16,6 +19,7 @@ use {
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of the headers of a proxy's answer, including any interim answers.
 const HEAD_BYTES: u64 = 32 << 10;
+const MAX_HEADERS: usize = 100;
 const MAX_REASON_CHARS: usize = 100;
 
 impl Proxy {
@@ -85,29 +89,24 @@ impl Credentials {
 /// Reads the final status code and its reason phrase. After a success, reads exactly to the end of
 /// the headers.
 async fn read_status(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(u16, String)> {
+    let mut head = Vec::new();
     loop {
-        let line = read_line(from).await?;
-        let mut words = line.splitn(3, ' ');
-        let is_http = words.next().is_some_and(|word| word.starts_with("HTTP/1."));
-        let Some(Ok(code)) = words.next().filter(|_| is_http).map(str::parse) else {
-            return Err(io::Error::other("it does not speak HTTP"));
-        };
-        if code < 300 {
-            while !read_line(from).await?.is_empty() {}
+        // Read byte by byte, because whatever follows the headers belongs to the tunnel.
+        head.push(from.read_u8().await?);
+        if !head.ends_with(b"\n") {
+            continue;
         }
-        if code >= 200 {
-            return Ok((code, words.next().unwrap_or_default().to_owned()));
-        }
-    }
-}
-
-/// Reads byte by byte, because whatever follows the headers belongs to the tunnel.
-async fn read_line(from: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
-    let mut line = Vec::new();
-    loop {
-        match from.read_u8().await? {
-            b'\n' => return Ok(String::from_utf8_lossy(&line).trim_end().to_owned()),
-            byte => line.push(byte),
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        let mut answer = httparse::Response::new(&mut headers);
+        let parsed = answer.parse(&head);
+        let parsed =
+            parsed.map_err(|why| io::Error::other(format!("it does not speak HTTP: {why}")))?;
+        match answer.code {
+            Some(..200) if parsed.is_complete() => head.clear(),
+            Some(code) if parsed.is_complete() || code >= 300 => {
+                return Ok((code, answer.reason.unwrap_or_default().to_owned()));
+            }
+            _ => {}
         }
     }
 }
@@ -161,7 +160,11 @@ mod tests {
     async fn errors_name_the_proxy_and_its_answer_but_not_the_password() {
         let endless = format!("HTTP/1.1 200 OK\r\n{}\r\n", "Via: x\r\n".repeat(5_000));
         for (answer, expected) in [
-            (Some("HTTP/1.1 403 For\x1bbidden\r\n"), "403 Forbidden; "),
+            (Some("HTTP/1.1 403 For\tbidden\r\n"), "403 Forbidden; "),
+            (
+                Some("HTTP/1.1 403 For\x1bbidden\r\n"),
+                "does not speak HTTP",
+            ),
             (Some("HTTP/1.1 407 me:secret is wrong\r\n"), "407; check"),
             (Some("HTTP/1.1 407 Basic bWU6c2VjcmV0\r\n"), "407; check"),
             (Some("HTTP/1.1 502 Bad Gateway\r\n"), "502 Bad Gateway"),
@@ -174,6 +177,7 @@ mod tests {
             assert!(error.starts_with("the proxy p:1 (HTTPS_PROXY) "), "{error}");
             assert!(error.contains(expected), "{error}");
             assert!(!error.contains("secret"), "{error}");
+            assert!(!error.contains(char::is_control), "{error:?}");
         }
     }
 }
