@@ -6,11 +6,11 @@
 //! token, signed with the platform's key, and the realm token, signed with a key that the platform
 //! vouches for. There is no common root of trust, so [`verify`] takes the trusted [`PlatformKey`]s.
 
-pub(crate) mod cbor;
+mod cbor;
 mod key;
 mod measurement;
 mod policy;
-pub(crate) mod signed;
+mod signed;
 pub(crate) mod token;
 
 pub use {

@@ -1,75 +1,73 @@
 //! [`Signed`]: a message with one signature (`COSE_Sign1`, RFC 9052).
 
 use {
-    super::cbor::{Value, read},
+    super::cbor::{get, read},
     crate::Refusal,
+    coset::{
+        AsCborValue, CoseSign1,
+        RegisteredLabelWithPrivate::Assigned,
+        TaggedCborSerializable,
+        cbor::Value,
+        iana::{Algorithm, HeaderParameter},
+    },
     ring::signature::{
         ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, UnparsedPublicKey, VerificationAlgorithm,
     },
 };
 
-/// CBOR tag of `COSE_Sign1`.
-pub(crate) const SIGN1: u64 = 18;
-
 #[derive(Debug)]
-pub(super) struct Signed<'a> {
-    protected: &'a [u8],
-    payload: &'a [u8],
-    signature: &'a [u8],
-}
+pub(super) struct Signed(CoseSign1);
 
-impl<'a> Signed<'a> {
-    pub(super) fn read(bytes: &'a [u8]) -> Result<Self, Refusal> {
+impl Signed {
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, Refusal> {
         let malformed = || Refusal::Malformed("a part of the token is not signed".into());
-        let Value::Tagged(SIGN1, message) = read(bytes)? else {
+        let Value::Tag(CoseSign1::TAG, message) = read(bytes)? else {
             return Err(malformed());
         };
-        let Value::Array(parts) = *message else {
+        let parts = message.as_array().map_or_default(Vec::as_slice);
+        let [Value::Bytes(protected), Value::Map(unprotected), ..] = parts else {
             return Err(malformed());
         };
-        let [protected, unprotected, payload, signature] = &parts[..] else {
-            return Err(malformed());
-        };
-        // The signature does not cover unprotected headers, so reject them.
-        if *unprotected != Value::Map(Vec::new()) {
+        // The signature does not cover unprotected headers, and coset follows nested
+        // countersignatures without a limit on the depth.
+        let countersignature = HeaderParameter::CounterSignature as i64;
+        if !unprotected.is_empty() || get(&read(protected)?, countersignature).is_some() {
             return Err(malformed());
         }
-        let bytes = |value: &Value<'a>| value.bytes().ok_or_else(malformed);
-        Ok(Self {
-            protected: bytes(protected)?,
-            payload: bytes(payload)?,
-            signature: bytes(signature)?,
-        })
+        let message = CoseSign1::from_cbor_value(*message);
+        message.map(Self).map_err(|_| malformed())
     }
 
     pub(super) fn verify(&self, key: &[u8]) -> Result<(), Refusal> {
-        let algorithm: &'static dyn VerificationAlgorithm =
-            match read(self.protected)?.get(1).and_then(Value::integer) {
-                Some(-7) => &ECDSA_P256_SHA256_FIXED,
-                Some(-35) => &ECDSA_P384_SHA384_FIXED,
-                _ => {
-                    return Err(Refusal::Malformed(
-                        "the token's algorithm is unknown".into(),
-                    ));
-                }
-            };
+        let algorithm: &'static dyn VerificationAlgorithm = match self.0.protected.header.alg {
+            Some(Assigned(Algorithm::ES256)) => &ECDSA_P256_SHA256_FIXED,
+            Some(Assigned(Algorithm::ES384)) => &ECDSA_P384_SHA384_FIXED,
+            _ => {
+                return Err(Refusal::Malformed(
+                    "the token's algorithm is unknown".into(),
+                ));
+            }
+        };
         let key = UnparsedPublicKey::new(algorithm, key);
-        let verdict = key.verify(&covered(self.protected, self.payload), self.signature);
+        let verdict = key.verify(&self.0.tbs_data(&[]), &self.0.signature);
         verdict.map_err(|_| Refusal::Signature)
     }
 
-    pub(super) fn unverified(&self) -> Result<Value<'a>, Refusal> {
-        read(self.payload)
+    pub(super) fn unverified(&self) -> Result<Value, Refusal> {
+        read(self.0.payload.as_deref().unwrap_or_default())
     }
 }
 
-/// Returns the bytes that a signature covers (`Sig_structure`, without external data).
-pub(crate) fn covered(protected: &[u8], payload: &[u8]) -> Vec<u8> {
-    Value::Array(vec![
-        Value::Text("Signature1"),
-        Value::Bytes(protected),
-        Value::Bytes(&[]),
-        Value::Bytes(payload),
-    ])
-    .encode()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unprotected_headers_countersignatures_and_detached_payloads_are_refused() {
+        let is_read = |message| Signed::read(&hex::decode(message).unwrap()).is_ok();
+        assert!(is_read("d28443a10126a041a040"));
+        assert!(!is_read("d28443a10126a104410141a040"));
+        assert!(!is_read("d28448a20126078340a040a041a040"));
+        assert!(!is_read("d28443a10126a0f640"));
+    }
 }

@@ -3,10 +3,12 @@
 use {
     super::{
         PlatformKey,
-        cbor::{Value, read},
+        cbor::{get, integer, read},
         signed::Signed,
     },
     crate::{MAX_EVIDENCE, Refusal},
+    core::marker::PhantomData,
+    coset::{AsCborValue, CoseKey, cbor::Value, iana::Ec2KeyParameter},
     ring::digest::{SHA256, SHA384, SHA512, digest},
 };
 
@@ -73,9 +75,9 @@ fn malformed(what: &str) -> Refusal {
     Refusal::Malformed(format!("the token lacks {what}"))
 }
 
-fn bytes<'a>(claims: &Value<'a>, name: i64, what: &str) -> Result<&'a [u8], Refusal> {
-    let value = claims.get(name).and_then(Value::bytes);
-    value.ok_or_else(|| malformed(what))
+fn bytes<'a>(claims: &'a Value, name: i64, what: &str) -> Result<&'a [u8], Refusal> {
+    let value = get(claims, name).and_then(Value::as_bytes);
+    value.map(Vec::as_slice).ok_or_else(|| malformed(what))
 }
 
 /// Verifies that a token comes from one of the platforms in `keys`, in a state that protects
@@ -94,9 +96,11 @@ pub fn verify(token: &[u8], keys: &[PlatformKey]) -> Result<Claims, Refusal> {
 /// A well-formed token whose signatures have not been checked.
 #[derive(Debug)]
 pub struct Token<'a> {
-    platform: Signed<'a>,
-    realm: Signed<'a>,
+    platform: Signed,
+    realm: Signed,
     claims: Claims,
+    /// Programs name this type with its lifetime.
+    bytes: PhantomData<&'a [u8]>,
 }
 
 impl<'a> Token<'a> {
@@ -105,15 +109,17 @@ impl<'a> Token<'a> {
         if token.len() > MAX_EVIDENCE {
             return Err(Refusal::TooLarge(token.len()));
         }
-        let Value::Tagged(tag @ (PLAIN_WRAPPER | TYPED_WRAPPER), parts) = read(token)? else {
+        let Value::Tag(tag @ (PLAIN_WRAPPER | TYPED_WRAPPER), parts) = read(token)? else {
             return Err(malformed("its tag"));
         };
         let part = |label, what| {
-            let part = parts.get(label).and_then(|part| match (tag, part.array()) {
-                (PLAIN_WRAPPER, _) => part.bytes(),
-                // The content type is not signed. The profiles, which are, say what the parts mean.
-                (_, Some([Value::Integer(_) | Value::Text(_), content])) => content.bytes(),
-                _ => None,
+            let part = get(&parts, label).and_then(|part| {
+                match (tag, part.as_array().map(Vec::as_slice)) {
+                    (PLAIN_WRAPPER, _) => part.as_bytes(),
+                    // The content type is not signed. The profiles, which are, say what the parts mean.
+                    (_, Some([Value::Integer(_) | Value::Text(_), content])) => content.as_bytes(),
+                    _ => None,
+                }
             });
             Signed::read(part.ok_or_else(|| malformed(what))?)
         };
@@ -124,6 +130,7 @@ impl<'a> Token<'a> {
             platform,
             realm,
             claims,
+            bytes: PhantomData,
         })
     }
 
@@ -135,7 +142,7 @@ impl<'a> Token<'a> {
     /// Verifies the token as [`verify`] does.
     pub fn verify(self, keys: &[PlatformKey]) -> Result<Claims, Refusal> {
         let (platform, realm) = (self.platform.unverified()?, self.realm.unverified()?);
-        let id = |label| platform.get(label).and_then(Value::bytes);
+        let id = |label| get(&platform, label)?.as_bytes().map(Vec::as_slice);
         let (instance, implementation) = (id(label::INSTANCE), id(label::IMPLEMENTATION));
         let named = keys.iter().filter(|key| {
             instance == Some(&key.instance) && implementation == Some(&key.implementation)
@@ -148,7 +155,7 @@ impl<'a> Token<'a> {
         // The platform vouches for the realm's key by signing the hash of the key's encoding as the
         // challenge of the platform token. Check that hash before trusting the key.
         let key = bytes(&realm, label::KEY, "the realm's key")?;
-        let algorithm = match realm.get(label::KEY_HASH).and_then(Value::text) {
+        let algorithm = match get(&realm, label::KEY_HASH).and_then(Value::as_text) {
             Some("sha-256") => &SHA256,
             Some("sha-384") => &SHA384,
             Some("sha-512") => &SHA512,
@@ -162,7 +169,7 @@ impl<'a> Token<'a> {
         self.realm
             .verify(&point(key).ok_or_else(|| malformed("a realm key on P-256 or P-384"))?)?;
 
-        let lifecycle = platform.get(label::LIFECYCLE).and_then(Value::integer);
+        let lifecycle = integer(&platform, label::LIFECYCLE);
         if !lifecycle.is_some_and(|state| SECURED.contains(&state)) {
             return Err(Refusal::Debug);
         }
@@ -177,20 +184,17 @@ fn point(key: &[u8]) -> Option<Vec<u8>> {
         return Some(key.to_vec());
     }
     let key = read(key).ok()?;
-    let (kind, curve) = (key.get(1)?.integer()?, key.get(-1)?.integer()?);
-    let (x, y) = (key.get(-2)?.bytes()?, key.get(-3)?.bytes()?);
-    matches!(
-        (kind, curve, x.len(), y.len()),
-        (2, 1, 32, 32) | (2, 2, 48, 48)
-    )
-    .then(|| [&[4], x, y].concat())
+    let curve = integer(&key, Ec2KeyParameter::Crv as i64)?;
+    let key = CoseKey::from_cbor_value(key).ok()?;
+    let point = key.to_sec1_octet_string().ok()?;
+    matches!((curve, point.len()), (1, 65) | (2, 97)).then_some(point)
 }
 
 /// Returns the profile that `claims` state, which must be a `known` one.
-fn profile<'a>(claims: &Value<'a>, known: &[&str]) -> Result<Option<&'a str>, Refusal> {
-    match claims.get(label::PROFILE) {
+fn profile<'a>(claims: &'a Value, known: &[&str]) -> Result<Option<&'a str>, Refusal> {
+    match get(claims, label::PROFILE) {
         None => Ok(None),
-        Some(Value::Text(name)) if known.contains(name) => Ok(Some(name)),
+        Some(Value::Text(name)) if known.contains(&name.as_str()) => Ok(Some(name)),
         Some(Value::Text(name)) => Err(Refusal::UnknownProfile(
             name.chars().take(MAX_PROFILE_CHARS).collect(),
         )),
@@ -199,24 +203,18 @@ fn profile<'a>(claims: &Value<'a>, known: &[&str]) -> Result<Option<&'a str>, Re
 }
 
 impl Claims {
-    fn read(platform: &Value<'_>, realm: &Value<'_>) -> Result<Self, Refusal> {
+    fn read(platform: &Value, realm: &Value) -> Result<Self, Refusal> {
         let stated = profile(
             platform,
             &[FIRST_PROFILE, PLATFORM_PROFILE, PROFILES_OF_2024[0]],
         )?;
         profile(realm, &[REALM_PROFILE, PROFILES_OF_2024[1]])?;
         let report_data = bytes(realm, label::CHALLENGE, "the realm's challenge")?;
-        let extensible = realm.get(label::EXTENSIBLE).and_then(Value::array);
-        let extensible = extensible.and_then(|all| {
-            all.iter()
-                .map(|one| one.bytes().map(<[u8]>::to_vec))
-                .collect()
-        });
-        let components = platform
-            .get(label::COMPONENTS)
-            .and_then(Value::array)
-            .unwrap_or_default();
-        let firmware = components.iter().map(|one| {
+        let extensible = get(realm, label::EXTENSIBLE).and_then(Value::as_array);
+        let extensible =
+            extensible.and_then(|all| all.iter().map(|one| one.as_bytes().cloned()).collect());
+        let components = get(platform, label::COMPONENTS).and_then(Value::as_array);
+        let firmware = components.into_iter().flatten().map(|one| {
             bytes(one, label::COMPONENT_MEASUREMENT, "a firmware measurement").map(<[u8]>::to_vec)
         });
         Ok(Self {

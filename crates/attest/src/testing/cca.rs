@@ -5,11 +5,14 @@ use {
         Platform,
         cca::{
             Measurement, PlatformKey,
-            cbor::Value::{self, Array, Bytes, Integer, Tagged, Text},
-            signed::{SIGN1, covered},
             token::{PLAIN_WRAPPER, PLATFORM_PROFILE, REALM_PROFILE, TYPED_WRAPPER, label},
         },
         tsm::{Error, Source},
+    },
+    coset::{
+        CborSerializable, CoseSign1Builder, HeaderBuilder, TaggedCborSerializable,
+        cbor::Value::{self, Array, Bytes, Tag},
+        iana::Algorithm,
     },
     ring::{
         digest::{SHA256, digest},
@@ -20,6 +23,7 @@ use {
 };
 
 const WORKS: &str = "the system provides randomness";
+const ENCODES: &str = "encoding into memory cannot fail";
 /// The content format `application/eat+cwt`.
 const CONTENT_TYPE: i64 = 263;
 
@@ -114,82 +118,71 @@ impl Device {
     fn token_in(
         &self,
         profiles: [&str; 2],
-        more: &[(i64, Value<'_>)],
+        more: &[(i64, Value)],
         report_data: &[u8; 64],
     ) -> Vec<u8> {
         let ([platform_key, realm_key], ids) = (&*self.keys, self.platform_key());
         let (x, y) = realm_key.public_key().as_ref()[1..].split_at(48);
-        let key = map([
-            (1, Integer(2)),
-            (-1, Integer(2)),
-            (-2, Bytes(x)),
-            (-3, Bytes(y)),
-        ])
-        .encode();
+        let key = [
+            (1, 2.into()),
+            (-1, 2.into()),
+            (-2, x.into()),
+            (-3, y.into()),
+        ];
+        let key = map(key).to_vec().expect(ENCODES);
         let binding = digest(&SHA256, &key);
         let components = self
             .firmware
             .iter()
-            .map(|one| map([(label::COMPONENT_MEASUREMENT, Bytes(&one.0))]));
+            .map(|one| map([(label::COMPONENT_MEASUREMENT, one.0[..].into())]));
         let platform = map([
-            (label::PROFILE, Text(profiles[0])),
-            (label::CHALLENGE, Bytes(binding.as_ref())),
-            (label::IMPLEMENTATION, Bytes(&ids.implementation)),
-            (label::INSTANCE, Bytes(&ids.instance)),
-            (label::LIFECYCLE, Integer(self.lifecycle.into())),
+            (label::PROFILE, profiles[0].into()),
+            (label::CHALLENGE, binding.as_ref().into()),
+            (label::IMPLEMENTATION, Bytes(ids.implementation.to_vec())),
+            (label::INSTANCE, Bytes(ids.instance.to_vec())),
+            (label::LIFECYCLE, self.lifecycle.into()),
             (label::COMPONENTS, Array(components.collect())),
         ]);
-        let extensible = self.extensible.iter().map(|one| Bytes(&one.0));
+        let extensible = self.extensible.iter().map(|one| one.0[..].into());
         let realm = map([
-            (label::PROFILE, Text(profiles[1])),
-            (label::CHALLENGE, Bytes(report_data)),
-            (label::KEY_HASH, Text("sha-256")),
-            (label::PERSONALIZATION, Bytes(&[0; 64])),
-            (label::KEY, Bytes(&key)),
-            (label::INITIAL, Bytes(&self.initial.0)),
+            (label::PROFILE, profiles[1].into()),
+            (label::CHALLENGE, Bytes(report_data.to_vec())),
+            (label::KEY_HASH, "sha-256".into()),
+            (label::PERSONALIZATION, Bytes(vec![0; 64])),
+            (label::KEY, Bytes(key)),
+            (label::INITIAL, self.initial.0[..].into()),
             (label::EXTENSIBLE, Array(extensible.collect())),
         ]
         .into_iter()
         .chain(more.iter().cloned()));
-        let signed = [sign(platform_key, &platform), sign(realm_key, &realm)];
-        let parts = signed.each_ref().map(|part| Bytes(part));
+        let parts = [sign(platform_key, platform), sign(realm_key, realm)].map(Bytes);
         let (tag, [platform, realm]) = if self.has_content_types {
             (
                 TYPED_WRAPPER,
-                parts.map(|part| Array(vec![Integer(CONTENT_TYPE), part])),
+                parts.map(|part| Array(vec![CONTENT_TYPE.into(), part])),
             )
         } else {
             (PLAIN_WRAPPER, parts)
         };
-        Tagged(
-            tag,
-            map([(label::PLATFORM, platform), (label::REALM, realm)]).into(),
-        )
-        .encode()
+        let parts = map([(label::PLATFORM, platform), (label::REALM, realm)]);
+        Tag(tag, parts.into()).to_vec().expect(ENCODES)
     }
 }
 
-fn map<'a>(entries: impl IntoIterator<Item = (i64, Value<'a>)>) -> Value<'a> {
-    Value::Map(
-        entries
-            .into_iter()
-            .map(|(key, value)| (Integer(key), value))
-            .collect(),
-    )
+fn map(entries: impl IntoIterator<Item = (i64, Value)>) -> Value {
+    let entries = entries.into_iter().map(|(key, value)| (key.into(), value));
+    Value::Map(entries.collect())
 }
 
-fn sign(key: &EcdsaKeyPair, claims: &Value<'_>) -> Vec<u8> {
-    let (es384, payload) = (map([(1, Integer(-35))]).encode(), claims.encode());
-    let signature = key
-        .sign(&SystemRandom::new(), &covered(&es384, &payload))
-        .expect(WORKS);
-    let parts = vec![
-        Bytes(&es384),
-        map([]),
-        Bytes(&payload),
-        Bytes(signature.as_ref()),
-    ];
-    Tagged(SIGN1, Array(parts).into()).encode()
+fn sign(key: &EcdsaKeyPair, claims: Value) -> Vec<u8> {
+    let message = CoseSign1Builder::new()
+        .protected(HeaderBuilder::new().algorithm(Algorithm::ES384).build())
+        .payload(claims.to_vec().expect(ENCODES))
+        .create_signature(&[], |covered| {
+            let signature = key.sign(&SystemRandom::new(), covered).expect(WORKS);
+            signature.as_ref().to_vec()
+        });
+    message.build().to_tagged_vec().expect(ENCODES)
 }
 
 impl Source for Device {
@@ -206,7 +199,7 @@ impl Source for Device {
 fn the_profiles_of_2024_are_accepted_in_both_wrappers() {
     use crate::cca::{token::PROFILES_OF_2024, verify};
     // The realm's instance, and its policy of memory encryption.
-    let more = [(label::INSTANCE, Bytes(&[1; 33])), (44_243, Integer(0))];
+    let more = [(label::INSTANCE, Bytes(vec![1; 33])), (44_243, 0.into())];
     for device in [Device::new(), Device::new().with_content_types()] {
         for profiles in [PROFILES_OF_2024, [PLATFORM_PROFILE, PROFILES_OF_2024[1]]] {
             let token = device.token_in(profiles, &more, &[7; 64]);
