@@ -14,15 +14,7 @@ pub(crate) const PURE: &[&str] = &[
 ];
 
 /// Crates that provide runtimes, sockets, clocks or entropy, which break deterministic simulation.
-const IMPURE: &[&str] = &[
-    "tokio",
-    "iroh",
-    "getrandom",
-    "chrono",
-    "rand",
-    "mio",
-    "socket2",
-];
+const IMPURE: &[&str] = &["tokio", "iroh", "getrandom", "rand", "mio", "socket2"];
 
 /// Crates that only `mosaik` and programs built on it may depend on directly.
 const RUNTIME: &[&str] = &["tokio", "tokio-util", "iroh", "iroh-gossip", "iroh-relay"];
@@ -166,14 +158,19 @@ fn check_direction(package: &Value) -> Vec<Violation> {
         .collect()
 }
 
-/// Checks a pure package's transitive dependencies, given as unindented `cargo tree` output.
+/// Checks a pure package's transitive dependencies, given as unindented `cargo tree` output in
+/// which each line ends with the crate's features.
 pub(crate) fn check_purity(package: &str, tree: &str) -> Vec<Violation> {
+    // chrono reads the clock only with its feature `now`, which `clock` implies.
+    let mut chrono = tree.lines().filter(|line| line.starts_with("chrono "));
+    let has_clock = chrono.any(|line| line.split([' ', ',']).any(|word| word == "now"));
     IMPURE
         .iter()
         .filter(|impure| {
             tree.lines()
                 .any(|line| line.split(' ').next() == Some(**impure))
         })
+        .chain(has_clock.then_some(&"chrono's clock"))
         .map(|impure| Violation::new(package, format!("reaches {impure}")))
         .collect()
 }
@@ -259,6 +256,13 @@ mod tests {
         let found = check_purity("mosaik-protocol", tree);
         assert_eq!(found, [Violation::new("mosaik-protocol", "reaches tokio")]);
         assert!(check_purity("mosaik-protocol", "serde v1\ntokio-stream v1\n").is_empty());
+    }
+
+    #[test]
+    fn chrono_is_impure_only_with_its_clock() {
+        assert!(check_purity("core", "chrono v0.4.46 alloc\n").is_empty());
+        let found = check_purity("core", "chrono v0.4.46 alloc,now,std\n");
+        assert_eq!(found, [Violation::new("core", "reaches chrono's clock")]);
     }
 
     #[test]

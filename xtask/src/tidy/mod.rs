@@ -88,6 +88,7 @@ pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
             "-p",
             package,
             "-e=normal",
+            "--format={p} {f}",
             "--prefix=none",
             "--target=all",
             "--locked",

@@ -2,6 +2,7 @@
 
 use {
     super::Malformed,
+    chrono::{DateTime, Datelike, SecondsFormat},
     core::{fmt, str::FromStr},
     serde::{
         Deserialize, Deserializer, Serialize, Serializer,
@@ -22,16 +23,12 @@ pub struct Deadline {
 }
 
 const SECOND: i64 = 1_000_000_000;
-const DAY: i64 = 86_400;
 
 impl Deadline {
     /// The latest time that RFC 3339 can express. Later values are clamped to it.
     const MAX_SECONDS: i64 = 253_402_300_799;
     /// The earliest time that RFC 3339 can express.
     const MIN_SECONDS: i64 = -62_167_219_200;
-
-    /// The latest year that the contract reads.
-    const MAX_YEAR: i64 = 262_142;
 
     /// Creates a deadline from seconds since the Unix epoch, clamped to the years 0 to 9999.
     pub fn from_seconds(seconds: i64) -> Self {
@@ -68,91 +65,30 @@ impl Deadline {
         u64::try_from(millis).unwrap_or(0)
     }
 
-    /// Returns the number of days from the Unix epoch to a Gregorian date.
-    ///
-    /// Years start in March here, so that leap days come last. An era of 400 years has 146,097
-    /// days.
-    fn days(year: i64, month: i64, day: i64) -> i64 {
-        let year = year - i64::from(month <= 2);
-        let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
-        let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-        era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
-    }
-
-    /// Converts days since the Unix epoch to `(year, month, day)`; the inverse of [`Self::days`].
-    fn date(days: i64) -> (i64, i64, i64) {
-        let days = days + 719_468;
-        let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-        let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-        let of_year = of_era - (365 * year + year / 4 - year / 100);
-        let month = (5 * of_year + 2) / 153;
-        let day = of_year - (153 * month + 2) / 5 + 1;
-        let month = (month + 2) % 12 + 1;
-        (era * 400 + year + i64::from(month <= 2), month, day)
-    }
-
+    /// Rewrites the contract's two extensions to RFC 3339, because chrono's lenient parser accepts
+    /// further spellings, and replicas must agree on which commands are valid.
     fn parse(text: &str) -> Option<Self> {
-        // Require ASCII, because fields are sliced at fixed byte offsets: 2025-05-21T10:34:04
-        if !text.is_ascii() {
-            return None;
-        }
-        let (year, text) = text.split_once('-')?;
-        let year = match year.strip_prefix('+') {
-            Some(year) if year.len() >= 4 => number(year).filter(|it| *it <= Self::MAX_YEAR)?,
-            None if year.len() == 4 => number(year)?,
+        // chrono would accept U+2212 as a minus sign.
+        let (year, rest) = text.split_once('-').filter(|_| text.is_ascii())?;
+        let year = match year.as_bytes() {
+            [b'0'..=b'9', _, _, _] | [b'+', _, _, _, _, ..] => year.parse().ok()?,
             _ => return None,
         };
-        let (date_time, rest) = text.split_at_checked(14)?;
-        let marks = [(2, "-"), (5, "Tt "), (8, ":"), (11, ":")];
-        let bytes = date_time.as_bytes();
-        if !marks
-            .iter()
-            .all(|(at, any)| any.as_bytes().contains(&bytes[*at]))
-        {
-            return None;
+        // A leap year has every date. `with_year` refuses those that the real year lacks.
+        let mut strict = format!("2000-{rest}");
+        if let [.., b'+' | b'-', _, _, _, _] = rest.as_bytes() {
+            strict.insert(strict.len() - 2, ':');
         }
-        let field = |from: usize, to: usize| number(&date_time[from..to]);
-        let (month, day) = (field(0, 2)?, field(3, 5)?);
-        let (hour, minute, second) = (field(6, 8)?, field(9, 11)?, field(12, 14)?);
-        let days = Self::days(year, month, day);
-        // Convert back to reject dates such as February 30. Allow second 60 for leap seconds.
-        let exists = (1..=12).contains(&month) && Self::date(days) == (year, month, day);
-        if !exists || hour > 23 || minute > 59 || second > 60 {
-            return None;
-        }
-        let (nanos, zone) = match rest.strip_prefix('.') {
-            Some(rest) => {
-                let len = rest.bytes().take_while(u8::is_ascii_digit).count();
-                let (digits, zone) = rest.split_at(len);
-                let used = &digits[..len.min(9)];
-                let nanos = number(used)? * 10_i64.pow(9 - used.len() as u32);
-                (nanos as u32, zone)
-            }
-            None => (0, rest),
-        };
-        let east = match zone.as_bytes() {
-            [b'Z' | b'z'] => 0,
-            [sign @ (b'+' | b'-'), _, _, b':', _, _] | [sign @ (b'+' | b'-'), _, _, _, _] => {
-                let (hours, minutes) = (number(&zone[1..3])?, number(&zone[zone.len() - 2..])?);
-                if hours > 23 || minutes > 59 {
-                    return None;
-                }
-                let east = hours * 3600 + minutes * 60;
-                if *sign == b'+' { east } else { -east }
-            }
-            _ => return None,
-        };
-        let seconds = days * DAY + hour * 3600 + minute * 60 + second - east;
+        let time = DateTime::parse_from_rfc3339(&strict).ok()?;
+        let local = time.naive_local().with_year(year)?.and_utc();
+        let seconds = local.timestamp() - i64::from(time.offset().local_minus_utc());
+        // chrono counts a leap second among the nanoseconds.
+        let nanos = i64::from(local.timestamp_subsec_nanos());
         Some(Self {
-            nanos,
-            ..Self::from_seconds(seconds)
+            nanos: (nanos % SECOND) as u32,
+            ..Self::from_seconds(seconds + nanos / SECOND)
         })
     }
-}
-
-fn number(text: &str) -> Option<i64> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    digits.then(|| text.parse().ok()).flatten()
 }
 
 impl FromStr for Deadline {
@@ -165,20 +101,9 @@ impl FromStr for Deadline {
 
 impl fmt::Display for Deadline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (year, month, day) = Self::date(self.seconds.div_euclid(DAY));
-        let of_day = self.seconds.rem_euclid(DAY);
-        let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
-        )?;
-        match self.nanos {
-            0 => {}
-            nanos if nanos % 1_000_000 == 0 => write!(f, ".{:03}", nanos / 1_000_000)?,
-            nanos if nanos % 1000 == 0 => write!(f, ".{:06}", nanos / 1000)?,
-            nanos => write!(f, ".{nanos:09}")?,
-        }
-        f.write_str("Z")
+        let time = DateTime::from_timestamp(self.seconds, self.nanos);
+        let time = time.expect("deadlines are within the years 0 to 9999");
+        f.write_str(&time.to_rfc3339_opts(SecondsFormat::AutoSi, true))
     }
 }
 
@@ -284,8 +209,25 @@ mod tests {
             "2025-01-01T00:00:00Zx",
             "+025-01-01T00:00:00Z",
             "2025-01-01T00:00:0éZ",
+            "2025-1-1T00:00:00Z",
+            "2025-01-01T00:00:00 UTC",
+            "2025-01-01T00:00:00\u{2212}01:00",
         ] {
             assert_eq!(bad.parse::<Deadline>(), Err(Malformed::Deadline), "{bad}");
+        }
+    }
+
+    #[test]
+    fn text_is_clamped_and_has_as_few_groups_of_digits_as_it_needs() {
+        for (text, written) in [
+            ("0000-01-01T00:00:00.1+00:01", "0000-01-01T00:00:00.100Z"),
+            (
+                "+10000-01-01T00:00:00.0001+0100",
+                "9999-12-31T23:00:00.000100Z",
+            ),
+            ("+262142-12-31T23:59:60-23:59", "9999-12-31T23:59:59Z"),
+        ] {
+            assert_eq!(text.parse::<Deadline>().unwrap().to_string(), written);
         }
     }
 
