@@ -1,6 +1,7 @@
-//! The simulator's command line: see [`HELP`].
+//! The simulator's command line: see [`Arguments`].
 
 use {
+    clap::{CommandFactory, Parser},
     mosaik_sim::{
         campaign::{self, Outcome},
         defaults,
@@ -19,46 +20,6 @@ use {
         time::{Duration, Instant},
     },
 };
-
-const HELP: &str = "\
-mosaik-sim: runs the consensus core in a hostile deterministic world
-
-  --seed S          replay one run and print its trace
-  --seeds N         run N seeds on all cores
-  --lifecycle S     replay one lifecycle with default settings and print its trace
-  --lifecycles N    run N lifecycles on all cores
-  --defaults S      replay one run of a map and a lock with a key, seeds or servers
-  --defaults-runs N run N such seeds on all cores
-  --guarded S       replay one run of a guarded group and print its trace
-  --guarded-runs N  run N guarded groups on all cores
-  --kept S          replay one run of a group under keepers and print its trace
-  --kept-runs N     run N groups under keepers on all cores
-  --repair S        replay one run of servers that repair themselves and print its trace
-  --repair-runs N   run N clusters that repair themselves on all cores
-  --placement S     replay one run of a cluster that places its objects and print its trace
-  --placement-runs N
-                    run N clusters that place their objects on all cores
-  --planning-time   print how long the planner takes for 48 servers and 10,000 groups
-  --request S       replay one run of clients' requests and print its trace
-  --request-runs N  run N histories of requests on all cores
-  --damage S        replay one run with damaged files and print its trace
-  --damage-runs N   run N seeds with damaged files on all cores
-  --scenarios       run every scenario script
-  --scenario NAME   run one scenario script and print its trace
-  --determinism     run a few seeds twice and compare their traces
-  --mutants         plant every known fault and require that each is found
-                    (needs the feature `mutants`)
-  --ci              determinism, scenarios, 2,000 seeds, 2,000 lifecycles,
-                    300 seeds with defaults, 150 guarded groups, 120 under keepers
-                    and 500 seeds with damage
-
-  --first S         first seed of --seeds (default 0)
-  --members N       members a run starts with (default 5)
-  --seconds T       virtual seconds under faults (default 20)
-  --jobs J          threads (default: all cores)
-  --mutant NAME     plant this fault in the chosen runs or scenarios;
-                    with --mutants, look for this fault only
-";
 
 const CI_SEEDS: u64 = 2_000;
 const CI_DEFAULTS: u64 = 300;
@@ -115,96 +76,98 @@ const DAMAGE: Family = Family {
     run: run::run_damaged,
 };
 
-#[derive(Debug, Default)]
+/// Runs the consensus core in a hostile deterministic world. A replay prints its trace.
+#[derive(Debug, Parser)]
+#[command(args_override_self = true)]
 struct Arguments {
-    options: Options,
+    /// Replay one run and print its trace
+    #[arg(long, value_name = "S")]
     seed: Option<u64>,
+    /// Run N seeds
+    #[arg(long, value_name = "N")]
     seeds: Option<u64>,
+    /// Replay one lifecycle with default settings
+    #[arg(long, value_name = "S")]
     lifecycle: Option<u64>,
+    /// Run N lifecycles
+    #[arg(long, value_name = "N")]
     lifecycles: Option<u64>,
+    /// Replay one run of a map and a lock with a key, seeds or servers
+    #[arg(long, value_name = "S")]
     defaults: Option<u64>,
+    /// Run N such seeds
+    #[arg(long, value_name = "N")]
     defaults_runs: Option<u64>,
+    /// Replay one run of a guarded group
+    #[arg(long, value_name = "S")]
     guarded: Option<u64>,
+    /// Run N guarded groups
+    #[arg(long, value_name = "N")]
     guarded_runs: Option<u64>,
+    /// Replay one run of a group under keepers
+    #[arg(long, value_name = "S")]
     kept: Option<u64>,
+    /// Run N groups under keepers
+    #[arg(long, value_name = "N")]
     kept_runs: Option<u64>,
+    /// Replay one run of servers that repair themselves
+    #[arg(long, value_name = "S")]
     repair: Option<u64>,
+    /// Run N clusters that repair themselves
+    #[arg(long, value_name = "N")]
     repair_runs: Option<u64>,
+    /// Replay one run of a cluster that places its objects
+    #[arg(long, value_name = "S")]
     placement: Option<u64>,
+    /// Run N clusters that place their objects
+    #[arg(long, value_name = "N")]
     placement_runs: Option<u64>,
-    planning_time: bool,
+    /// Replay one run of clients' requests
+    #[arg(long, value_name = "S")]
     request: Option<u64>,
+    /// Run N histories of requests
+    #[arg(long, value_name = "N")]
     request_runs: Option<u64>,
+    /// Replay one run with damaged files
+    #[arg(long, value_name = "S")]
     damage: Option<u64>,
+    /// Run N seeds with damaged files
+    #[arg(long, value_name = "N")]
     damage_runs: Option<u64>,
-    first: u64,
-    jobs: usize,
+    /// Print how long the planner takes for 48 servers and 10,000 groups
+    #[arg(long)]
+    planning_time: bool,
+    /// Run every scenario script
+    #[arg(long)]
     scenarios: bool,
+    /// Run one scenario script and print its trace
+    #[arg(long, value_name = "NAME")]
     scenario: Option<String>,
+    /// Run a few seeds twice and compare their traces
+    #[arg(long)]
     determinism: bool,
+    /// Plant every known fault, or only that of --mutant, and require that each is found. Needs the
+    /// feature `mutants`
+    #[arg(long)]
     mutants: bool,
+    /// Run determinism, scenarios, 2,000 seeds, 2,000 lifecycles, 300 seeds with defaults, 150
+    /// guarded groups, 120 under keepers and 500 seeds with damage
+    #[arg(long)]
     ci: bool,
-}
-
-fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut arguments = Arguments {
-        jobs,
-        ..Arguments::default()
-    };
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
-        let number = |text: String| {
-            text.parse::<u64>()
-                .map_err(|error| format!("{text}: {error}"))
-        };
-        match word.as_str() {
-            "--seed" => arguments.seed = Some(number(value()?)?),
-            "--seeds" => arguments.seeds = Some(number(value()?)?),
-            "--lifecycle" => arguments.lifecycle = Some(number(value()?)?),
-            "--lifecycles" => arguments.lifecycles = Some(number(value()?)?),
-            "--defaults" => arguments.defaults = Some(number(value()?)?),
-            "--defaults-runs" => arguments.defaults_runs = Some(number(value()?)?),
-            "--guarded" => arguments.guarded = Some(number(value()?)?),
-            "--guarded-runs" => arguments.guarded_runs = Some(number(value()?)?),
-            "--kept" => arguments.kept = Some(number(value()?)?),
-            "--kept-runs" => arguments.kept_runs = Some(number(value()?)?),
-            "--repair" => arguments.repair = Some(number(value()?)?),
-            "--repair-runs" => arguments.repair_runs = Some(number(value()?)?),
-            "--placement" => arguments.placement = Some(number(value()?)?),
-            "--placement-runs" => arguments.placement_runs = Some(number(value()?)?),
-            "--planning-time" => arguments.planning_time = true,
-            "--request" => arguments.request = Some(number(value()?)?),
-            "--request-runs" => arguments.request_runs = Some(number(value()?)?),
-            "--damage" => arguments.damage = Some(number(value()?)?),
-            "--damage-runs" => arguments.damage_runs = Some(number(value()?)?),
-            "--first" => arguments.first = number(value()?)?,
-            "--members" => arguments.options.members = number(value()?)? as usize,
-            "--seconds" => arguments.options.seconds = number(value()?)?,
-            "--jobs" => arguments.jobs = number(value()?)? as usize,
-            "--scenario" => arguments.scenario = Some(value()?),
-            "--mutant" => arguments.options.mutant = Some(mutants::named(&value()?)?),
-            "--scenarios" => arguments.scenarios = true,
-            "--determinism" => arguments.determinism = true,
-            "--mutants" => arguments.mutants = true,
-            "--ci" => arguments.ci = true,
-            other => return Err(format!("unknown argument {other}\n\n{HELP}")),
-        }
-    }
-    Ok(arguments)
+    /// The first of the N seeds
+    #[arg(long, value_name = "S", default_value_t = 0)]
+    first: u64,
+    /// The number of threads
+    #[arg(long, default_value_t = std::thread::available_parallelism().map_or(1, usize::from))]
+    jobs: usize,
+    #[command(flatten)]
+    options: Options,
 }
 
 fn main() -> ExitCode {
-    let arguments = match parse(std::env::args().skip(1)) {
-        Ok(arguments) => arguments,
-        Err(text) => {
-            eprintln!("{text}");
-            return ExitCode::from(2);
-        }
-    };
-    let ran: Vec<bool> = execute(&arguments);
+    let ran = execute(&Arguments::parse());
     if ran.is_empty() {
-        print!("{HELP}");
+        print!("{}", Arguments::command().render_help());
     }
     if ran.iter().all(|passed| *passed) {
         ExitCode::SUCCESS

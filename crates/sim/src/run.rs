@@ -19,13 +19,16 @@ use {
 };
 
 /// The parameters of a run, other than its seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Options {
     /// The number of initial nodes.
+    #[arg(long, default_value_t = Self::default().members)]
     pub members: usize,
     /// How long faults are injected, in virtual seconds.
+    #[arg(long, default_value_t = Self::default().seconds)]
     pub seconds: u64,
     /// The name of the bug to inject into the core, if any.
+    #[arg(long, value_parser = crate::mutants::named)]
     pub mutant: Option<&'static str>,
 }
 
