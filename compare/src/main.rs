@@ -17,6 +17,7 @@ mod trial;
 mod usage;
 
 use {
+    clap::Parser,
     job::Result,
     options::Options,
     report::{Machine, Row},
@@ -27,13 +28,8 @@ fn main() -> ExitCode {
     let mut words = env::args().skip(1).peekable();
     let outcome = if words.next_if_eq(clients::COMMAND).is_some() {
         clients::run(words)
-    } else if words.next_if_eq("--help").is_some() {
-        print!("{}", options::usage());
-        Ok(())
     } else {
-        Options::parse(words)
-            .map_err(|error| format!("{error}\n\n{}", options::usage()).into())
-            .and_then(|options| compare(&options))
+        compare(&Options::parse())
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
