@@ -27,107 +27,201 @@ mod test;
 mod tidy;
 mod types;
 
-use std::{
-    io::{Error, Result},
-    path::{Path, PathBuf},
-    process::ExitCode,
-    str::FromStr,
+use {
+    clap::{Args, Parser, Subcommand},
+    std::{
+        io::{Error, Result},
+        path::{Path, PathBuf},
+        process::ExitCode,
+    },
 };
 
-const USAGE: &str = "usage: cargo xtask \
-     <test [--library] [--lib | --python | --test=NAME] [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | confidential | adversary [SEEDS] | lifecycles [RUNS HISTORIES] | topics [SEEDS] | repairs [SEEDS] | placements [SEEDS] | requests [SEEDS] | machines [SEEDS] | bft [SEEDS] | types [COUNT [FIRST]] | variations | platforms [arm | windows | cluster] [FILTER...] \
-     | python <lint | bench | versions [PYTHON...]> | notices | container [TOOL] | release [CHECK | semver COMMIT | mixed COMMIT | sources COMMIT] | compare [OPTION...]>";
-/// Default run counts and durations for the long runs.
-const ADVERSARY_SEEDS: u32 = 5_000;
-const SOAK_RUNS: u32 = 20;
-const FAULTS_MINUTES: f64 = 30.0;
-const LIFECYCLE_RUNS: u32 = 20;
-const LIFECYCLE_HISTORIES: u32 = 200;
-const TOPIC_SEEDS: u32 = 20;
-const SERVER_SEEDS: u32 = 20_000;
-const BFT_SEEDS: usize = 2_000;
-const TYPES: u64 = 2_000;
-const FUZZ_SECONDS: u32 = 60;
-/// How many times `cargo xtask image` boots the guest by default.
-const STARTS: u32 = 1;
+/// The project's own checks.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask")]
+enum Task {
+    /// Run the tests whose binary or name contains a filter, or all tests
+    #[command(
+        override_usage = "cargo xtask test [--library] [--lib | --python | --test=NAME] [FILTER]..."
+    )]
+    Test(Words),
+    /// Check the project's own rules
+    Tidy,
+    /// List the examples that CI runs
+    Examples,
+    /// Compile the manual's code outside the workspace
+    Outside,
+    /// Update the list of dependencies in THIRD-PARTY
+    Notices,
+    /// Check or measure the Python package
+    #[command(subcommand)]
+    Python(Python),
+    /// Run one release check, or all
+    Release {
+        check: Option<String>,
+        /// The release that `semver`, `mixed` or `sources` starts from
+        commit: Option<String>,
+    },
+    /// Build an OCI image of the tool
+    Container { tool: Option<String> },
+    /// Build a confidential guest twice, and boot it
+    Image {
+        #[arg(default_value_t = 1)]
+        starts: u32,
+    },
+    /// Run the confidential example in emulation
+    Confidential,
+    /// Measure mosaik beside other systems
+    #[command(disable_help_flag = true)]
+    Compare(Words),
+    /// Test other platforms in emulation
+    #[command(override_usage = "cargo xtask platforms [arm | windows | cluster] [FILTER]...")]
+    Platforms(Words),
+    /// Run the variations of tests that CI leaves out
+    Variations,
+    /// Run the tests while all processors are busy
+    Soak {
+        #[arg(default_value_t = 20)]
+        runs: u32,
+    },
+    /// Inject random faults into real processes
+    Faults {
+        #[arg(default_value_t = 30.0)]
+        minutes: f64,
+    },
+    /// Run the fuzz targets, each for some seconds
+    Fuzz {
+        #[arg(default_value_t = 60)]
+        seconds: u32,
+        target: Option<String>,
+    },
+    /// Run a seeded adversary against zipnet's anonymity
+    Adversary {
+        #[arg(default_value_t = 5_000)]
+        seeds: u32,
+    },
+    /// Run every lifecycle case, and random histories
+    Lifecycles {
+        #[arg(default_value_t = 20)]
+        runs: u32,
+        #[arg(default_value_t = 200)]
+        histories: u32,
+    },
+    /// Check histories of a topic
+    Topics {
+        #[arg(default_value_t = 20)]
+        seeds: u32,
+    },
+    /// Simulate servers that repair themselves
+    Repairs(Simulation),
+    /// Simulate clusters that place their objects
+    Placements(Simulation),
+    /// Simulate clients' requests
+    Requests(Simulation),
+    /// Simulate machines
+    Machines(Simulation),
+    /// Simulate Byzantine groups
+    Bft {
+        #[arg(default_value_t = 2_000)]
+        seeds: usize,
+    },
+    /// Check the encoding of generated serde types
+    Types {
+        #[arg(default_value_t = 2_000)]
+        count: u64,
+        #[arg(default_value_t = 0)]
+        first: u64,
+    },
+    /// The preprocessor that mdBook calls
+    #[command(hide = true)]
+    BookLinks(Words),
+}
+
+#[derive(Subcommand)]
+enum Python {
+    /// Check the package's sources
+    Lint,
+    /// Test the package with several interpreters
+    #[command(override_usage = "cargo xtask python versions [PYTHON]...")]
+    Versions(Words),
+    /// Measure the package beside other libraries
+    #[command(disable_help_flag = true)]
+    Bench(Words),
+}
+
+/// Arguments that a task interprets itself, or passes to another program.
+#[derive(Args)]
+struct Words {
+    #[arg(allow_hyphen_values = true, hide = true)]
+    words: Vec<String>,
+}
+
+impl Words {
+    fn all(&self) -> Vec<&str> {
+        self.words.iter().map(String::as_str).collect()
+    }
+}
+
+#[derive(Args)]
+struct Simulation {
+    #[arg(default_value_t = 20_000)]
+    seeds: u32,
+}
 
 fn main() -> ExitCode {
-    let args = std::env::args().skip(1);
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
-    let words: Vec<String> = args.collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    if let Err(error) = run(&root, &words) {
-        eprintln!("{}: {error}", words.first().unwrap_or(&"xtask"));
+    if let Err(error) = run(&root, Task::parse()) {
+        eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
 }
 
-fn run(root: &Path, words: &[&str]) -> Result<()> {
-    let [first, second] = [1, 2].map(|at| words.get(at).copied());
-    match *words {
-        ["test", ref filters @ ..] => test::run(root, filters),
-        ["compare", ref options @ ..] => compare::run(root, options),
-        ["container"] | ["container", _] => container::run(root, first),
-        ["confidential"] => confidential::run(root),
-        ["python", "lint"] => python::lint(root),
-        ["python", "versions", ref interpreters @ ..] => python::versions(root, interpreters),
-        ["notices"] => std::fs::write(
-            root.join(notices::FILE),
-            notices::text(root).map_err(Error::other)?,
-        ),
-        ["python", "bench", ref options @ ..] => python::bench(root, options),
-        ["tidy"] => run_tidy(root),
-        ["outside"] => outside::check(root, false).map_err(Error::other),
-        ["book-links"] => manual::book::preprocess(root),
-        // mdBook first asks whether the preprocessor supports its renderer.
-        ["book-links", "supports", _] => Ok(()),
-        ["examples"] => {
+fn run(root: &Path, task: Task) -> Result<()> {
+    match task {
+        Task::Test(words) => test::run(root, &words.all()),
+        Task::Tidy => run_tidy(root),
+        Task::Examples => {
             println!("{}", examples::list(root).map_err(Error::other)?.join("\n"));
             Ok(())
         }
-        ["release", "mixed", commit] => release::mixed::run(root, commit),
-        ["release", "sources", commit] => release::sources::run(root, commit),
-        ["release", "semver", commit] => release::semver(root, commit),
-        ["release"] | ["release", _] => release::run(root, first),
-        ["soak"] | ["soak", _] => soak::run(root, number(first, SOAK_RUNS)?),
-        ["adversary"] | ["adversary", _] => {
-            long_runs::adversary(root, number(first, ADVERSARY_SEEDS)?)
-        }
-        ["faults"] | ["faults", _] => long_runs::faults(root, number(first, FAULTS_MINUTES)?),
-        ["lifecycles"] | ["lifecycles", _, _] => {
-            let runs = number(first, LIFECYCLE_RUNS)?;
-            long_runs::lifecycles(root, runs, number(second, LIFECYCLE_HISTORIES)?)
-        }
-        ["topics"] | ["topics", _] => long_runs::topics(root, number(first, TOPIC_SEEDS)?),
-        ["repairs"] | ["repairs", _] => {
-            long_runs::simulate(root, "--repair-runs", number(first, SERVER_SEEDS)?)
-        }
-        ["placements"] | ["placements", _] => {
-            long_runs::simulate(root, "--placement-runs", number(first, SERVER_SEEDS)?)
-        }
-        ["requests"] | ["requests", _] => {
-            long_runs::simulate(root, "--request-runs", number(first, SERVER_SEEDS)?)
-        }
-        ["machines"] | ["machines", _] => long_runs::machines(root, number(first, SERVER_SEEDS)?),
-        ["bft"] | ["bft", _] => long_runs::bft(root, number(first, BFT_SEEDS)?),
-        ["types", ..] if words.len() <= 3 => {
-            types::run(root, number(first, TYPES)?, number(second, 0)?)
-        }
-        ["platforms", ref part @ ..] => platforms::run(root, part),
-        ["variations"] => long_runs::variations(root),
-        ["image"] | ["image", _] => image::run(root, number(first, STARTS)?),
-        ["fuzz", ..] if words.len() <= 3 => {
-            fuzz::run(root, number(first, FUZZ_SECONDS)?, second.unwrap_or(""))
-        }
-        _ => Err(Error::other(USAGE)),
+        Task::Outside => outside::check(root, false).map_err(Error::other),
+        Task::Notices => std::fs::write(
+            root.join(notices::FILE),
+            notices::text(root).map_err(Error::other)?,
+        ),
+        Task::Python(Python::Lint) => python::lint(root),
+        Task::Python(Python::Versions(words)) => python::versions(root, &words.all()),
+        Task::Python(Python::Bench(words)) => python::bench(root, &words.all()),
+        Task::Release { check, commit } => match (check.as_deref(), commit.as_deref()) {
+            (check, None) => release::run(root, check),
+            (Some("mixed"), Some(commit)) => release::mixed::run(root, commit),
+            (Some("sources"), Some(commit)) => release::sources::run(root, commit),
+            (Some("semver"), Some(commit)) => release::semver(root, commit),
+            _ => Err(Error::other("only semver, mixed and sources take a commit")),
+        },
+        Task::Container { tool } => container::run(root, tool.as_deref()),
+        Task::Image { starts } => image::run(root, starts),
+        Task::Confidential => confidential::run(root),
+        Task::Compare(words) => compare::run(root, &words.all()),
+        Task::Platforms(words) => platforms::run(root, &words.all()),
+        Task::Variations => long_runs::variations(root),
+        Task::Soak { runs } => soak::run(root, runs),
+        Task::Faults { minutes } => long_runs::faults(root, minutes),
+        Task::Fuzz { seconds, target } => fuzz::run(root, seconds, &target.unwrap_or_default()),
+        Task::Adversary { seeds } => long_runs::adversary(root, seeds),
+        Task::Lifecycles { runs, histories } => long_runs::lifecycles(root, runs, histories),
+        Task::Topics { seeds } => long_runs::topics(root, seeds),
+        Task::Repairs(runs) => long_runs::simulate(root, "--repair-runs", runs.seeds),
+        Task::Placements(runs) => long_runs::simulate(root, "--placement-runs", runs.seeds),
+        Task::Requests(runs) => long_runs::simulate(root, "--request-runs", runs.seeds),
+        Task::Machines(runs) => long_runs::machines(root, runs.seeds),
+        Task::Bft { seeds } => long_runs::bft(root, seeds),
+        Task::Types { count, first } => types::run(root, count, first),
+        // mdBook first asks whether the preprocessor supports its renderer.
+        Task::BookLinks(words) if matches!(words.all()[..], ["supports", _]) => Ok(()),
+        Task::BookLinks(_) => manual::book::preprocess(root),
     }
-}
-
-fn number<T: FromStr>(word: Option<&str>, default: T) -> Result<T> {
-    let parsed = word.map_or(Ok(default), str::parse);
-    parsed.map_err(|_| Error::other(USAGE))
 }
 
 fn run_tidy(root: &Path) -> Result<()> {
@@ -138,5 +232,32 @@ fn run_tidy(root: &Path) -> Result<()> {
     match violations.len() {
         0 => Ok(()),
         count => Err(Error::other(format!("{count} violations"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_of_other_programs_are_passed_on() {
+        for (task, passed) in [
+            ("test", "--library --test=integration streams::"),
+            ("test", "streams:: --lib"),
+            ("compare", "--help"),
+            ("compare", "--only idle --seconds 2"),
+            ("python bench", "--help"),
+            ("book-links", "supports html"),
+        ] {
+            let line = format!("xtask {task} {passed}");
+            let (Task::Test(words)
+            | Task::Compare(words)
+            | Task::BookLinks(words)
+            | Task::Python(Python::Bench(words))) = Task::try_parse_from(line.split(' ')).unwrap()
+            else {
+                panic!("{line}");
+            };
+            assert_eq!(words.all().join(" "), passed);
+        }
     }
 }

@@ -66,26 +66,34 @@ fn redirect_chapters(items: &mut [Value], linked: &mut Vec<String>) {
 /// Rewrites the links of `page` for the book, and adds their targets outside `docs/` to `linked`.
 fn redirect(page: &str, text: &str, linked: &mut Vec<String>) -> String {
     let to_top = "../".repeat(in_book(page).matches('/').count());
-    let mut redirected = text.to_owned();
-    for at in markdown::links(text).into_iter().rev() {
+    let mut edits = Vec::new();
+    for (span, target) in markdown::links(text) {
         // `cargo xtask tidy` reports links that leave the repository.
-        let Some((file, anchor)) = markdown::resolve(page, &text[at.clone()]) else {
+        let Some((file, anchor)) = markdown::resolve(page, &target) else {
             continue;
         };
-        if is_internal(&file)
-            && let Some(open) = text[..at.start].rfind('[')
-            && let Some(close) = text[at.end..].find(')')
-        {
-            let label = text[open + 1..at.start].trim_end_matches("](");
-            let plain = format!("{label} (`{file}` in the repository)");
-            redirected.replace_range(open..=at.end + close, &plain);
+        // The parser gives no position for the target, so only inline links can be rewritten.
+        let Some(label_bytes) = text[span.clone()].rfind(&format!("]({target}")) else {
+            continue;
+        };
+        let label_end = span.start + label_bytes;
+        if is_internal(&file) {
+            let place = format!(" (`{file}` in the repository)");
+            edits.push((span.start..span.start + 1, String::new()));
+            edits.push((label_end..span.end, place));
             continue;
         }
         let anchor = anchor.map_or_default(|name| format!("#{name}"));
-        redirected.replace_range(at, &format!("{to_top}{}{anchor}", in_book(&file)));
+        let at = label_end + 2..label_end + 2 + target.len();
+        edits.push((at, format!("{to_top}{}{anchor}", in_book(&file))));
         if !file.starts_with(DIRECTORY) && !linked.contains(&file) {
             linked.push(file);
         }
+    }
+    edits.sort_by_key(|(at, _)| at.start);
+    let mut redirected = text.to_owned();
+    for (at, replacement) in edits.into_iter().rev() {
+        redirected.replace_range(at, &replacement);
     }
     redirected
 }

@@ -5,7 +5,10 @@
 //! comment `<!-- given: CODE -->` declares what a page leaves out. The files keep the page's line
 //! numbers, so that the compiler's messages point to the right place.
 
-use super::markdown::{self, Line};
+use {
+    super::markdown,
+    pulldown_cmark::{CodeBlockKind, Tag},
+};
 
 /// The names that every fragment can use.
 pub(crate) const PRELUDE: &str = include_str!("prelude.rs");
@@ -24,19 +27,18 @@ pub(crate) struct Code {
 
 /// Returns the Rust blocks of a page, each with the number of lines above its code.
 pub(crate) fn blocks(page: &str) -> Vec<(usize, String)> {
-    let mut blocks: Vec<(usize, String)> = Vec::new();
-    let mut is_rust = false;
-    for (index, (kind, line)) in markdown::lines(page).enumerate() {
-        match (kind, blocks.last_mut()) {
-            (Line::Open("rust"), _) => {
-                is_rust = true;
-                blocks.push((index + 1, String::new()));
-            }
-            (Line::Code, Some((_, code))) if is_rust => code.push_str(line),
-            _ => is_rust = false,
-        }
-    }
-    blocks
+    let blocks = markdown::elements(page).filter_map(|block| {
+        let Tag::CodeBlock(CodeBlockKind::Fenced(info)) = block.tag else {
+            return None;
+        };
+        let is_rust = info.split([',', ' ']).next() == Some("rust");
+        is_rust.then(|| (lines_above(page, block.span.start) + 1, block.text))
+    });
+    blocks.collect()
+}
+
+fn lines_above(page: &str, offset: usize) -> usize {
+    page[..offset].matches('\n').count()
 }
 
 pub(crate) fn extract(page: &str) -> Code {
@@ -67,17 +69,16 @@ pub(crate) fn extract(page: &str) -> Code {
 
 /// Returns one string per line of the page: the code of `given` comments, and nothing otherwise.
 fn given_lines(page: &str) -> Vec<String> {
-    let mut is_open = false;
-    let lines = markdown::lines(page).map(|(kind, line)| {
-        let start = line.trim().strip_prefix(GIVEN);
-        if kind != Line::Prose || !is_open && start.is_none() {
-            return String::new();
+    let mut lines = vec![String::new(); page.lines().count()];
+    for comment in markdown::elements(page).filter(|element| element.tag == Tag::HtmlBlock) {
+        if let Some(code) = comment.text.trim().strip_prefix(GIVEN) {
+            let below = &mut lines[lines_above(page, comment.span.start)..];
+            for (line, text) in below.iter_mut().zip(code.trim_end_matches("-->").lines()) {
+                text.trim().clone_into(line);
+            }
         }
-        let code = start.unwrap_or(line.trim());
-        is_open = !code.ends_with("-->");
-        code.trim_end_matches("-->").trim().to_owned()
-    });
-    lines.collect()
+    }
+    lines
 }
 
 #[cfg(test)]

@@ -1,79 +1,73 @@
-//! Finds the code blocks, links and headings of a Markdown page.
-//!
-//! Only the syntax that this project uses is recognised: fenced blocks, inline links and `#`
-//! headings.
+//! Finds the elements, links and anchors of a Markdown page.
 
-use std::ops::Range;
+use {
+    pulldown_cmark::{Event, LinkType, Options, Parser, Tag},
+    std::ops::Range,
+};
 
-/// What a line of a page belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Line<'p> {
-    Prose,
-    /// The start of a code block, with its language.
-    Open(&'p str),
-    Code,
-    Close,
+/// A heading, code block, link or other part of a page.
+pub(crate) struct Element<'p> {
+    pub(crate) tag: Tag<'p>,
+    pub(crate) span: Range<usize>,
+    /// The content, without markup.
+    pub(crate) text: String,
 }
 
-/// Classifies each line. The lines keep their line ends.
-pub(crate) fn lines(page: &str) -> impl Iterator<Item = (Line<'_>, &str)> {
-    let mut open: Option<usize> = None;
-    page.split_inclusive('\n').map(move |line| {
-        let info = line.trim().trim_start_matches('`');
-        let ticks = line.trim().len() - info.len();
-        let kind = match open {
-            Some(fence) if ticks >= fence && info.is_empty() => {
-                open = None;
-                Line::Close
+/// Returns the elements of a page, in the order in which they end.
+pub(crate) fn elements(page: &str) -> impl Iterator<Item = Element<'_>> {
+    let mut open = Vec::new();
+    let events = Parser::new_ext(page, Options::ENABLE_TABLES).into_offset_iter();
+    events.filter_map(move |(event, span)| {
+        match event {
+            Event::Start(tag) => {
+                let text = String::new();
+                open.push(Element { tag, span, text });
             }
-            Some(_) => Line::Code,
-            None if ticks >= 3 => {
-                open = Some(ticks);
-                Line::Open(info.trim().split([',', ' ']).next().unwrap_or_default())
+            Event::Text(text) | Event::Code(text) | Event::Html(text) => {
+                for element in &mut open {
+                    element.text.push_str(&text);
+                }
             }
-            None => Line::Prose,
-        };
-        (kind, line)
+            Event::End(_) => return open.pop(),
+            _ => {}
+        }
+        None
     })
 }
 
-/// Returns where the targets of the page's relative links and images are.
-pub(crate) fn links(page: &str) -> Vec<Range<usize>> {
-    let (mut found, mut offset, mut in_code) = (Vec::new(), 0, false);
-    for (kind, line) in lines(page) {
-        if kind != Line::Prose || line.trim().is_empty() {
-            in_code = false;
-        } else {
-            for (at, character) in line.char_indices() {
-                in_code ^= character == '`';
-                if !in_code && let Some(rest) = line[at..].strip_prefix("](") {
-                    let target = rest.split([')', ' ', '\n']).next().unwrap_or_default();
-                    if !target.contains(':') {
-                        found.push(offset + at + 2..offset + at + 2 + target.len());
-                    }
-                }
-            }
+/// Returns the span and the target of each relative link and image.
+pub(crate) fn links(page: &str) -> impl Iterator<Item = (Range<usize>, String)> {
+    elements(page).filter_map(|element| {
+        let (Tag::Link {
+            link_type,
+            dest_url,
+            ..
         }
-        offset += line.len();
-    }
-    found
+        | Tag::Image {
+            link_type,
+            dest_url,
+            ..
+        }) = element.tag
+        else {
+            return None;
+        };
+        let is_relative = link_type != LinkType::Email && !dest_url.contains(':');
+        is_relative.then(|| (element.span, dest_url.into_string()))
+    })
 }
 
 /// Returns the anchors of the page's headings, as mdBook and repository browsers make them.
 pub(crate) fn anchors(page: &str) -> Vec<String> {
     let mut anchors: Vec<String> = Vec::new();
-    for (kind, line) in lines(page) {
-        let title = line.trim_start_matches('#');
-        if kind == Line::Prose && line.starts_with('#') && title.starts_with(' ') {
-            let mut plain = title.trim().to_lowercase().replace(' ', "-");
-            plain.retain(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
-            let (mut anchor, mut repeats) = (plain.clone(), 0);
-            while anchors.contains(&anchor) {
-                repeats += 1;
-                anchor = format!("{plain}-{repeats}");
-            }
-            anchors.push(anchor);
+    for heading in elements(page).filter(|element| matches!(element.tag, Tag::Heading { .. })) {
+        let mut plain = heading.text.to_lowercase().replace(' ', "-");
+        plain.retain(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
+        let (mut anchor, mut repeats) = (plain.clone(), 0);
+        while anchors.contains(&anchor) {
+            repeats += 1;
+            anchor = format!("{plain}-{repeats}");
         }
+        anchors.push(anchor);
     }
     anchors
 }
@@ -107,7 +101,7 @@ mod tests {
     fn code_has_no_links_and_no_headings() {
         let page = "# A `b`: c\n[é](a.md#b) `x[0](y)` [web](https://example.com)\n\
             ````sh\n# no\n```\n[no](no.md)\n````\n## A b c\n![`two`\nlines](i.png \"title\")";
-        let targets: Vec<_> = links(page).into_iter().map(|at| &page[at]).collect();
+        let targets: Vec<_> = links(page).map(|(_, target)| target).collect();
         assert_eq!(targets, ["a.md#b", "i.png"]);
         assert_eq!(anchors(page), ["a-b-c", "a-b-c-1"]);
     }

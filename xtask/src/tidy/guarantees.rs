@@ -3,14 +3,21 @@
 //! A promise is a second-level heading that begins with its number. A test names the promises that
 //! it checks in a comment directly above its test attribute, such as `// Guarantees: G1, G6`.
 
-use {super::Violation, std::collections::BTreeSet};
+use {
+    super::Violation,
+    crate::manual::markdown,
+    pulldown_cmark::{HeadingLevel::H2, Tag},
+    std::collections::BTreeSet,
+};
 
 pub(crate) const FILE: &str = "docs/guarantees.md";
 
 /// Checks the promises in `document` against `sources`, the name and text of every Rust file.
 pub(crate) fn check(document: &str, sources: &[(String, String)]) -> Vec<Violation> {
-    let headings = document.lines().filter_map(|line| line.strip_prefix("## "));
-    let promises: BTreeSet<_> = headings.filter_map(|text| text.split(':').next()).collect();
+    let promises: BTreeSet<_> = markdown::elements(document)
+        .filter(|element| matches!(element.tag, Tag::Heading { level: H2, .. }))
+        .filter_map(|heading| heading.text.split(':').next().map(str::to_owned))
+        .collect();
     let mut untested = promises.clone();
     let mut found = Vec::new();
     for (file, text) in sources {

@@ -13,10 +13,9 @@ pub(crate) fn check(pages: &[(String, String)], is_file: impl Fn(&str) -> bool) 
     let mut found = Vec::new();
     let mut listed = BTreeSet::new();
     for (name, text) in pages {
-        for at in markdown::links(text) {
+        for (at, target) in markdown::links(text) {
             let place = format!("{name}:{}", line_of(text, at.start));
-            let target = &text[at];
-            let resolved = markdown::resolve(name, target).filter(|(file, _)| is_file(file));
+            let resolved = markdown::resolve(name, &target).filter(|(file, _)| is_file(file));
             let Some((file, anchor)) = resolved else {
                 found.push(Violation::new(place, format!("{target} is not a file")));
                 continue;

@@ -11,6 +11,8 @@ use {
         lexer::{self, is_word},
         source::line_of,
     },
+    crate::manual::markdown,
+    pulldown_cmark::Tag,
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -63,13 +65,13 @@ struct Mention {
 /// Checks the `reference` and the `alerts` against `sources`, the name and text of every Rust file.
 pub(crate) fn check(reference: &str, alerts: &str, sources: &[(String, String)]) -> Vec<Violation> {
     let documented = rows(reference);
-    let mut unused: BTreeSet<_> = documented.keys().copied().collect();
+    let mut unused: BTreeSet<_> = documented.keys().map(String::as_str).collect();
     let mut found = Vec::new();
     for Mention { at, name, kind } in sources.iter().flat_map(|(file, text)| mentions(file, text)) {
         unused.remove(&*name);
         let what = match (documented.get(&*name), kind) {
             (None, _) => format!("{name} is neither in {FILE} nor in tidy's NOT_METRICS"),
-            (Some(shown), Some(kind)) if *shown != kind => {
+            (Some(shown), Some(kind)) if shown != kind => {
                 format!("{name} is a {kind}, but {FILE} says {shown}")
             }
             _ => continue,
@@ -81,7 +83,10 @@ pub(crate) fn check(reference: &str, alerts: &str, sources: &[(String, String)])
     }
     for name in alerts.split(|c| !is_word(c)) {
         let summary = name.trim_end_matches("_sum").trim_end_matches("_count");
-        let is_known = documented.contains_key(name) || documented.get(summary) == Some(&"summary");
+        let is_known = documented.contains_key(name)
+            || documented
+                .get(summary)
+                .is_some_and(|kind| kind == "summary");
         if name.starts_with("mosaik_") && !is_known {
             found.push(Violation::new(ALERTS, format!("{name} is not in {FILE}")));
         }
@@ -90,13 +95,15 @@ pub(crate) fn check(reference: &str, alerts: &str, sources: &[(String, String)])
 }
 
 /// Returns the name and type of each metric in the reference's tables.
-fn rows(reference: &str) -> BTreeMap<&str, &str> {
-    let rows = reference.lines().filter_map(|line| {
-        let (name, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
-        let (kind, _) = rest.split_once(" |")?;
-        name.starts_with("mosaik_").then_some((name, kind))
-    });
-    rows.collect()
+fn rows(reference: &str) -> BTreeMap<String, String> {
+    let parts: Vec<_> = markdown::elements(reference)
+        .filter(|part| matches!(part.tag, Tag::TableCell | Tag::TableHead | Tag::TableRow))
+        .collect();
+    let rows = parts.split(|part| part.tag != Tag::TableCell);
+    rows.filter_map(<[_]>::first_chunk)
+        .filter(|[name, _]| name.text.starts_with("mosaik_"))
+        .map(|[name, kind]| (name.text.clone(), kind.text.clone()))
+        .collect()
 }
 
 fn mentions(file: &str, text: &str) -> Vec<Mention> {
@@ -174,7 +181,8 @@ mod tests {
 
     #[test]
     fn every_difference_is_reported() {
-        let reference = "| `mosaik_a` | counter | |\n| `mosaik_b` | summary | |\n\
+        let reference = "| name | type | labels |\n|---|---|---|\n\
+            | `mosaik_a` | counter | |\n| `mosaik_b` | summary | |\n\
             | `mosaik_gone` | gauge | |\n| `mosaik_relay_c_total` | counter | |\n";
         let library = "gauge!(\"mosaik.a\"); // \"mosaik.comment\"\n\
             b: Histogram(\"mosaik.b\", \"text\"),\n\
