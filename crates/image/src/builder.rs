@@ -533,7 +533,7 @@ impl<R: Root> ImageBuilder<R> {
             let key = if key.contains(' ') {
                 key.to_owned()
             } else {
-                fs::read_to_string(key).map_err(Error::file(key))?
+                crate::files::read_text(key.as_ref())?
             };
             files.add_directory("root/.ssh", 0o700)?;
             let line = Node::File(format!("{}\n", key.trim()).into());

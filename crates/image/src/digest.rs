@@ -27,8 +27,7 @@ pub(crate) fn read_checked(path: &Path, expected: &str) -> Result<Vec<u8>, Error
 
 /// Finds the digest of `name` in a checksum file, which holds `sha256sum` output or a bare digest.
 pub(crate) fn published(list: &str, name: &str) -> Option<String> {
-    let lines = mosaik_primitives::text::strip_bom(list).lines();
-    let mut lines = lines.map(str::trim).filter(|line| !line.is_empty());
+    let mut lines = list.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.find_map(|line| {
         let (digest, file) = line.split_once(char::is_whitespace).unwrap_or((line, name));
         let is_digest = digest.len() == 64 && hex::decode(digest).is_ok();
@@ -45,7 +44,7 @@ pub(crate) fn beside(path: &Path) -> Result<Option<String>, Error> {
         if !list.exists() {
             continue;
         }
-        let content = fs::read_to_string(&list).map_err(Error::file(&list))?;
+        let content = crate::files::read_text(&list)?;
         if let Some(digest) = published(&content, &name) {
             return Ok(Some(digest));
         }
@@ -67,6 +66,7 @@ mod tests {
             format!("{digest}  ./root.tar.gz"),
         ];
         for list in lists {
+            let list = mosaik_primitives::text::decode(list.as_bytes()).unwrap();
             let found = published(&list, "root.tar.gz");
             assert_eq!(found, Some("ab".repeat(32)), "{list:?}");
         }

@@ -252,6 +252,12 @@ fn is_executable(path: &Path) -> Result<bool, Error> {
     Ok(found.permissions().mode() & 0o111 != 0)
 }
 
+/// Reads a text file of the host.
+pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
+    let text = fs::read(path).and_then(|bytes| Ok(mosaik_primitives::text::decode(&bytes)?));
+    text.map_err(Error::file(path))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 
 use {
     super::{Error, cargo, compression, files::Files},
-    mosaik_primitives::text::strip_bom,
+    mosaik_primitives::text::decode,
     std::{
         collections::{BTreeMap, BTreeSet},
         fs,
@@ -47,10 +47,10 @@ impl Kernel {
             if path.is_file() {
                 cargo::watch(&path);
                 let text = fs::read(&path).map_err(Error::file(&path))?;
-                let text = String::from_utf8_lossy(&text);
                 // A file named `config` may belong to something else.
+                let text = decode(&text).unwrap_or_default();
                 if text.contains("CONFIG_") {
-                    kernel.configuration = Some(strip_bom(&text).to_owned());
+                    kernel.configuration = Some(text);
                 }
             }
         }

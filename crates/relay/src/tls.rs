@@ -3,7 +3,7 @@
 use {
     crate::config::{Error, TlsFiles},
     core::time::Duration,
-    mosaik_primitives::text::strip_bom_bytes,
+    mosaik_primitives::text::decode,
     parking_lot::RwLock,
     rustls::{
         ServerConfig,
@@ -25,7 +25,7 @@ pub struct Certificate {
     current: RwLock<(Contents, Arc<CertifiedKey>)>,
 }
 
-type Contents = (Vec<u8>, Vec<u8>);
+type Contents = (String, String);
 
 impl Certificate {
     /// Reads the files.
@@ -97,7 +97,10 @@ fn invalid_file(file: &Path, why: &(impl ToString + ?Sized)) -> Error {
 }
 
 fn read(files: &TlsFiles) -> Result<Contents, Error> {
-    let read = |file: &Path| fs::read(file).map_err(|error| invalid_file(file, &error));
+    let read = |file: &Path| {
+        let text = fs::read(file).and_then(|bytes| Ok(decode(&bytes)?));
+        text.map_err(|error| invalid_file(file, &error))
+    };
     Ok((read(&files.certificates)?, read(&files.key)?))
 }
 
@@ -107,13 +110,13 @@ fn parse(
     provider: &CryptoProvider,
 ) -> Result<Arc<CertifiedKey>, Error> {
     let chain: Result<Vec<_>, _> =
-        CertificateDer::pem_slice_iter(strip_bom_bytes(certificates)).collect();
+        CertificateDer::pem_slice_iter(certificates.as_bytes()).collect();
     let chain = chain.map_err(|error| invalid_file(&files.certificates, &error))?;
     if chain.is_empty() {
         let why = "there is no certificate in PEM (-----BEGIN CERTIFICATE-----)";
         return Err(invalid_file(&files.certificates, why));
     }
-    let key = PrivateKeyDer::from_pem_slice(strip_bom_bytes(key));
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
     let key =
         key.map_err(|error| invalid_file(&files.key, &format!("no private key in PEM: {error}")))?;
     let key = CertifiedKey::from_der(chain, key, provider);

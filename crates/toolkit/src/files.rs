@@ -18,7 +18,7 @@ pub fn read_text(from: impl Read, max_mib: u64) -> Result<String> {
             "the file is larger than {max_mib} MiB"
         )));
     }
-    Ok(text::strip_bom(&text::decode(&bytes).map_err(Error::other)?).to_owned())
+    Ok(text::decode(&bytes)?)
 }
 
 /// Writes a file that must not exist yet. On Unix, only the owner can read a secret one.

@@ -222,7 +222,7 @@ async fn read(what: &str, argument: String) -> Result<String, Failure> {
         .map_err(|_| Failure::usage("standard input is not valid UTF-8; nothing was sent"))?;
     json::check_size(&text, MAX_COMMAND_BYTES)
         .map_err(|why| Failure::usage(format!("standard input: {why}; nothing was sent")))?;
-    Ok(input::without_line_ending(text::strip_bom(&text)).to_owned())
+    Ok(input::without_line_ending(&text).to_owned())
 }
 
 /// Parses a command or a query. An empty one stands for `null`.

@@ -3,8 +3,9 @@
 //! Items are forwarded as soon as they are read, in batches that share one allocation.
 
 use {
-    crate::{failure::Failure, io::text::Decoder, session::say},
+    crate::{failure::Failure, session::say},
     bytes::{Bytes, BytesMut},
+    mosaik::primitives::text,
     std::{
         io::{self, Read},
         sync::Once,
@@ -33,16 +34,24 @@ pub(crate) fn read(
     reader: impl Read + Send + 'static,
     framing: Framing,
 ) -> io::Result<mpsc::Receiver<io::Result<Vec<Bytes>>>> {
-    match framing {
-        Framing::Lines => spawn(Decoder::new(reader), framing),
-        Framing::Frames(_) => spawn(reader, framing),
-    }
+    let (batches, receiver) = mpsc::channel(BATCHES);
+    std::thread::Builder::new()
+        .name("input".to_owned())
+        .spawn(move || {
+            if let Err(error) = forward(reader, framing, &batches) {
+                // Sending fails only if the command has stopped reading.
+                let _ = batches.blocking_send(Err(error));
+            }
+        })?;
+    Ok(receiver)
 }
 
 /// Adds advice to an error of [`read`], for a command that has `--frames`.
 pub(crate) fn advise_frames(error: io::Error) -> io::Error {
     match error.kind() {
-        LONG_LINE => io::Error::other(format!("{error}; --frames sends any bytes")),
+        LONG_LINE | io::ErrorKind::InvalidData => {
+            io::Error::other(format!("{error}; --frames sends any bytes"))
+        }
         _ => error,
     }
 }
@@ -82,29 +91,24 @@ pub(crate) fn without_line_ending(text: &str) -> &str {
     line.unwrap_or(text)
 }
 
-fn spawn(
-    mut reader: impl Read + Send + 'static,
+fn forward(
+    reader: impl Read,
     framing: Framing,
-) -> io::Result<mpsc::Receiver<io::Result<Vec<Bytes>>>> {
-    let (batches, receiver) = mpsc::channel(BATCHES);
-    std::thread::Builder::new()
-        .name("input".to_owned())
-        .spawn(move || {
-            let mut splitter = Splitter {
-                framing,
-                pending: BytesMut::new(),
-                is_text: true,
-            };
-            loop {
-                let batch = splitter.next(&mut reader).transpose();
-                let Some(batch) = batch else { return };
-                let failed = batch.is_err();
-                if batches.blocking_send(batch).is_err() || failed {
-                    return;
-                }
-            }
-        })?;
-    Ok(receiver)
+    batches: &mpsc::Sender<io::Result<Vec<Bytes>>>,
+) -> io::Result<()> {
+    let mut reader: Box<dyn Read> = match framing {
+        Framing::Lines => text::transcode(reader)?,
+        Framing::Frames(_) => Box::new(reader),
+    };
+    let mut splitter = Splitter {
+        framing,
+        pending: BytesMut::new(),
+        is_text: true,
+    };
+    while let Some(batch) = splitter.next(&mut reader)?
+        && batches.blocking_send(Ok(batch)).is_ok()
+    {}
+    Ok(())
 }
 
 struct Splitter {
@@ -189,16 +193,16 @@ impl Splitter {
             return line;
         }
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        mosaik::primitives::text::strip_bom_bytes(line)
+        text::strip_bom_bytes(line)
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
 
     /// A reader that gives a few bytes at a time.
-    pub(crate) struct Trickle(pub(crate) Vec<u8>, pub(crate) usize);
+    struct Trickle(Vec<u8>, usize);
 
     impl Read for Trickle {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -236,6 +240,16 @@ pub(super) mod tests {
             }
         }
         assert!(lines(b"", 1).is_empty() && lines(BOM, 1).is_empty());
+    }
+
+    #[test]
+    fn only_frames_take_invalid_utf_16() {
+        let input = b"\xff\xfea\0b\0\n";
+        let mut batches = read(&input[..], Framing::Lines).expect("a thread");
+        let error = batches.blocking_recv().expect("an answer").unwrap_err();
+        let error = advise_frames(error).to_string();
+        assert!(error.contains("at byte 6; --frames"), "{error}");
+        assert_eq!(items(input, 1, Framing::Frames(100)), [&input[..]]);
     }
 
     #[test]

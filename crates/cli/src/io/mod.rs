@@ -8,7 +8,6 @@ pub(crate) mod opaque;
 pub(crate) mod output;
 pub(crate) mod shown;
 pub(crate) mod stderr;
-pub(crate) mod text;
 pub(crate) mod units;
 pub(crate) mod uuids;
 

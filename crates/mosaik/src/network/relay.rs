@@ -84,9 +84,9 @@ pub(super) fn token(text: &str) -> Result<String, Error> {
 }
 
 pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let pem = mosaik_primitives::text::strip_bom_bytes(pem);
     let wrong = |why: String| Error::RelayConfig(format!("relay certificates: {why}"));
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let pem = mosaik_primitives::text::decode(pem).map_err(|error| wrong(error.to_string()))?;
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     let read = read.map_err(|error| wrong(error.to_string()))?;
     if read.is_empty() {
         return Err(wrong(
@@ -110,6 +110,8 @@ mod tests {
         assert!(token(" ").is_err() && token("two words").is_err());
         let pem = "\u{feff}-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----";
         assert_eq!(certificates(pem.as_bytes()).unwrap().len(), 1);
+        let utf16: Vec<_> = pem.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(certificates(&utf16).unwrap().len(), 1);
         let error = certificates(b"AAAA").unwrap_err().to_string();
         assert!(error.contains("BEGIN CERTIFICATE"), "{error}");
     }

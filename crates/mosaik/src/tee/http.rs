@@ -13,7 +13,7 @@ use {
     chrono::{DateTime, Utc},
     core::{fmt::Write as _, time::Duration},
     iroh::tls::{CaTlsConfig, default_provider},
-    mosaik_primitives::text::strip_bom_bytes,
+    mosaik_primitives::text::decode,
     reqwest::{
         StatusCode, Url,
         header::{HeaderMap, RETRY_AFTER},
@@ -80,8 +80,9 @@ impl Client {
     /// Trusts these certificates (PEM, or one in DER) in addition to the public authorities. Each
     /// may be an authority or the server's own certificate.
     pub(crate) fn with_roots(mut self, certificates: &[u8]) -> Result<Self, String> {
-        let pem = CertificateDer::pem_slice_iter(strip_bom_bytes(certificates));
-        let roots: Result<Vec<_>, _> = pem.collect();
+        // DER is not text.
+        let pem = decode(certificates).unwrap_or_default();
+        let roots: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
         let mut roots = roots.map_err(|why| format!("the PEM text is damaged: {why}"))?;
         if roots.is_empty() {
             roots.push(certificates.to_vec().into());

@@ -340,8 +340,8 @@ impl Manifest {
             return Err(ManifestError::TooLarge(bytes.len()));
         }
         let json = text::decode(bytes).map_err(malformed)?;
-        let document: Document = serde_json::from_str(text::strip_bom(&json))
-            .map_err(|why| malformed(text::json_error(&json, why)))?;
+        let document: Document =
+            serde_json::from_str(&json).map_err(|why| malformed(text::json_error(&json, why)))?;
         let (content, signature) = (&document.manifest, document.signature.as_bytes());
         let signature = HEXLOWER_PERMISSIVE.decode(signature).unwrap_or_default();
         if !content.owner.has_signed(&content.digest(), &signature) {

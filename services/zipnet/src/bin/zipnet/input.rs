@@ -14,18 +14,17 @@ pub(crate) fn lines(max_bytes: usize) -> mpsc::Receiver<Line> {
     let (sender, receiver) = mpsc::channel(1);
     // A task that blocks on standard input would keep the runtime from shutting down.
     std::thread::spawn(move || {
-        let mut input = io::stdin().lock();
+        let mut input = match text::transcode(io::stdin().lock()) {
+            Ok(input) => input,
+            Err(error) => {
+                // Sending fails only if the command has stopped reading.
+                let _ = sender.blocking_send((1, Err(format!("cannot read it: {error}"))));
+                return;
+            }
+        };
         for number in 1.. {
             let (line, is_last) = match read_line(&mut input, max_bytes) {
                 Ok(None) => return,
-                Ok(Some(bytes))
-                    if number == 1 && matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) =>
-                {
-                    (
-                        Err("the input is UTF-16; convert it to UTF-8".to_owned()),
-                        true,
-                    )
-                }
                 Ok(Some(bytes)) if bytes.len() >= max_bytes => {
                     (Err("it is far too long".to_owned()), false)
                 }

@@ -22,9 +22,8 @@ pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => tracing::debug!(%error, "failed to read the saved DHT nodes"),
     }
-    let text = String::from_utf8_lossy(&text);
-    let lines = mosaik_primitives::text::strip_bom(&text).lines();
-    let addresses = lines.filter_map(|line| line.trim().parse().ok());
+    let text = mosaik_primitives::text::decode(&text).unwrap_or_default();
+    let addresses = text.lines().filter_map(|line| line.trim().parse().ok());
     addresses.take(MAX_NODES).collect()
 }
 
