@@ -168,7 +168,7 @@ impl FromStr for Charter {
     fn from_str(text: &str) -> Result<Self, InvalidCharter> {
         let malformed =
             |why: &dyn fmt::Display| InvalidCharter(format!("malformed charter: {why}"));
-        let text = serde_json::from_str::<Text>(text.trim_start_matches('\u{feff}'));
+        let text = serde_json::from_str::<Text>(text);
         let text = text.map_err(|error| malformed(&error))?;
         let signature = Digest::from_hex(&text.signature)
             .ok_or_else(|| malformed(&"the signature must have 64 hexadecimal digits"))?;

@@ -106,7 +106,7 @@ impl FromStr for ReceiptKey {
 
     /// Ignores case, a byte-order mark, and white space around the key.
     fn from_str(text: &str) -> Result<Self, MalformedKey> {
-        let digits = text.trim_start_matches('\u{feff}').trim();
+        let digits = mosaik::primitives::text::strip_bom(text).trim();
         Self::from_bytes(&hex::decode(digits).or(Err(MalformedKey))?)
     }
 }

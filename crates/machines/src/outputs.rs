@@ -219,10 +219,7 @@ impl FromStr for Position {
     type Err = InvalidPosition;
 
     fn from_str(text: &str) -> Result<Self, InvalidPosition> {
-        let text = text
-            .trim_start_matches('\u{feff}')
-            .trim()
-            .to_ascii_lowercase();
+        let text = text.trim().to_ascii_lowercase();
         let before_gap = text.strip_suffix(GAP_SUFFIX);
         let [count, hash, offset, time_ms] =
             parse_numbers(before_gap.unwrap_or(&text)).ok_or(InvalidPosition)?;

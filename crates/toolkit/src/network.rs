@@ -165,7 +165,9 @@ pub fn parse_host(text: &str) -> Result<String, String> {
 
 /// Parses a node's id. `$(cat ids.txt)` keeps a byte-order mark and carriage returns.
 pub fn parse_peer_id(text: &str) -> Result<PeerId, &'static str> {
-    let id = text.trim_start_matches('\u{feff}').trim().to_lowercase();
+    let id = mosaik::primitives::text::strip_bom(text)
+        .trim()
+        .to_lowercase();
     id.parse()
         .or(Err("expected a node's id of 64 hexadecimal digits"))
 }

@@ -70,7 +70,7 @@ pub(super) fn cause(error: &(dyn Error + 'static)) -> String {
 impl Location {
     /// Sends no request.
     pub(crate) fn open(url: &str) -> Result<Self, Failure> {
-        let url = url.trim_start_matches('\u{feff}').trim();
+        let url = url.trim();
         let trouble = Trouble::default();
         let path = match url.split_once(":/") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => {

@@ -36,10 +36,7 @@ fn encode(label: &str, key: &[u8; KEY_BYTES]) -> String {
 }
 
 fn decode(label: &str, text: &str) -> Option<[u8; KEY_BYTES]> {
-    let text = text
-        .trim_start_matches('\u{feff}')
-        .trim()
-        .to_ascii_lowercase();
+    let text = text.trim().to_ascii_lowercase();
     let key = *HEXLOWER
         .decode(text.strip_prefix(label)?.as_bytes())
         .ok()?

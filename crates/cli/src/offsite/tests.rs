@@ -286,7 +286,8 @@ async fn a_new_key_reuses_no_chunk_and_a_mistyped_one_is_refused() {
         );
     }
     let mut text = site.backups.key.unwrap().to_string();
-    assert!(PublicKey::parse(&format!("\u{feff} {}\r\n", text.to_uppercase())).is_ok());
+    assert!(PublicKey::parse(&format!("\u{feff}{text}")).is_err());
+    assert!(PublicKey::parse(&format!(" {}\r\n", text.to_uppercase())).is_ok());
     text.replace_range(20..28, "00000000");
     assert!(PublicKey::parse(&text).is_err());
 }

@@ -203,12 +203,13 @@ fn variables_lose_their_line_ends_and_a_quoted_runtime_directory_is_refused() {
             "has quotes",
         ),
         (
-            "MOSAIK_PRESET",
-            "\u{feff}local\r".to_owned(),
+            "MOSAIK_RUNTIME_DIR",
+            format!("\u{feff}{run}"),
             "ls -n shop",
-            0,
-            "",
+            2,
+            "byte order mark",
         ),
+        ("MOSAIK_PRESET", "local\r".to_owned(), "ls -n shop", 0, ""),
         ("MOSAIK_RELAY_CA", "\r".to_owned(), "ls -n shop", 0, ""),
         (
             "MOSAIK_COLLECTION_SECRET_FILE",

@@ -3,10 +3,7 @@
 //! `docker run --env-file`, systemd and Windows' `set` keep line ends, spaces and quotes as part of
 //! a value. This module only reads; each setting's parser refuses what remains invalid.
 
-use {
-    mosaik_primitives::text::strip_bom,
-    std::{env, path::PathBuf},
-};
+use std::{env, path::PathBuf};
 
 /// Replaces the directories in which a user's nodes on one machine find each other.
 pub const RUNTIME_DIR: &str = "MOSAIK_RUNTIME_DIR";
@@ -14,10 +11,9 @@ pub const RUNTIME_DIR: &str = "MOSAIK_RUNTIME_DIR";
 /// Returns a variable without the spaces and line ends around it, or `None` if it is unset or blank.
 pub fn path(variable: &str) -> Option<PathBuf> {
     let value = env::var_os(variable)?;
-    let path = value.to_str().map_or_else(
-        || PathBuf::from(&value),
-        |text| strip_bom(text).trim().into(),
-    );
+    let path = value
+        .to_str()
+        .map_or_else(|| PathBuf::from(&value), |text| text.trim().into());
     (!path.as_os_str().is_empty()).then_some(path)
 }
 

@@ -36,7 +36,8 @@ async fn next(reader: &mut Outputs<Receipt>) -> Result<u64, Error> {
 }
 
 fn from(node: &Network, position: Position) -> Outputs<Receipt> {
-    let text = format!("\u{feff} {position}\r\n");
+    let text = format!(" {position}\r\n");
+    assert!(format!("\u{feff}{text}").parse::<Position>().is_err());
     Outputs::new(node, NAME).from(text.parse().unwrap())
 }
 

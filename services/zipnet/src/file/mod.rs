@@ -72,7 +72,7 @@ impl ConfigFile {
 
     /// Returns the file only if it has the [fingerprint](Self::fingerprint) that the operator published.
     pub fn verify(self, published: &str) -> Result<Self, Error> {
-        let published = mosaik::primitives::text::strip_bom(published).parse::<syntax::Hex>();
+        let published = published.parse::<syntax::Hex>();
         let published =
             published.map_err(|why| Error::File(format!("malformed fingerprint: {why}")))?;
         let (found, published) = (self.fingerprint(), hex::encode(published.0));

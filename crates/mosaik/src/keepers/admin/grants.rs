@@ -6,7 +6,7 @@ use {
         wire::{Answer, Request},
     },
     crate::credentials::token::TokenInfo,
-    mosaik_primitives::{Digest, text::strip_bom},
+    mosaik_primitives::Digest,
     mosaik_state::cluster::grants::{self as state, Amount, Change, Grant, MAX_REVOKED, Serial},
     serde::{Deserialize, Serialize},
 };
@@ -109,7 +109,7 @@ impl Cluster {
     /// remembers it forever, and at most 1,024 of them.
     #[mosaik_macros::precompiled]
     pub async fn revoke_token(&self, token_or_id: &str) -> Result<(), Error> {
-        let serial = if let Some(id) = Digest::from_hex(strip_bom(token_or_id).trim()) {
+        let serial = if let Some(id) = Digest::from_hex(token_or_id.trim()) {
             let serial = Serial::lasting(id.as_bytes());
             let revoked = self.grants().await?.revoked;
             let lasting = revoked

@@ -71,7 +71,8 @@ impl Mistake {
         let has_comment = text[without_comment(&text).len()..]
             .trim_start()
             .starts_with("# ");
-        if text.starts_with(QUOTES) || path.starts_with("~") || has_variable || has_comment {
+        let is_decorated = text.starts_with(QUOTES) || strip_bom(&text) != text;
+        if is_decorated || path.starts_with("~") || has_variable || has_comment {
             Self::LiteralDirectory
         } else {
             Self::None
@@ -91,7 +92,7 @@ impl Mistake {
                 "Remove that text, unless tickets or stored data already use this id",
             ),
             Self::LiteralDirectory => (
-                "the path has quotes, a comment, `~` or a variable that no shell has resolved, so it names another directory",
+                "the path has quotes, a comment, a byte order mark, or `~` or a variable that no shell has resolved, so it names another directory",
                 "The data there may be outside your volume; stop the node, move the data, and correct the path",
             ),
         };
@@ -129,7 +130,7 @@ fn only_leftovers_of_shell_syntax_are_mistakes() {
         (Mistake::None, "/data/my node|disk #2|ada's|~a|C:\\PROGRA~1"),
         (
             Mistake::LiteralDirectory,
-            "\"/data\"|'a'|~/a|a # b|$HOME/a|/a-$(POD)",
+            "\"/data\"|'a'|\u{feff}/data|~/a|a # b|$HOME/a|/a-$(POD)",
         ),
     ] {
         for path in paths.split('|') {

@@ -4,7 +4,6 @@ use {
     crate::util::PeerId,
     core::{fmt, net::SocketAddr, str::FromStr},
     iroh::EndpointAddr,
-    mosaik_primitives::text::strip_bom,
 };
 
 /// The longest DNS name (RFC 1035), with its final dot.
@@ -50,7 +49,7 @@ impl FromStr for Seed {
     type Err = InvalidSeed;
 
     fn from_str(text: &str) -> Result<Self, InvalidSeed> {
-        let text = strip_bom(text).trim();
+        let text = text.trim();
         let (id, host) = match text.split_once('@') {
             Some((id, host)) => (Some(id.trim()), Some(host.trim())),
             None if text.contains([':', '.']) || is_word(text) => (None, Some(text)),
@@ -131,8 +130,9 @@ mod tests {
             "::1:4433",
         ] {
             for text in [host.to_owned(), format!("{id}@{host}"), id.to_string()] {
-                let seed: Seed = format!("\u{feff} {text}\r\n").parse().unwrap();
+                let seed: Seed = format!(" {text}\r\n").parse().unwrap();
                 assert_eq!(seed.to_string(), text);
+                assert!(format!("\u{feff}{text}").parse::<Seed>().is_err());
             }
         }
         for wrong in [

@@ -31,7 +31,7 @@ impl FromStr for ClusterId {
     type Err = RoleError;
 
     fn from_str(text: &str) -> Result<Self, RoleError> {
-        let digits = text.trim_start_matches('\u{feff}').trim();
+        let digits = text.trim();
         let id = u64::from_str_radix(digits, 16)
             .ok()
             .filter(|_| digits.len() == 16 && !digits.starts_with('+'));
