@@ -13,7 +13,7 @@ use {
         validator::ballot::{Ballot, VoteError},
     },
     core::time::Duration,
-    mosaik::PeerId,
+    mosaik::{PeerId, network::environment::replace_public_file},
     std::{
         fs, io,
         path::{Path, PathBuf},
@@ -53,7 +53,7 @@ pub(crate) async fn serve(folder: PathBuf, inbox: Inbox, own: PeerId) {
             return Ok(());
         };
         let reason = outcome.err().map(|error| error.to_string());
-        directory::replace(&folder.join(OUTCOME), reason.unwrap_or_default().as_bytes())
+        replace_public_file(&folder.join(OUTCOME), reason.unwrap_or_default().as_bytes())
     };
     let mut is_failing = false;
     loop {
@@ -87,7 +87,7 @@ pub async fn request_vote(data_dir: &Path, charter: &Charter, next: Vec<PeerId>)
     }
     directory::prepare(data_dir, charter).map_err(io::Error::other)?;
     take(&folder.join(OUTCOME))?;
-    directory::replace(&folder.join(REQUEST), &serde_json::to_vec(&next)?)?;
+    replace_public_file(&folder.join(REQUEST), &serde_json::to_vec(&next)?)?;
     let _request = Request(folder.join(REQUEST));
     let outcome = async {
         loop {

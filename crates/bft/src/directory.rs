@@ -6,10 +6,10 @@ use {
     crate::{
         charter::Charter, group::JoinError, machine::Machine, replica::variants, status::Halt,
     },
-    mosaik::{Digest, dynamic::Shape},
+    mosaik::{Digest, dynamic::Shape, network::environment::replace_file},
     std::{
         fs::{self, DirBuilder, File},
-        io::{self, Write},
+        io,
         os::unix::fs::DirBuilderExt,
         path::{Path, PathBuf},
     },
@@ -95,7 +95,7 @@ fn check_commands(path: &Path, shape: &Shape) -> Result<(), Halt> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(failed(&error)),
     }
-    replace(path, &wire).map_err(|error| failed(&error))
+    replace_file(path, &wire).map_err(|error| failed(&error))
 }
 
 fn create(directory: &Path, charter: &Charter) -> io::Result<()> {
@@ -105,18 +105,8 @@ fn create(directory: &Path, charter: &Charter) -> io::Result<()> {
         .mode(0o700)
         .create(directory)?;
     let marker = format!("{FORMAT}\n{}\n", hex::encode(charter.id().as_bytes()));
-    replace(&directory.join(MARKER), marker.as_bytes())
-}
-
-/// Writes a file of the folder, durably and whole or not at all.
-pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    // The name is fixed, so that the next write replaces what a crash has left.
-    let draft = path.with_extension("new");
-    let mut file = File::create(&draft)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(draft, path)?;
-    path.parent().map_or(Ok(()), sync)
+    replace_file(&directory.join(MARKER), marker.as_bytes())?;
+    sync(directory)
 }
 
 /// Makes the entries of the folder durable, and the folder's own.

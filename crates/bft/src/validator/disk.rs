@@ -1,8 +1,9 @@
 //! [`Disk`]: the ordered maps under a validator's store and secrets. The simulation has its own.
 
 use {
-    crate::{directory, message},
+    crate::message,
     bytes::Bytes,
+    mosaik::network::environment::replace_file,
     redb::{Database, ReadableDatabase, ReadableTable, TableDefinition},
     std::{
         collections::BTreeMap,
@@ -120,7 +121,7 @@ impl Disk for SmallFile {
                 None => self.entries.remove(&key),
             };
         }
-        directory::replace(&self.path, &message::encode(&self.entries))
+        replace_file(&self.path, &message::encode(&self.entries))
             .map_err(|error| format!("{}: {error}", self.path.display()))
     }
 }

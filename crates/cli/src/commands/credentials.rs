@@ -17,6 +17,7 @@ use {
         credentials::{Credentials, Error, Holder, Root},
         gateway::TokenInfo,
         keepers,
+        network::environment::replace_file,
         primitives::ShortFmtExt,
     },
     std::{
@@ -222,11 +223,8 @@ fn rotate(path: &Path, is_finish: bool) -> Result<(), Failure> {
     }
     .map_err(|why| in_file(path, why))?;
     let path = fs::canonicalize(path).map_err(|why| in_file(path, why))?;
-    let new = path.with_added_extension("new");
-    create_secret_file(&new, root.to_text().trim_end())?;
-    fs::rename(new, &path)
-        .and_then(|()| mosaik::network::environment::sync_parent(&path))
-        .map_err(|why| in_file(&path, why))?;
+    let text = format!("{}\n", root.to_text().trim_end());
+    replace_file(&path, text.as_bytes()).map_err(|why| in_file(&path, why))?;
     let next = if is_finish {
         "again; until then, nodes trust the old key"
     } else {

@@ -7,6 +7,7 @@ pub use {
     crate::util::{
         paths::{anchored, has_secret_label, shown_path, sync_parent},
         private_file::check_private,
+        replace_file, replace_public_file,
         variables::{RUNTIME_DIR, is_set, path, text},
     },
     mistakes::Mistake,

@@ -1,6 +1,7 @@
 //! Small files that must survive a crash.
 
 use {
+    super::paths::sync_parent,
     mosaik_storage::sync_file,
     std::{
         fs::{self, File},
@@ -10,25 +11,36 @@ use {
 };
 
 /// Replaces a file atomically, and blocks until that is durable. Only its owner can read it.
-pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
+pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    replace(path, content, 0o600)
+}
+
+/// Like [`replace_file`], but the umask decides who can read the file.
+pub fn replace_public_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    replace(path, content, 0o666)
+}
+
+#[cfg_attr(not(unix), expect(unused_variables))]
+fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let path = std::path::absolute(path)?;
-    let staged = path.with_extension("new");
-    // A leftover file would keep its permissions.
-    match fs::remove_file(&staged) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
+    let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
+        return Err(io::ErrorKind::IsADirectory.into());
+    };
+    // A crash leaves its draft behind, with secrets that must not outlast the file's content.
+    let prefix = format!(".{}.draft-", name.display());
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+            unless_missing(fs::remove_file(entry.path()))?;
+        }
     }
-    let mut options = File::options();
+    let mut builder = tempfile::Builder::new();
     #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.write(true).create_new(true).open(&staged)?;
-    file.write_all(content)?;
-    sync_file(&file)?;
-    fs::rename(staged, &path)?;
-    match path.parent() {
-        Some(directory) if cfg!(unix) => sync_file(&File::open(directory)?),
-        _ => Ok(()),
-    }
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(mode));
+    let mut draft = builder.prefix(&prefix).tempfile_in(directory)?;
+    draft.write_all(content)?;
+    sync_file(draft.as_file())?;
+    draft.persist(&path)?;
+    sync_parent(&path)
 }
 
 /// Removes a directory with its content, if it exists, and blocks until that is durable.
@@ -47,11 +59,34 @@ mod tests {
     #[test]
     fn a_replaced_file_is_for_its_owner_only_whatever_was_left_behind() {
         let directory = testkit::TempDir::new("file");
-        let (path, staged) = (directory.file("floor"), directory.file("floor.new"));
-        fs::write(&staged, "old").unwrap();
-        fs::set_permissions(&staged, fs::Permissions::from_mode(0o666)).unwrap();
+        let (path, staged) = (directory.file("floor"), directory.file(".floor.draft-1"));
+        for file in [&path, &staged] {
+            fs::write(file, "old").unwrap();
+            fs::set_permissions(file, fs::Permissions::from_mode(0o666)).unwrap();
+        }
         replace_file(&path, b"new").unwrap();
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_public_file_follows_the_umask_and_spares_its_neighbors() {
+        let directory = testkit::TempDir::new("file");
+        let [path, neighbor] = ["zone.json", "zone.new"].map(|name| directory.file(name));
+        fs::write(&neighbor, "other").unwrap();
+        replace_public_file(&path, b"new").unwrap();
+        let [mode, usual] = [path, neighbor].map(|file| file.metadata().unwrap().permissions());
+        assert_eq!(mode, usual);
+    }
+
+    #[test]
+    fn a_failed_replacement_leaves_no_draft() {
+        let directory = testkit::TempDir::new("file");
+        let path = directory.file("floor");
+        fs::create_dir(&path).unwrap();
+        assert!(replace_file(&path, b"new").is_err());
+        assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
     }
 }
 

@@ -28,14 +28,17 @@ mod timeouts;
 mod unlogged;
 pub(crate) mod variables;
 
-pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
+pub use {
+    file::{replace_file, replace_public_file},
+    ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId},
+};
 
 pub(crate) use {
     builder_error::builder_error,
     debug::impl_debug,
     doubt::{warn_if_doubtful, warn_of_doubtful_keys},
     example::example,
-    file::{make_room, remove_directory, remove_if_empty, replace_file, unless_missing},
+    file::{make_room, remove_directory, remove_if_empty, unless_missing},
     late::{ByReason, metrics},
     log_once::LogOnce,
     meter::{label, meter},

@@ -10,7 +10,7 @@ use {
     core::time::Duration,
     mosaik::{
         Network, PeerId,
-        network::{NetworkBuilder, Preset},
+        network::{NetworkBuilder, Preset, environment::replace_public_file},
     },
     mosaik_bft::{Charter, Client, Group, Problem, Seal},
     mosaik_toolkit::{
@@ -219,9 +219,7 @@ impl Command {
                 let (network, client) = target.client(&Charter::read(&path)?).await?;
                 let is_changing = wait_for_change(&client).await;
                 let charter = client.charter();
-                let draft = path.with_added_extension("new");
-                fs::write(&draft, format!("{charter}\n")).map_err(at(&draft))?;
-                fs::rename(draft, &path).map_err(at(&path))?;
+                replace_public_file(&path, format!("{charter}\n").as_bytes()).map_err(at(&path))?;
                 charter.validators().iter().try_for_each(say)?;
                 network.close().await;
                 if is_changing {

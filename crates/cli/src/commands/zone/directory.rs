@@ -9,6 +9,7 @@ use {
     },
     core::time::Duration,
     mosaik::{
+        network::environment::replace_public_file,
         tdx::{CollateralStore, TrustAnchor},
         zones::{Grace, Manifest, ManifestError, OwnerSecret, Rules, Zone},
     },
@@ -131,9 +132,7 @@ pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<(), Failure> {
-    let staged = path.with_extension("new");
-    let written = fs::write(&staged, content).and_then(|()| fs::rename(&staged, path));
-    written.map_err(|why| in_file(path, why))
+    replace_public_file(path, content).map_err(|why| in_file(path, why))
 }
 
 pub(super) fn sign(
