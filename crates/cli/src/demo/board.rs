@@ -294,7 +294,7 @@ pub(super) mod tests {
         assert!(board.past.len() <= 6, "only a window of the past is kept");
         assert_eq!(
             board.line(),
-            " 10.0s  16/20 acquainted  sent 10,000  delivered 40,000 (4.00 K items/s, 160 KB/s)  \
+            " 10.0s  16/20 acquainted  sent 10,000  delivered 40,000 (4.00 K items/s, 160.0 kB/s)  \
              rtt 85 µs  in order  counted 30,000, node2 leads, node1 was killed, 850 ms to the \
              next count"
         );

@@ -1,6 +1,6 @@
 //! Human-readable formatting of numbers, sizes and durations.
 
-use core::time::Duration;
+use {bytesize::ByteSize, core::time::Duration};
 
 /// Formats a number with three significant digits and a unit prefix: `12.3`, `4.56 K`, `789 M`.
 pub(crate) fn scaled(number: f64) -> String {
@@ -23,14 +23,9 @@ pub(crate) fn scaled(number: f64) -> String {
     format!("{number:.decimals$}{prefix}")
 }
 
-/// Formats a size in bytes: `0 B`, `12.3 KB`.
+/// Formats a size in bytes: `0 B`, `12.3 kB`.
 pub(crate) fn bytes(number: f64) -> String {
-    let text = scaled(number);
-    if text.contains(' ') {
-        format!("{text}B")
-    } else {
-        format!("{text} B")
-    }
+    ByteSize(number.round() as u64).display().si().to_string()
 }
 
 /// Formats an integer with thousands separators: `1,234,567`.
@@ -107,7 +102,8 @@ mod tests {
             assert_eq!(scaled(number), expected, "{number}");
         }
         assert_eq!(bytes(3.0), "3 B");
-        assert_eq!(bytes(1234.0), "1.23 KB");
+        assert_eq!(bytes(1234.0), "1.2 kB");
+        assert_eq!(bytes(f64::from(1 << 30)), "1.1 GB");
         for (number, expected) in [
             (0, "0"),
             (999, "999"),

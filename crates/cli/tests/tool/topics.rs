@@ -104,7 +104,7 @@ fn scripts_publish_work_and_manage() {
             .collect::<Vec<_>>()
             .join(" ");
         assert!(
-            text.contains(" t 5 ") && text.contains("1.07 GB g 4 0"),
+            text.contains(" t 5 ") && text.contains("1.1 GB g 4 0"),
             "{text}"
         );
     }

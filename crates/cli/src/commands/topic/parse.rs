@@ -2,6 +2,7 @@
 
 use {
     crate::args::{Span, parse_instant, parse_span, parse_time},
+    bytesize::ByteSize,
     core::time::Duration,
     mosaik::topics::Start,
     std::time::SystemTime,
@@ -39,26 +40,9 @@ pub(super) fn header(text: &str) -> Result<(String, String), &'static str> {
 }
 
 pub(crate) fn size(text: &str) -> Result<u64, &'static str> {
-    const EXPECTED: &str = "expected a size such as 1048576, 500MB or 4GiB";
-    let text = text.trim().to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let unit = unit.strip_suffix('b').unwrap_or(unit);
-    let (prefix, base) = unit
-        .strip_suffix('i')
-        .map_or((unit, 1e3), |prefix| (prefix, 1024.0));
-    let power = ["", "k", "m", "g", "t"]
-        .into_iter()
-        .zip(0..)
-        .find(|(it, _)| *it == prefix)
-        .ok_or(EXPECTED)?
-        .1;
-    let number = number
-        .trim()
-        .parse::<f64>()
-        .ok()
-        .filter(|it| *it >= 0.0)
-        .ok_or(EXPECTED)?;
-    Ok((number * f64::powi(base, power)) as u64)
+    let size = text.trim().parse::<ByteSize>();
+    size.map(|size| size.as_u64())
+        .or(Err("expected a size such as 1048576, 500MB or 4GiB"))
 }
 
 pub(super) fn age(text: &str) -> Result<Span, &'static str> {
@@ -91,8 +75,8 @@ fn arguments_are_read_as_people_write_them() {
             .all(|it| start(it).is_err())
     );
     assert_eq!(
-        ["2048", "1.5 kB", "4GiB", "1Mi"].map(size),
-        [2_048, 1_500, 4 << 30, 1 << 20].map(Ok)
+        ["2048", "1.5 kB", "4GiB", "1Mi", " 500mb\r", "2k"].map(size),
+        [2_048, 1_500, 4 << 30, 1 << 20, 500_000_000, 2_000].map(Ok)
     );
     assert!(
         ["", "GB", "-1", "1,5GB", "1e3", "4 gigs"]
