@@ -87,6 +87,7 @@ pub async fn request_vote(data_dir: &Path, charter: &Charter, next: Vec<PeerId>)
     }
     directory::prepare(data_dir, charter).map_err(io::Error::other)?;
     take(&folder.join(OUTCOME))?;
+    // The validator must be able to read a request that root has written.
     replace_public_file(&folder.join(REQUEST), &serde_json::to_vec(&next)?)?;
     let _request = Request(folder.join(REQUEST));
     let outcome = async {

@@ -162,7 +162,7 @@ fn an_appended_field_is_refused_unless_the_folder_has_recorded_it() {
         Err(Halt::OtherTypes(_))
     ));
     // Release 0.8 records the new type.
-    replace(&path, &new.to_marked_wire()).unwrap();
+    replace_file(&path, &new.to_marked_wire()).unwrap();
     check_commands(&path, &new).unwrap();
 }
 
