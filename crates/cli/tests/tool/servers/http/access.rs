@@ -465,7 +465,11 @@ fn https_uses_the_certificate_from_pem_files() {
             "\u{feff}-----BEGIN {label}-----\r\n{}\r\n-----END {label}-----\r\n",
             data_encoding::BASE64.encode(der)
         );
-        fs::write(shell.0.file(file), &pem).unwrap();
+        let saved = match file {
+            "key" => pem.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            _ => pem.clone().into_bytes(),
+        };
+        fs::write(shell.0.file(file), saved).unwrap();
         fs::write(
             shell.0.file(&format!("{file}.plain")),
             pem.trim_start_matches('\u{feff}'),
