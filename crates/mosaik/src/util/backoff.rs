@@ -74,15 +74,15 @@ impl Backoff for ExponentialBackoff {
         if self.max_elapsed_time.is_some_and(|max| elapsed >= max) {
             return None;
         }
-        let turn = self.current_interval.min(self.max_interval);
-        let longer = turn.as_secs_f64() * self.multiplier.max(1.0);
+        let interval = self.current_interval.min(self.max_interval);
+        let longer = interval.as_secs_f64() * self.multiplier.max(1.0);
         self.current_interval = Duration::try_from_secs_f64(longer)
             .unwrap_or(self.max_interval)
             .min(self.max_interval);
         // Uniform in -1.0..=1.0.
         let random = f64::from(mosaik_primitives::Digest::random().as_bytes()[0]) / 127.5 - 1.0;
-        let share = self.randomization_factor.clamp(0.0, 1.0);
-        Some(turn.mul_f64(share.mul_add(random, 1.0)))
+        let jitter = self.randomization_factor.clamp(0.0, 1.0);
+        Some(interval.mul_f64(jitter.mul_add(random, 1.0)))
     }
 }
 

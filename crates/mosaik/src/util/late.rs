@@ -26,7 +26,7 @@ pub(crate) fn metrics<T>(look_up: impl FnOnce() -> T) -> T {
         hand_over();
         return look_up();
     }
-    metrics::with_recorder(|under| metrics::with_local_recorder(&Late { under }, look_up))
+    metrics::with_recorder(|original| metrics::with_local_recorder(&Late { original }, look_up))
 }
 
 pub(crate) struct ByReason {
@@ -91,15 +91,15 @@ pub(crate) fn hand_over() {
     metrics::with_recorder(|recorder| {
         for handle in in_use(counters) {
             let real = recorder.register_counter(&handle.key, &METADATA);
-            handle.found(real).flush();
+            handle.set_real(real).flush();
         }
         for handle in in_use(gauges) {
             let real = recorder.register_gauge(&handle.key, &METADATA);
-            handle.found(real).flush();
+            handle.set_real(real).flush();
         }
         for handle in in_use(histograms) {
             let real = recorder.register_histogram(&handle.key, &METADATA);
-            handle.found(real);
+            handle.set_real(real);
         }
     });
     drop(waiting);
@@ -129,14 +129,14 @@ fn in_use<T>(handles: Handles<T>) -> impl Iterator<Item = Arc<Handle<T>>> {
 struct Handle<T> {
     key: Arc<Key>,
     /// The handle from the recorder that was current at registration, possibly a no-op.
-    under: T,
+    original: T,
     real: OnceLock<T>,
     /// The value held until a recorder is installed: a counter's total, or a gauge's `f64` as bits.
     buffered: AtomicU64,
 }
 
 impl<T> Handle<T> {
-    fn of(handles: &mut Handles<T>, key: &Key, under: T) -> Arc<Self> {
+    fn of(handles: &mut Handles<T>, key: &Key, original: T) -> Arc<Self> {
         let handles = handles.get_or_insert_default();
         if let Some(known) = handles.get(key).and_then(Weak::upgrade) {
             return known;
@@ -146,7 +146,7 @@ impl<T> Handle<T> {
         }
         let handle = Arc::new(Self {
             key: Arc::new(key.clone()),
-            under,
+            original,
             real: OnceLock::new(),
             buffered: AtomicU64::new(0),
         });
@@ -154,7 +154,7 @@ impl<T> Handle<T> {
         handle
     }
 
-    fn found(&self, real: T) -> &Self {
+    fn set_real(&self, real: T) -> &Self {
         // Another thread may have already set an equivalent handle.
         let _ = self.real.set(real);
         self
@@ -185,7 +185,7 @@ impl CounterFn for Handle<Counter> {
         if let Some(real) = self.real.get() {
             return real.increment(value);
         }
-        self.under.increment(value);
+        self.original.increment(value);
         self.buffered.fetch_add(value, Ordering::AcqRel);
         if self.real().is_some() {
             self.flush();
@@ -196,7 +196,7 @@ impl CounterFn for Handle<Counter> {
         if let Some(real) = self.real.get() {
             return real.absolute(value);
         }
-        self.under.absolute(value);
+        self.original.absolute(value);
         self.buffered.fetch_max(value, Ordering::AcqRel);
         if self.real().is_some() {
             self.flush();
@@ -229,7 +229,7 @@ impl GaugeFn for Handle<Gauge> {
         if let Some(real) = self.real.get() {
             return real.increment(value);
         }
-        self.under.increment(value);
+        self.original.increment(value);
         self.add(value);
     }
 
@@ -237,7 +237,7 @@ impl GaugeFn for Handle<Gauge> {
         if let Some(real) = self.real.get() {
             return real.decrement(value);
         }
-        self.under.decrement(value);
+        self.original.decrement(value);
         self.add(-value);
     }
 
@@ -245,7 +245,7 @@ impl GaugeFn for Handle<Gauge> {
         if let Some(real) = self.real.get() {
             return real.set(value);
         }
-        self.under.set(value);
+        self.original.set(value);
         self.buffered.swap(value.to_bits(), Ordering::AcqRel);
         if let Some(real) = self.real() {
             // A recorder was just installed, and another thread may have flushed the buffer before
@@ -260,41 +260,41 @@ impl HistogramFn for Handle<Histogram> {
     fn record(&self, value: f64) {
         match self.real() {
             Some(real) => real.record(value),
-            None => self.under.record(value),
+            None => self.original.record(value),
         }
     }
 }
 
 /// A recorder that creates buffering handles. Active only inside [`metrics()`].
 struct Late<'r> {
-    under: &'r dyn Recorder,
+    original: &'r dyn Recorder,
 }
 
 impl Recorder for Late<'_> {
     fn describe_counter(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
-        self.under.describe_counter(key, unit, text);
+        self.original.describe_counter(key, unit, text);
     }
 
     fn describe_gauge(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
-        self.under.describe_gauge(key, unit, text);
+        self.original.describe_gauge(key, unit, text);
     }
 
     fn describe_histogram(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
-        self.under.describe_histogram(key, unit, text);
+        self.original.describe_histogram(key, unit, text);
     }
 
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
-        let under = self.under.register_counter(key, metadata);
-        Counter::from_arc(Handle::of(&mut WAITING.lock().counters, key, under))
+        let original = self.original.register_counter(key, metadata);
+        Counter::from_arc(Handle::of(&mut WAITING.lock().counters, key, original))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
-        let under = self.under.register_gauge(key, metadata);
-        Gauge::from_arc(Handle::of(&mut WAITING.lock().gauges, key, under))
+        let original = self.original.register_gauge(key, metadata);
+        Gauge::from_arc(Handle::of(&mut WAITING.lock().gauges, key, original))
     }
 
     fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
-        let under = self.under.register_histogram(key, metadata);
-        Histogram::from_arc(Handle::of(&mut WAITING.lock().histograms, key, under))
+        let original = self.original.register_histogram(key, metadata);
+        Histogram::from_arc(Handle::of(&mut WAITING.lock().histograms, key, original))
     }
 }

@@ -1,13 +1,14 @@
 //! The parts of leases that queues and topics share.
 //!
-//! A lease as data, and a mark of the data that it refers to, let one gateway continue where another
-//! has stopped.
+//! A lease is passed as data, with a mark of the history that it refers to, so that one gateway can
+//! continue where another has stopped.
 
 use {core::time::Duration, mosaik_primitives::Digest, mosaik_state::cluster::Stamp};
 
 /// How long a cancelled search for a job waits to be resumed.
 pub(crate) const MAX_PARKED: Duration = Duration::from_secs(1);
-/// A claimed job waits for at most its lease divided by this, which leaves the worker the rest.
+/// A claimed job is parked for at most its lease divided by this. The worker gets the rest of the
+/// lease.
 const LEASE_DIVISOR: u32 = 10;
 
 /// Returns how long the job of a cancelled call waits for the next call.
@@ -18,11 +19,12 @@ pub(crate) fn parking_time(lease: Duration) -> Duration {
 /// What the holder of a lease does with it. A lock is released by anything but `Renew`.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// Starts the lease anew, with its first length.
+    /// Restarts the lease with its original duration.
     Renew,
     /// Completes the job.
     Done,
-    /// Fails the attempt, with a delay in place of the backoff, and a reason.
+    /// Fails the attempt. Holds an optional delay that replaces the backoff, and an optional
+    /// reason.
     Retry(Option<Duration>, Option<String>),
     /// Hands the job back untried.
     Release,
@@ -59,7 +61,7 @@ impl LeaseId {
 
 /// Returns a number that changes when an object is restored, recovered, or dropped and created again.
 pub(crate) fn history_mark(stamp: Option<Stamp>) -> u64 {
-    let parts = stamp.map(|it| (it.cluster, it.epoch.id, it.generation));
+    let parts = stamp.map(|stamp| (stamp.cluster, stamp.epoch.id, stamp.generation));
     let digest = Digest::hash(&postcard::to_allocvec(&parts).expect("numbers can be encoded"));
     u64::from_le_bytes(*digest.as_bytes().first_chunk().expect("32 bytes"))
 }

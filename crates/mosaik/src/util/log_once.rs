@@ -3,7 +3,7 @@
 use {crate::util::PeerId, parking_lot::Mutex, std::collections::HashSet};
 
 /// Maximum number of peers remembered. When full, the set is cleared, so messages may repeat.
-const PEERS: usize = 1_024;
+const MAX_PEERS: usize = 1_024;
 
 /// Remembers which peers a message has been logged about, to avoid repeating the message.
 #[derive(Default)]
@@ -13,7 +13,7 @@ impl LogOnce {
     /// Records `peer`, and returns whether it should be logged.
     pub(crate) fn should_log(&self, peer: PeerId) -> bool {
         let mut logged = self.0.lock();
-        if logged.len() >= PEERS {
+        if logged.len() >= MAX_PEERS {
             logged.clear();
         }
         logged.insert(peer)

@@ -1,6 +1,6 @@
 //! Declares a subsystem's metrics in one table. Their names and labels are part of the public API.
 
-/// Declares a struct of metric handles, which spare each use a lookup in the registry.
+/// Declares a struct of metric handles, so that updates need no lookup in the registry.
 ///
 /// A row has the field, the type, the name, the help text, and the unit unless it is `Count`. The
 /// constructor takes the labels, `network` first. A row that ends in `[..1]` has only that label.

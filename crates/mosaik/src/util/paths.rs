@@ -1,4 +1,5 @@
-//! Paths that users give, which may be relative, or a file's secret content by mistake.
+//! Handles paths that users give. Such a path may be relative, or may by mistake be a file's secret
+//! content.
 
 use std::{
     borrow::Cow,
@@ -14,7 +15,8 @@ const MIN_SECRET_BYTES: usize = 40;
 
 /// Returns a path that names the same file after the working directory has changed.
 ///
-/// Symbolic links stay, because files are renewed by swapping them. An empty path stays too, and fails when it is opened.
+/// Symbolic links are not resolved, because files are renewed by swapping their links. An empty
+/// path is returned unchanged, and fails when it is opened.
 pub fn anchored(path: impl Into<PathBuf>) -> PathBuf {
     let path = path.into();
     path::absolute(&path).unwrap_or(path)
@@ -24,7 +26,7 @@ pub fn anchored(path: impl Into<PathBuf>) -> PathBuf {
 pub fn sync_parent(file: &Path) -> io::Result<()> {
     match anchored(file).parent() {
         Some(directory) if cfg!(unix) => match File::open(directory) {
-            // A directory may take new files without being readable.
+            // A directory may be writable without being readable.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
             opened => match mosaik_storage::sync_file(&opened?) {
                 // The file system cannot sync directories.
@@ -52,7 +54,8 @@ pub fn has_secret_label(text: &str) -> bool {
         .any(|label| text.contains(label))
 }
 
-/// This is a guess, so it must not decide whether a path is accepted.
+/// Returns whether `path` looks like a file's secret content. This is a guess, so it must not
+/// decide whether a path is accepted.
 pub(crate) fn is_content(path: &Path) -> bool {
     let text = path.to_string_lossy();
     let text = text.trim();
@@ -69,7 +72,7 @@ pub(crate) fn is_content(path: &Path) -> bool {
 fn is_key_or_token(word: &str) -> bool {
     let count = |is_counted: fn(&u8) -> bool| word.bytes().filter(is_counted).count();
     let is_hex = count(u8::is_ascii_hexdigit) == word.len();
-    // Paths have the same letters as base64, but few capitals.
+    // Paths use the same characters as base64, but have few capitals.
     let is_base64 = count(|byte| byte.is_ascii_alphanumeric() || b"+/=-_".contains(byte))
         == word.len()
         && count(u8::is_ascii_uppercase) * 5 >= word.len();

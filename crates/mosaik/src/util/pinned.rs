@@ -1,5 +1,6 @@
-//! Holds wire and disk formats to the hashes in `tests/fixtures/formats.txt`. Other releases read and
-//! write these formats, so a changed hash needs a new wire version, or a conversion of stored bytes.
+//! Checks wire and disk formats against the hashes in `tests/fixtures/formats.txt`. Other releases
+//! read and write these formats, so a changed hash needs a new wire version, or a conversion of
+//! stored bytes.
 
 /// Adds a test that pins the shapes of these types: the names, order and types of their fields and
 /// variants. `mosaik-primitives` pins how a shape is encoded.
@@ -14,7 +15,7 @@ macro_rules! shapes {
 }
 pub(crate) use shapes;
 
-/// Pins the released shapes, and the exact ones if those show more.
+/// Pins the shapes as they are released, and also their exact forms if those differ.
 #[cfg(test)]
 pub(crate) fn both_shapes(name: &str, shapes: &[std::sync::Arc<mosaik_primitives::shape::Shape>]) {
     bytes(name, shapes.iter().map(|shape| shape.to_wire()));
@@ -38,5 +39,8 @@ pub(crate) fn bytes(name: &str, samples: impl IntoIterator<Item = impl AsRef<[u8
     }
     let line = format!("{:.16} {name}", hasher.finalize().to_hex());
     let pinned = std::fs::read_to_string("tests/fixtures/formats.txt").expect("the fixture exists");
-    assert!(pinned.lines().any(|it| it == line), "not pinned: {line}");
+    assert!(
+        pinned.lines().any(|pinned_line| pinned_line == line),
+        "not pinned: {line}"
+    );
 }

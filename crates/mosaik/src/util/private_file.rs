@@ -11,7 +11,7 @@ pub fn check_private(path: &Path) -> Result<(), String> {
     #[cfg(unix)]
     {
         let is_passable =
-            |directory: &Path| others_may(directory).is_some_and(|mode| mode & 1 != 0);
+            |directory: &Path| mode_for_others(directory).is_some_and(|mode| mode & 1 != 0);
         let is_reachable = |real: std::path::PathBuf| real.ancestors().skip(1).all(is_passable);
         if !path.canonicalize().is_ok_and(is_reachable) {
             return Ok(());
@@ -20,11 +20,11 @@ pub fn check_private(path: &Path) -> Result<(), String> {
     check_mode(path)
 }
 
-/// Like [`check_private`], whatever the modes of the file's directories.
+/// Like [`check_private`], but ignores the modes of the file's directories.
 #[cfg(unix)]
 pub(crate) fn check_mode(path: &Path) -> Result<(), String> {
     use rustix::fs::{StatVfsMountFlags, statvfs};
-    let access = match others_may(path).filter(|_| path.is_file()) {
+    let access = match mode_for_others(path).filter(|_| path.is_file()) {
         Some(mode) if mode & 4 != 0 => "read",
         Some(mode) if mode & 2 != 0 => "change",
         _ => return Ok(()),
@@ -45,7 +45,7 @@ pub(crate) const fn check_mode(_: &Path) -> Result<(), String> {
 
 /// Returns the three bits of a mode that apply to all other users.
 #[cfg(unix)]
-fn others_may(path: &Path) -> Option<u32> {
+fn mode_for_others(path: &Path) -> Option<u32> {
     Some(std::os::unix::fs::MetadataExt::mode(&path.metadata().ok()?) & 0o7)
 }
 

@@ -10,7 +10,7 @@ use {
 /// The longest time by which an item or job can be delayed: 366 days.
 pub const MAX_DELAY: Duration = Duration::from_millis(MAX_DELAY_MS);
 pub(crate) const DELAY_TOO_LONG: &str = "the time is more than 366 days ahead";
-/// Keeps a server's times within what every platform can represent.
+/// The cap on times from a server, so that every platform can represent them.
 const MAX_TIME_MS: u64 = 1 << 46;
 
 /// Whether a job, or an item of a consumer group, can be claimed.
@@ -73,17 +73,17 @@ pub(crate) fn system_time(unix_ms: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(MAX_TIME_MS))
 }
 
-/// Rounds up, so that no work starts early.
+/// Converts to milliseconds. Rounds up, so that no work starts early.
 fn millis_up(time: Duration) -> u64 {
     millis(time.saturating_add(Duration::from_nanos(999_999)))
 }
 
-/// Returns `None` beyond [`MAX_DELAY`].
+/// Returns the due time for `delay`, or `None` if the delay exceeds [`MAX_DELAY`].
 pub(crate) fn due_after(delay: Duration) -> Option<Due> {
     (delay <= MAX_DELAY).then(|| Due::After(millis_up(delay)))
 }
 
-/// Returns `None` beyond [`MAX_DELAY`].
+/// Returns the due time for `time`, or `None` if that is more than [`MAX_DELAY`] ahead.
 pub(crate) fn due_at(time: SystemTime) -> Option<Due> {
     let since = |earlier| time.duration_since(earlier).unwrap_or_default();
     (since(SystemTime::now()) <= MAX_DELAY)

@@ -1,4 +1,4 @@
-//! [`Slots`]: a semaphore of which no peer can take every permit.
+//! [`Slots`]: a semaphore whose permits no single peer can exhaust.
 
 use {crate::util::PeerId, mosaik_state::cluster::Shares, parking_lot::Mutex, tokio::sync::Notify};
 

@@ -1,4 +1,5 @@
-//! Writes and reads the markers in texts, where a released type has only a string to carry a fact.
+//! Writes and reads markers in texts. They carry facts for which a released type has only a string
+//! field.
 //!
 //! These texts are formats and must not be reworded. No other module decides by a message's text.
 
@@ -9,7 +10,8 @@ use {
 
 /// Starts the text of a refusal for lack of rights.
 pub(crate) const DENIED: &str = "not allowed: ";
-/// Starts a server's refusal of a collection whose name has content under another id.
+/// Starts the text with which a server refuses a collection whose name has content under another
+/// id.
 pub(crate) const STRANDED: &str = "stranded data: ";
 /// The detail of a server's refusal of a queue.
 pub(crate) const OTHER_ORDER: &str = "the servers keep this queue with another order of priorities";
@@ -45,7 +47,7 @@ pub(crate) fn is_other_order(detail: &str) -> bool {
     detail == OTHER_ORDER
 }
 
-/// Returns the text of a `Halted::Other` that a restart removes.
+/// Returns the text for a `Halted::Other`, marked as a halt that a restart ends.
 pub(crate) fn until_restart(why: &str) -> String {
     format!("{why}{RESTART}")
 }
@@ -104,8 +106,9 @@ impl MissingType {
     }
 }
 
-/// Why a peer has rejected a call or a subscription. The code alone does not tell: it differs
-/// between protocols, and this node's own refusal of a peer has the same code with a longer text.
+/// Why a peer has rejected a call or a subscription. The close code alone is not enough: codes
+/// differ between protocols, and this node's own refusal of a peer has the same code with a longer
+/// text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     /// The peer does not admit this node.

@@ -16,7 +16,8 @@ type Erased = Box<dyn Any + Send>;
 #[derive(Debug)]
 pub(crate) struct Blocking<T>(JoinHandle<Erased>, PhantomData<fn() -> T>);
 
-/// Like tokio's function, which would compile a kind of task for each closure.
+/// Like tokio's `spawn_blocking`, but boxes the work. Otherwise tokio would compile a task type for
+/// each closure.
 pub(crate) fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Blocking<T> {

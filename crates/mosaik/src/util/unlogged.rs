@@ -1,4 +1,4 @@
-//! [`Unlogged`]: tells a program without a log why it will wait in vain.
+//! [`Unlogged`]: tells the user of a program without logging why the program will wait in vain.
 
 use {
     core::fmt::Display,
@@ -17,7 +17,7 @@ impl Unlogged {
         Self(Once::new())
     }
 
-    /// Does nothing if the program has a `tracing` subscriber.
+    /// Writes `message` to standard error once, unless the program has a `tracing` subscriber.
     pub(crate) fn tell(&self, message: impl Display) {
         if tracing::dispatcher::get_default(Dispatch::is::<NoSubscriber>) {
             self.0.call_once(|| {

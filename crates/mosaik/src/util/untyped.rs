@@ -9,8 +9,8 @@ use {
     std::sync::{Arc, Once},
 };
 
-/// Returns the shape that every value fits, and whose encoding has field names.
-/// Returns the shape of a dynamic value.
+/// Returns the shape of a dynamic value. Every value fits this shape, and its encoding has field
+/// names.
 pub(crate) fn anything() -> Arc<Shape> {
     Shape::of::<Value>().expect("a dynamic value has a shape")
 }
@@ -21,7 +21,8 @@ pub(crate) fn undeclared() -> Schema {
     Schema::undeclared(anything())
 }
 
-/// Like [`Schemas::reading`], but warns a handle without a type if the conversion may be wrong.
+/// Like [`Schemas::reading`], but logs a warning if `ours` is undeclared and the conversion may be
+/// wrong.
 pub(crate) fn reading_of(
     schemas: &Schemas,
     written_as: Fingerprint,
@@ -35,7 +36,8 @@ pub(crate) fn reading_of(
     schemas.reading(written_as, ours)
 }
 
-/// Logs once in a process that values are being read by a shape which a release up to 0.7 may have got wrong.
+/// Warns, once per process, if values are read with a shape that a release up to 0.7 may have
+/// described wrongly.
 pub(crate) fn warn_if_doubtful(writer: &Shape) {
     static WARNED: Once = Once::new();
     if let Some(variant) = writer.doubtful_variant() {
@@ -49,7 +51,8 @@ pub(crate) fn warn_if_doubtful(writer: &Shape) {
     }
 }
 
-/// Like [`warn_if_doubtful`], for a shape of keys. Those are passed on as text, which does not say who wrote it.
+/// Like [`warn_if_doubtful`], for the shape of keys. Key shapes are passed on as text, which does
+/// not say who wrote it.
 pub(crate) fn warn_of_doubtful_keys(key: &Shape) {
     static WARNED: Once = Once::new();
     if key.has_hidden_variants() {

@@ -26,7 +26,7 @@ pub fn text(variable: &str) -> Option<String> {
     Some(path(variable)?.to_string_lossy().into_owned())
 }
 
-/// Like [`text`], and also without quotes. For the sources of vendors' certificates.
+/// Like [`text`], but also strips quotes. Used for the sources of vendors' certificates.
 #[cfg(feature = "tee")]
 pub(crate) fn unquoted(variable: &str) -> Option<String> {
     let value = text(variable)?.trim_matches(['"', '\'']).to_owned();

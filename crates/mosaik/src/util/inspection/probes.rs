@@ -14,7 +14,7 @@ use {
 };
 
 const MAX_REFUSALS: usize = 64;
-const KEEP_REFUSALS: Duration = Duration::from_mins(10);
+const REFUSAL_LIFETIME: Duration = Duration::from_mins(10);
 /// A reason may quote a peer, so it is truncated.
 const MAX_REASON_BYTES: usize = 512;
 
@@ -68,7 +68,7 @@ impl Probes {
     /// Includes `probe` in reports for as long as it exists.
     pub(crate) fn add(&self, probe: &Arc<impl Probe + 'static>) {
         let mut probes = self.0.probes.lock();
-        // Pruning only before the list grows keeps adding cheap.
+        // Prune only when the list is about to grow, so that adding stays cheap.
         if probes.len() == probes.capacity() {
             probes.retain(|probe| probe.strong_count() > 0);
             let live = probes.len();
@@ -112,9 +112,10 @@ impl Probes {
         );
         report.count += 1;
         if refusals.len() == MAX_REFUSALS {
-            // A crowd of strangers must not push out the refusals that point to a problem.
-            let dull = refusals.iter().rposition(|one| one.cause == Cause::Other);
-            refusals.remove(dull.unwrap_or(MAX_REFUSALS - 1));
+            // Evict an uncategorized refusal first, so that many strangers cannot push out the
+            // refusals that point to a problem.
+            let uncategorized = refusals.iter().rposition(|one| one.cause == Cause::Other);
+            refusals.remove(uncategorized.unwrap_or(MAX_REFUSALS - 1));
         }
         refusals.push_front(RefusalRecord {
             cause,
@@ -126,7 +127,7 @@ impl Probes {
     /// Returns the recent refusals, the most recent first.
     pub(crate) fn refusals(&self) -> Vec<(Cause, RefusalReport)> {
         let mut refusals = self.0.refusals.lock();
-        refusals.retain(|refusal| refusal.last.elapsed() < KEEP_REFUSALS);
+        refusals.retain(|refusal| refusal.last.elapsed() < REFUSAL_LIFETIME);
         let aged = refusals.iter().map(|refusal| {
             let mut report = refusal.report.clone();
             report.ago_ms = millis(refusal.last.elapsed());
@@ -136,7 +137,7 @@ impl Probes {
     }
 }
 
-/// How long a condition has held.
+/// Tracks how long a condition has held.
 #[derive(Debug)]
 pub(crate) struct Lasting(Mutex<Option<Instant>>);
 
@@ -150,7 +151,7 @@ impl Lasting {
         *since = holds.then(|| since.unwrap_or_else(Instant::now));
     }
 
-    /// Returns `None` if the condition does not hold.
+    /// Returns how long the condition has held, or `None` if it does not hold.
     pub(crate) fn millis(&self) -> Option<u64> {
         self.0.lock().map(|since| millis(since.elapsed()))
     }

@@ -1,14 +1,15 @@
 //! [`Timeline`]: roughly when each command of a group was accepted.
 //!
 //! A job stores the index of its command but no time, so each node keeps this record beside the
-//! replicated state. Older commands share longer spans, so decades fit into a few hundred.
+//! replicated state. Older commands are merged into longer spans, so a few hundred spans cover
+//! decades.
 
 use {super::millis, std::time::UNIX_EPOCH};
 
 /// A span is no longer than this, or than its age divided by [`PRECISION`].
 const SPAN_MS: u64 = 1_000;
 const PRECISION: u64 = 16;
-const MERGE_EVERY: usize = 64;
+const SPANS_PER_MERGE: usize = 64;
 
 /// Consecutive commands. Times are in milliseconds since the Unix epoch.
 #[derive(Debug)]
@@ -49,7 +50,7 @@ impl Timeline {
             (last.last_index, last.to) = (index, at);
             return;
         }
-        if self.spans.len().is_multiple_of(MERGE_EVERY) {
+        if self.spans.len().is_multiple_of(SPANS_PER_MERGE) {
             self.spans.dedup_by(|later, earlier| {
                 let length = later.to.saturating_sub(earlier.from);
                 let is_short = length <= at.saturating_sub(later.to) / PRECISION;
@@ -73,8 +74,8 @@ impl Timeline {
     }
 
     fn accepted_by(&self, index: u64) -> u64 {
-        let place = self.spans.partition_point(|span| span.last_index < index);
-        match self.spans.get(place) {
+        let position = self.spans.partition_point(|span| span.last_index < index);
+        match self.spans.get(position) {
             Some(span) if index >= self.first_index => span.to,
             Some(span) => span.from.min(self.created),
             None => self.created,

@@ -4,8 +4,8 @@ use {core::time::Duration, parking_lot::Mutex, std::time::Instant};
 
 /// How long after the last failure writes count as failing, unless one succeeds.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(30);
-/// An election can fail a single write.
-const MIN_IN_A_ROW: u64 = 2;
+/// Writes count as failing after this many failures in a row. An election can fail a single write.
+const MIN_CONSECUTIVE_FAILURES: u64 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct FailedWrites(Mutex<Counts>);
@@ -18,7 +18,8 @@ struct Counts {
 }
 
 impl FailedWrites {
-    /// `why` is a fixed text, because an error's own may quote the program's data.
+    /// Records a failed write. `why` is a fixed text, because the error's own text may quote the
+    /// program's data.
     pub(crate) fn failed(&self, why: &'static str) {
         let mut counts = self.0.lock();
         counts.total += 1;
@@ -38,7 +39,7 @@ impl FailedWrites {
     pub(crate) fn failing(&self) -> Option<(u64, &'static str)> {
         let counts = self.0.lock();
         let (why, at) = counts.last?;
-        (counts.in_a_row >= MIN_IN_A_ROW && at.elapsed() < FAILURE_LIFETIME)
+        (counts.in_a_row >= MIN_CONSECUTIVE_FAILURES && at.elapsed() < FAILURE_LIFETIME)
             .then_some((counts.in_a_row, why))
     }
 }
