@@ -1,9 +1,9 @@
-//! [`Closer`]: closes an iroh endpoint however its owner ends.
+//! [`Closer`]: closes an iroh endpoint, no matter how its owner ends.
 //!
 //! iroh logs an error if an endpoint is dropped before `Endpoint::close` has finished, and a call
 //! that was cancelled cannot be repeated. A task would be cancelled when its runtime shuts down, as
-//! at the end of `main`, so the call runs on a thread of its own. It finishes there in any case: it
-//! waits for the endpoint's tasks, and a runtime that shuts down ends them.
+//! at the end of `main`, so the call runs on a thread of its own. There it always finishes, because
+//! it waits for the endpoint's tasks, which also end when their runtime shuts down.
 
 use {
     iroh::Endpoint,

@@ -37,8 +37,9 @@ const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
 /// Maximum number of unidirectional streams per connection. They carry gossip, and the segments of
 /// sub-streams.
 const UNI_STREAMS: u32 = 256;
-/// An overtaken packet counts as lost after this many later ones, or this long. QUIC's defaults of 3 and
-/// 1.125 resend most packets on a path that reorders them, and a longer time would delay every repair.
+/// An overtaken packet counts as lost after this many later packets, or after
+/// `LOST_AFTER_ROUND_TRIPS`. QUIC's defaults of 3 and 1.125 resend most packets on a path that
+/// reorders them. A longer time would delay every retransmission.
 const LOST_AFTER_PACKETS: u32 = 64;
 const LOST_AFTER_ROUND_TRIPS: f32 = 1.2;
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -137,7 +138,8 @@ where
     if let Err(BindError::Sockets { source, .. }) = &bound
         && port == settings.port.unwrap_or(0)
     {
-        // The error's text is part of the API, and names neither the address nor the cause.
+        // Log the address and the cause, because the error's text names neither and is part of the
+        // API.
         tracing::error!(addresses = ?settings.addresses, port = settings.port, "cannot listen: {source}");
     }
     Ok(bound?)
@@ -150,7 +152,8 @@ fn portmapper(preset: Preset) -> PortmapperConfig {
     }
 }
 
-/// Returns a little less than iroh's maximum of 5 s. With equal intervals, both ends would send.
+/// Returns a random interval slightly below iroh's maximum of 5 s. With equal intervals, both ends
+/// would send keep-alives.
 fn keep_alive_interval() -> Duration {
     Duration::from_millis(5_000 - u64::from(mosaik_primitives::Digest::random().as_bytes()[0]))
 }

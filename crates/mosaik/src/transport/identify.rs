@@ -1,7 +1,7 @@
 //! Learns which node listens at an address, since iroh dials only by id.
 //!
-//! A node shows its key in every TLS handshake. [`identify`] begins one, notes the key and breaks off.
-//! The result is only a hint: the link that follows proves that the node holds the key.
+//! A node shows its key in every TLS handshake. [`identify`] begins a handshake, records the key
+//! and aborts. The result is only a hint: the link that follows proves that the node holds the key.
 
 use {
     super::{ALPN, handshake},
@@ -28,12 +28,13 @@ use {
 
 /// Offered among the protocols, so that the node does not count the handshake as failed.
 pub(super) const MARK: &[u8] = b"/mosaik/identify";
-/// The releases that do not know [`ALPN`] show their key for this name, so that the link's refusal can name them.
+/// The ALPN of the releases that do not know [`ALPN`]. Offering it makes them show their key too,
+/// so that the link's refusal can name them.
 const FIRST_ALPN: &[u8] = b"/mosaik/1";
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Makes a lost first packet go out again after 0.3 s.
+/// With this value, a lost first packet is resent after 0.3 s.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
-const BREAK_OFF: rustls::Error =
+const ABORT_ERROR: rustls::Error =
     rustls::Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
 
 /// Returns the id of the node at `address`, asking from a free port of `from`.
@@ -89,7 +90,7 @@ impl ResolvesClientCert for NoKey {
     }
 }
 
-/// Notes the server's key, and accepts none.
+/// Records the server's key, and then fails the verification.
 #[derive(Debug, Default)]
 struct ShownKey(OnceLock<PeerId>);
 
@@ -106,7 +107,7 @@ impl ServerCertVerifier for ShownKey {
         if let Some(Ok(id)) = key.last_chunk().map(PeerId::from_bytes) {
             self.0.get_or_init(|| id);
         }
-        Err(BREAK_OFF)
+        Err(ABORT_ERROR)
     }
 
     fn verify_tls12_signature(
@@ -115,7 +116,7 @@ impl ServerCertVerifier for ShownKey {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(BREAK_OFF)
+        Err(ABORT_ERROR)
     }
 
     fn verify_tls13_signature(
@@ -124,7 +125,7 @@ impl ServerCertVerifier for ShownKey {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(BREAK_OFF)
+        Err(ABORT_ERROR)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

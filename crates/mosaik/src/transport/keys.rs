@@ -1,6 +1,7 @@
 //! [`Keyring`]: the keys that a node proves to its peers, and demands of them (ADR 74).
 //!
-//! This module decides on the proofs. The links carry them, and `network` says where the keys come from.
+//! This module computes and validates the proofs. The links carry them, and `network` supplies the
+//! keys.
 
 use {
     super::links::Mismatch,
@@ -51,7 +52,8 @@ pub(crate) struct Key(pub(crate) Digest);
 impl_debug! { Key {} }
 
 impl Key {
-    /// Connections authenticate both ids, so a proof is worthless to its receiver and to every other node.
+    /// Computes the proof that `sender` gives to `receiver`. Connections authenticate both ids, so
+    /// neither the receiver nor any other node can reuse it.
     fn proof(&self, network: &NetworkId, sender: &PeerId, receiver: &PeerId) -> blake3::Hash {
         blake3::Hasher::new_keyed(self.0.as_bytes())
             .update(b"mosaik network key proof")
@@ -67,7 +69,7 @@ impl Key {
     }
 }
 
-/// A node's keys. The default has none, and demands none.
+/// A node's keys. The default keyring has no keys, and demands no proof.
 #[derive(Clone, Debug)]
 pub(crate) enum Keyring {
     /// The network keys, which are demanded of every peer.
@@ -159,10 +161,12 @@ impl Proofs {
         [self.demand as u8].into_iter().chain(proofs).collect()
     }
 
-    /// Judges the peer's offer, and returns what separates the two nodes. Both sides reach the same verdict.
+    /// Validates the peer's offer, and returns the mismatch between the two nodes, if any. Both
+    /// sides reach the same verdict.
     ///
-    /// After a mismatch, the own offer holds no proof, so that a stranger cannot collect any by dialling.
-    pub(crate) fn judge(&mut self, offer: &[u8]) -> Result<Option<Mismatch>, Malformed> {
+    /// After a mismatch, this node's offer holds no proofs, so that a stranger cannot collect any
+    /// by dialling.
+    pub(crate) fn validate(&mut self, offer: &[u8]) -> Result<Option<Mismatch>, Malformed> {
         let (demand, proofs) = offer.split_first().ok_or(Malformed)?;
         let demands = [Demand::Nothing, Demand::User, Demand::Key];
         let demand = *demands.get(usize::from(*demand)).ok_or(Malformed)?;
@@ -232,9 +236,9 @@ mod tests {
             {
                 let mut dialler = dialler.proofs(&network, &peer(1), &peer(2)).await;
                 let mut acceptor = acceptor.proofs(&network, &peer(2), &peer(1)).await;
-                assert_eq!(acceptor.judge(&dialler.offer()), Ok(verdicts[1]));
+                assert_eq!(acceptor.validate(&dialler.offer()), Ok(verdicts[1]));
                 assert!(verdicts[1].is_none() || acceptor.offer().len() == 1);
-                assert_eq!(dialler.judge(&acceptor.offer()), Ok(verdicts[0]));
+                assert_eq!(dialler.validate(&acceptor.offer()), Ok(verdicts[0]));
             }
         }
     }
@@ -251,7 +255,7 @@ mod tests {
             let (sender, receiver) = (peer(sender), peer(receiver));
             let taken = keys.proofs(&network.into(), &sender, &receiver).await;
             let mut own = keys.proofs(&"shop".into(), &peer(1), &peer(2)).await;
-            assert_eq!(own.judge(&taken.offer()), Ok(Some(Mismatch::OtherKey)));
+            assert_eq!(own.validate(&taken.offer()), Ok(Some(Mismatch::OtherKey)));
         }
     }
 
@@ -261,7 +265,7 @@ mod tests {
             .proofs(&"shop".into(), &peer(1), &peer(2))
             .await;
         for offer in [&[][..], &[3], &[2; 32], &[2; MAX_OFFER_BYTES + 32]] {
-            assert_eq!(own.judge(offer), Err(Malformed));
+            assert_eq!(own.validate(offer), Err(Malformed));
         }
     }
 }

@@ -28,6 +28,6 @@ pub use {
     preset::{Preset, UnknownPreset},
 };
 
-/// The ALPN protocol identifier of links. It stays when the wire version changes, because a failed TLS handshake
-/// identifies nobody.
+/// The ALPN protocol identifier of links. It does not change with the wire version, because a
+/// failed TLS handshake would not identify the peer.
 pub(crate) const ALPN: &[u8] = b"/mosaik/3";

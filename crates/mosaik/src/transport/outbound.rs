@@ -33,7 +33,7 @@ impl Outbound {
         }
     }
 
-    /// Returns the rules for an endpoint with these `relays`, which decide its key exchanges.
+    /// Returns a copy for an endpoint with these `relays`, which determine its key exchange groups.
     pub(crate) fn for_relays(&self, relays: &RelayMode) -> Self {
         Self {
             crypto: handshake::crypto(relays),

@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// How long a node that leaves waits for the cleanup after cancelled calls.
+/// How long a closing node waits for the cleanup of cancelled calls.
 pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Futures are boxed because tokio compiles about 200 functions for each type that it spawns.

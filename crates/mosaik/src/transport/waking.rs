@@ -109,7 +109,7 @@ async fn wake(links: &Links, slept: Duration) {
         return;
     };
     endpoint.network_change().await;
-    relay::look_again(links).await;
+    relay::reselect_home(links).await;
 }
 
 #[cfg(test)]

@@ -16,19 +16,19 @@ use {
 pub(super) const MIN_WINDOW_BYTES: u64 = 14_720;
 /// Enough packets to keep acknowledgements coming.
 const FEW_PACKETS_BYTES: u64 = 3 * 1_472;
-/// The window is this many times the data that the path holds.
+/// The window is this multiple of the bandwidth-delay product.
 const WINDOW_GAIN: f64 = 2.0;
-/// The same on a path that reorders packets.
+/// Replaces `WINDOW_GAIN` on a path that reorders packets.
 const REORDERED_WINDOW_GAIN: f64 = 2.4;
-/// The window also covers this much delay by timers and delayed acknowledgements.
+/// The window also covers this much delay from timers and delayed acknowledgements.
 const SLACK: Duration = Duration::from_millis(4);
 /// The pacing gain with which the rate doubles in each round trip.
 const STARTUP_GAIN: f64 = 2.77;
 /// Startup ends after this many rounds in which the bandwidth grew by less than a quarter.
 const STARTUP_FLAT_ROUNDS: u32 = 3;
-/// A round that delivers this much can end startup even if the sender lacked data. Otherwise a stream
-/// that is limited by its own window would be sent in bursts for good, and iroh drops outgoing packets
-/// while it works through a burst.
+/// A round that delivers this much can end startup even if the sender lacked data. Otherwise a
+/// stream that is limited by its own window would always be sent in bursts, and iroh drops outgoing
+/// packets while it works through a burst.
 const LARGE_ROUND_BYTES: u64 = 2 << 20;
 /// The pacing gains for probing for more bandwidth, and for draining the queue that this builds.
 const PROBE_GAIN: f64 = 1.25;
@@ -41,22 +41,24 @@ const CRUISE_ROUNDS: u32 = 4;
 const PROBE_SUCCESS: f64 = 1.1;
 /// The bandwidth is the highest rate of this many rounds.
 const BANDWIDTH_ROUNDS: usize = 10;
-/// A round counts as congested if it loses more than this share of its bytes, and at least
-/// `CONGESTED_PACKETS`. Less is taken for noise on the link.
+/// A round counts as congested if it loses more than this fraction of its bytes, and at least
+/// `CONGESTED_PACKETS`. Less loss counts as noise on the link.
 const CONGESTED_LOSS: f64 = 0.05;
 const CONGESTED_PACKETS: u32 = 6;
 /// The tolerated loss on a path that reorders packets, where QUIC reports late packets as lost.
 const REORDERED_LOSS: f64 = 0.4;
 /// Loss is counted over as many rounds as it takes to deliver this much.
 const LOSS_SAMPLE_BYTES: u64 = 100_000;
-/// A queue that has stood for this many rounds has outlasted our draining, so another sender fills it.
+/// A queue that lasts this many rounds has outlasted our draining, so another sender must be
+/// filling it.
 const CONTENDED_ROUNDS: u32 = 8;
 /// For how many rounds a path counts as reordering after a packet was overtaken.
 const REORDERED_ROUNDS: u32 = 4;
-/// After a congested round, the window is limited to this share of what the round delivered.
+/// After a congested round, the window is limited to this fraction of the bytes that the round
+/// delivered.
 const BACKOFF: f64 = 0.8;
-/// Each other round raises that limit by this share and up to these bytes. The fixed part lets a slow sender
-/// catch up with a fast one.
+/// A round without congestion raises that limit by this fraction, plus a fixed part of up to
+/// `RECOVERY_BYTES`. The fixed part lets a slow sender catch up with a fast one.
 const RECOVERY: f64 = 0.02;
 const RECOVERY_BYTES: u64 = 12_000;
 /// The fixed part in bytes per second, with and without a queue. More would keep overrunning a policer.
@@ -84,9 +86,10 @@ struct Round {
     acked_bytes: u64,
     /// Whether a router has reported congestion (ECN).
     is_marked: bool,
-    /// Whether the round's packets were sent before the last backoff, so that their loss is no news.
+    /// Whether the round's packets were sent before the last backoff, so that their loss must not
+    /// cause another.
     precedes_backoff: bool,
-    /// Whether the path limited some sample, and not the application.
+    /// Whether some sample was limited by the path rather than by the application.
     is_saturated: bool,
 }
 
@@ -100,8 +103,8 @@ struct Losses {
 
 impl Losses {
     fn exceed(&self, tolerance: f64) -> bool {
-        let share = self.lost_bytes as f64 / (self.acked_bytes + self.lost_bytes) as f64;
-        self.lost_packets >= CONGESTED_PACKETS && share > tolerance
+        let fraction = self.lost_bytes as f64 / (self.acked_bytes + self.lost_bytes) as f64;
+        self.lost_packets >= CONGESTED_PACKETS && fraction > tolerance
     }
 }
 
@@ -120,7 +123,8 @@ pub(super) struct Bbr {
     /// The best rates of the last saturated rounds, newest first, in bytes per second.
     rates: [f64; BANDWIDTH_ROUNDS],
     min_rtt: Option<(Duration, Instant)>,
-    /// While the round-trip time is measured again: until when, and the shortest so far.
+    /// While the round-trip time is measured again: the end of the measurement, and its shortest
+    /// time so far.
     probe_rtt: Option<(Instant, Duration)>,
     window: u64,
     /// The limit on the window that congestion has set.
@@ -211,7 +215,8 @@ impl Bbr {
         }
         let gain = match self.phase {
             Phase::Startup { .. } => STARTUP_GAIN,
-            // QUIC waits for a late packet for a share of the round trip, which a queue makes longer.
+            // Do not probe or drain while the path reorders packets. QUIC waits for a late packet
+            // for a fraction of the round trip, which a queue makes longer.
             _ if self.reordered_rounds > 0 => WINDOW_GAIN,
             Phase::Probe => PROBE_GAIN,
             _ if self.is_contended() => CONTENDED_GAIN,
@@ -225,7 +230,7 @@ impl Bbr {
         let lowest = if self.delivery.is_app_limited() {
             APP_LIMITED_RATE
         } else {
-            // A slow estimate must not keep the sender from showing that it is wrong.
+            // Keep a minimum rate, so that the sender can disprove an estimate that is too low.
             FEW_PACKETS_BYTES as f64 / rtt.as_secs_f64()
         };
         self.pacing_rate = lowest.max(gain * self.bandwidth());
@@ -319,11 +324,11 @@ impl Bbr {
         }
         let bandwidth = self.bandwidth();
         let has_grown = |factor| bandwidth > factor * self.earlier_bandwidth;
-        let is_telling = round.is_saturated || round.acked_bytes >= LARGE_ROUND_BYTES;
+        let is_conclusive = round.is_saturated || round.acked_bytes >= LARGE_ROUND_BYTES;
         let next = match self.phase {
             Phase::Startup { .. } if is_congested => Phase::Drain { rounds: 0 },
             Phase::Startup { .. } if has_grown(PROBE_GAIN) => Phase::Startup { flat_rounds: 0 },
-            Phase::Startup { flat_rounds } => match flat_rounds + u32::from(is_telling) {
+            Phase::Startup { flat_rounds } => match flat_rounds + u32::from(is_conclusive) {
                 STARTUP_FLAT_ROUNDS => Phase::Drain { rounds: 0 },
                 flat_rounds => Phase::Startup { flat_rounds },
             },

@@ -15,7 +15,8 @@ pub(super) struct Sample {
     pub(super) bytes_per_second: f64,
     /// Whether the sender lacked data meanwhile. The path may then be faster than the sample says.
     pub(super) is_app_limited: bool,
-    /// Whether a whole round trip has passed since the last sample for which this held.
+    /// Whether this sample starts a round: a whole round trip has passed since the last one that
+    /// did.
     pub(super) starts_round: bool,
 }
 

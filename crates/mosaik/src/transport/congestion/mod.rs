@@ -131,7 +131,7 @@ impl Controller for ByDistance {
 
     fn on_packet_lost(&mut self, bytes: u16, packet: u64, now: Instant) {
         match self {
-            // Packets that only acknowledge have no size here.
+            // Packets that carry only acknowledgements are reported with size 0.
             Self::Long { .. } if bytes == 0 => {}
             Self::Long { bbr, .. } => bbr.on_lost(bytes.into()),
             Self::Short { cubic, .. } => cubic.on_packet_lost(bytes, packet, now),

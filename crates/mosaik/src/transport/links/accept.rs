@@ -76,7 +76,7 @@ impl Incoming {
             Ok(Ok(())) => Some((self.send, self.recv, self.link.with_window())),
             Ok(Err(_)) => None,
             Err(_) => {
-                give_up(&mut Writer::Remote(self.send));
+                reset_unread(&mut Writer::Remote(self.send));
                 None
             }
         }
@@ -202,7 +202,7 @@ pub(crate) fn accepted(reply: Bytes) -> Bytes {
 async fn refuse(send: &mut Writer, reason: Reason, max_wait: Duration) {
     let delivered = deliver_refusal(send, reason);
     if timeout(max_wait, delivered).await.is_err() {
-        give_up(send);
+        reset_unread(send);
     }
 }
 
@@ -214,7 +214,7 @@ async fn deliver_refusal(send: &mut Writer, reason: Reason) {
 }
 
 /// Resets a sub-stream whose peer does not read the answer.
-fn give_up(send: &mut Writer) {
+fn reset_unread(send: &mut Writer) {
     send.reset(VarInt::from_u32(HandshakeTimeout::REASON.code));
 }
 
@@ -267,12 +267,12 @@ impl Links {
                 .collect();
             if protocols
                 .iter()
-                .any(|it| addressee::names_another(it, &self.local_id()))
+                .any(|protocol| addressee::names_another(protocol, &self.local_id()))
             {
                 incoming.ignore();
                 continue;
             }
-            let only_asks_id = protocols.iter().any(|it| it == identify::MARK);
+            let only_asks_id = protocols.iter().any(|protocol| protocol == identify::MARK);
             let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
                 self.0.meter.refused("handshakes");
                 incoming.refuse();
@@ -355,7 +355,7 @@ impl Links {
                     Ok(stream) => self.accept_stream(&conn, conn.substream(stream)),
                     Err(error) => break error,
                 },
-                // Until the proof, datagrams stay in QUIC's small buffer.
+                // Until the peer has given its proof, datagrams stay in QUIC's small buffer.
                 datagram = async {
                     self.await_proof(&conn).await;
                     connection.read_datagram().await
@@ -408,7 +408,8 @@ impl Links {
     async fn substream(self, link: LinkUse, send: SendStream, mut recv: RecvStream) {
         let max_wait = self.0.limits.handshake_timeout;
         let header = timeout(max_wait, self.header(&link, &mut recv)).await;
-        // This timer can overtake the one that closes a connection without a proof, whose peer gets no answer.
+        // This timeout can fire before the one that closes a connection without a proof. A peer
+        // without a proof gets no answer.
         let late = Err(if self.has_proof(link.conn()) {
             Unserved::Refused(HandshakeTimeout::REASON)
         } else {
@@ -424,7 +425,7 @@ impl Links {
         };
         match admitted.await {
             Ok((server, header, permit)) => {
-                // These two need no ticket.
+                // These two protocols need no ticket, so their peer is not trusted yet.
                 if !matches!(header.protocol, Protocol::Discovery | Protocol::Proof) {
                     recv.trust();
                 }
@@ -476,12 +477,12 @@ impl Links {
             return Err(Unserved::Refused(ProtocolViolation::REASON));
         }
         link.conn().set_greeted();
-        let may_go_on = match header.protocol {
+        let may_proceed = match header.protocol {
             Protocol::Proof => true,
             Protocol::Attestation => self.await_proof(link.conn()).await,
             _ => self.await_proof(link.conn()).await && link.conn().wait_released().await,
         };
-        if !may_go_on {
+        if !may_proceed {
             return Err(Unserved::Ended);
         }
         let permit = link.conn().share().unanswered(header.protocol).await;

@@ -1,4 +1,4 @@
-//! Says in a handshake which node it is meant for.
+//! Marks a handshake with the node that it is meant for.
 //!
 //! iroh sends a handshake to every address that a peer has had. Containers take over each other's
 //! addresses, and if another node answers first, the handshake fails. A node therefore ignores a

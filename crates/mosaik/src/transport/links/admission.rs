@@ -36,7 +36,8 @@ impl Links {
         self.0.admits.get().is_some()
     }
 
-    /// Checks that `protocol` may be used on `link`. The error is the protocol's own reason.
+    /// Checks that `protocol` may be used on `link`. The error is that protocol's `NotAllowed`
+    /// reason.
     pub(super) async fn admit(&self, link: &LinkUse, protocol: Protocol) -> Result<(), Reason> {
         let refusal = match protocol {
             Protocol::Discovery | Protocol::Proof => return Ok(()),

@@ -30,7 +30,7 @@ use {
 /// A flag bit in `Conn::users` that marks an idle connection as closing.
 const RETIRED: usize = 1 << (usize::BITS - 1);
 
-/// The reasons for which nothing can ever be served on a connection.
+/// The close reasons that mean that nothing can ever be served on a connection.
 const FOREIGN: [Reason; 4] = [
     DifferentNetwork::REASON,
     DifferentVersion::REASON,
@@ -104,7 +104,7 @@ impl Conn {
         Ok((send, recv))
     }
 
-    /// Makes a sub-stream of one of this connection's QUIC streams.
+    /// Wraps one of this connection's QUIC streams as a sub-stream.
     pub(super) fn substream(
         &self,
         (send, recv): (quic::SendStream, quic::RecvStream),

@@ -35,7 +35,7 @@ const STAGGER_MIN: Duration = Duration::from_secs(2);
 const STAGGER_FACTOR: u32 = 4;
 /// The delay between parallel handshakes is made up of many sleeps of this length. On a
 /// busy machine every sleep runs late, so the total delay grows with the load, as intended.
-const STEP: Duration = Duration::from_millis(50);
+const SLEEP_STEP: Duration = Duration::from_millis(50);
 
 /// How long a dial waits for the right node after another one has answered.
 const ADDRESSEE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(super) struct Dials {
 }
 
 impl Dials {
-    fn took(&self, time: Duration) {
+    fn record_handshake_time(&self, time: Duration) {
         let mut handshake_time = self.handshake_time.lock();
         // Let the estimate at most double per handshake, so that one handshake slowed by packet
         // loss (such as after system sleep) does not distort it.
@@ -76,8 +76,8 @@ impl Dials {
     /// Sleeps until the next parallel handshake is due.
     async fn stagger(&self) {
         let stagger = STAGGER_MIN.max(*self.handshake_time.lock() * STAGGER_FACTOR);
-        for _ in 0..stagger.as_millis() / STEP.as_millis() {
-            tokio::time::sleep(STEP).await;
+        for _ in 0..stagger.as_millis() / SLEEP_STEP.as_millis() {
+            tokio::time::sleep(SLEEP_STEP).await;
         }
     }
 }
@@ -165,7 +165,7 @@ async fn connect(
         let options = ConnectOptions::new().with_additional_alpns(protocols);
         let connecting = endpoint.connect_with_opts(addr.clone(), ALPN, options);
         let connection = connecting.await?.await?;
-        dials.took(begun.elapsed());
+        dials.record_handshake_time(begun.elapsed());
         Ok(connection)
     };
     // The first handshake names no addressee, so that a wrong id gives an error instead of silence.

@@ -1,7 +1,7 @@
 //! Guests: incoming connections with another ALPN, such as gossip.
 //!
-//! Their protocol owns them. This module has their peers prove a key, counts them against the link limits and closes
-//! those that never send anything. Outgoing connections are not counted.
+//! Their protocol owns them. This module makes their peers prove a key, counts them against the
+//! link limits and closes those that never send anything. Outgoing connections are not counted.
 
 use {
     super::{
@@ -36,11 +36,11 @@ pub(crate) struct AlpnServer {
 /// All incoming and outgoing connections that use another ALPN than mosaik's, such as gossip.
 ///
 /// They are tracked in order to close stale ones, which keep iroh from trying new paths to a peer.
-/// The default proves no key, and demands none.
+/// The default value neither proves nor demands a key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Others {
     connections: Arc<Mutex<HashMap<PeerId, Vec<WeakConnectionHandle>>>>,
-    /// With the time that a peer has for its proof.
+    /// The prover, and the timeout for a peer's proof.
     prover: Option<(Prover, Duration)>,
 }
 
@@ -56,7 +56,7 @@ impl Others {
         self.prover.as_ref().map(|(prover, _)| prover)
     }
 
-    /// Exchanges the proofs on `connection`, and returns why it must be closed.
+    /// Exchanges the proofs on `connection`. An error is the reason to close it.
     async fn prove(&self, connection: &Connection) -> Result<(), Reason> {
         let Some((prover, max_wait)) = &self.prover else {
             return Ok(());
@@ -103,7 +103,8 @@ impl EndpointHooks for Others {
             let others = all.entry(connection.remote_id()).or_default();
             others.push(connection.weak_handle());
         }
-        // Gossip dials peers that it has only heard of. An incoming connection is checked once it is counted.
+        // Check outgoing connections here, because gossip dials peers that it has only heard of. An
+        // incoming connection is checked once it is counted.
         if connection.side().is_client()
             && let Err(reason) = self.prove(connection).await
         {
@@ -154,7 +155,7 @@ impl Links {
             .values()
             .flatten()
             .filter_map(WeakConnectionHandle::upgrade);
-        all.filter(|it| it.alpn() == alpn && it.close_reason().is_none())
+        all.filter(|connection| connection.alpn() == alpn && connection.close_reason().is_none())
             .collect()
     }
 

@@ -6,8 +6,9 @@
 //!          length u32 BE │ 1 │ code u32 BE           refused, see `transport::close`
 //! ```
 //!
-//! Every wire version keeps the header up to the network, so that a node can tell whom it refuses.
-//! A length counts the bytes after it, and is checked against a limit before allocating.
+//! The header's fields up to the network id are the same in every wire version, so that a node can
+//! tell whom it refuses. A length counts the bytes after it, and is checked against a limit before
+//! allocating.
 
 use {
     super::substream::RecvStream,

@@ -1,6 +1,6 @@
 //! Remembers the peers with which no connection is possible, because of their release or their keys.
 //!
-//! Whether such a peer may hold this network's data is for discovery to say.
+//! Discovery decides whether such a peer may hold this network's data.
 
 use {
     super::table::Links,
@@ -20,12 +20,13 @@ use {
 const MAX_PEERS: usize = 256;
 /// A peer is logged again only after this long.
 const LOG_INTERVAL: Duration = Duration::from_mins(10);
-/// Most peers in the log per [`LOG_INTERVAL`], because a stranger can make any number of ids.
+/// The most peers that are logged per [`LOG_INTERVAL`], because a stranger can make any number of
+/// ids.
 const MAX_LOGGED: usize = 32;
 
 static REFUSED: Unlogged = Unlogged::new();
 
-/// What separates a peer from this node.
+/// Why a peer is incompatible with this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mismatch {
     EarlierRelease,
@@ -135,7 +136,7 @@ struct State {
 }
 
 impl State {
-    /// Returns whether the refusal belongs in the log.
+    /// Records a refusal, and returns whether it should be logged.
     fn record(&mut self, other: IncompatiblePeer, now: Instant) -> bool {
         self.forget(&other.peer);
         if !other.mismatch.is_release() {
@@ -160,7 +161,7 @@ impl State {
 }
 
 impl Links {
-    /// Records what separates `peer` from this node, and closes the peer's connections.
+    /// Records the mismatch with `peer`, and closes the peer's connections.
     pub(crate) fn refuse_peer(&self, peer: PeerId, mismatch: Mismatch) {
         self.record_mismatch(peer, mismatch);
         let conns = self.0.table.lock().links.get(&peer).cloned();
@@ -185,7 +186,7 @@ impl Links {
         self.0.incompatible.0.lock().forget(peer);
     }
 
-    /// Returns when keys first kept a peer and this node apart.
+    /// Returns when a key mismatch with any peer was first recorded.
     pub(crate) fn first_refusal_by_key(&self) -> Option<Instant> {
         self.0.incompatible.0.lock().first_by_key
     }

@@ -27,9 +27,9 @@ use {
 };
 
 const TICK: Duration = Duration::from_millis(250);
-/// The tick while no connection has been used for [`RECENTLY`].
+/// The tick while no connection has been used for [`RECENT_USE_WINDOW`].
 const IDLE_TICK: Duration = Duration::from_secs(1);
-const RECENTLY: Duration = Duration::from_millis(600);
+const RECENT_USE_WINDOW: Duration = Duration::from_millis(600);
 /// iroh sends a keep-alive packet after 5 s without traffic.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(5_500);
 /// A peer is pinged after this long without a packet from it.
@@ -49,7 +49,7 @@ const DUPLICATE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 struct Watched {
     received: u64,
-    /// Whether the connection was in use. Silence counts anew when that changes.
+    /// Whether the connection was in use. `silent` restarts from zero when that changes.
     was_used: bool,
     /// Time since the last received packet, excluding pauses of this process.
     silent: Duration,
@@ -82,7 +82,7 @@ pub(super) async fn watch(links: Links) {
             } else {
                 Duration::ZERO
             };
-            if is_used || now.saturating_duration_since(conn.idle_since()) < RECENTLY {
+            if is_used || now.saturating_duration_since(conn.idle_since()) < RECENT_USE_WINDOW {
                 tick = TICK;
             }
             if !is_used {
@@ -91,7 +91,7 @@ pub(super) async fn watch(links: Links) {
                     links.announce(LinkEvent::Silent(conn.peer()), &links.0.table.lock());
                 }
                 close_if_unused(&links, conn, now);
-            } else if links.is_stranger(conn) {
+            } else if links.owes_proof(conn) {
                 silent = Duration::ZERO;
             } else if is_overdue(conn, silent, SILENCE_TIMEOUT + grace) {
                 tracing::debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
@@ -118,9 +118,9 @@ pub(super) async fn watch(links: Links) {
 }
 
 impl Links {
-    /// Returns whether the peer has dialled this node and still owes its proof. Such a peer gets no ping, and the
-    /// handshake's timeout ends its connection.
-    fn is_stranger(&self, conn: &Conn) -> bool {
+    /// Returns whether the peer has dialled this node and has not given its proof yet. Such a peer
+    /// gets no ping, and the handshake timeout ends its connection.
+    fn owes_proof(&self, conn: &Conn) -> bool {
         conn.connection.side().is_server() && !self.has_proof(conn)
     }
 
@@ -134,7 +134,7 @@ impl Links {
         let before: Vec<_> = self
             .connections()
             .into_iter()
-            .filter(|conn| !self.is_stranger(conn))
+            .filter(|conn| !self.owes_proof(conn))
             .map(|conn| (received(&conn), conn))
             .collect();
         for (_, conn) in &before {
@@ -166,7 +166,7 @@ impl Links {
         let mut conns = self.connections();
         conns.retain(|conn| conn.peer() == *peer && !conn.is_lost());
         let mut paths = conns.iter().map(|conn| conn.path().0);
-        if paths.all(|way| way == PeerPath::Unknown || is_dead(&way)) {
+        if paths.all(|path| path == PeerPath::Unknown || is_dead(&path)) {
             for conn in &conns {
                 conn.set_lost();
                 close(&conn.connection, UnexpectedClose::REASON);
@@ -219,11 +219,11 @@ pub(super) fn send_ping(conn: &Conn) {
 }
 
 fn close_if_unused(links: &Links, conn: &Arc<Conn>, now: Instant) {
-    let second = links.connections_with(&conn.peer()) > 1
+    let is_duplicate = links.connections_with(&conn.peer()) > 1
         && links
             .best(&conn.peer())
             .is_some_and(|best| !Arc::ptr_eq(&best, conn));
-    let max_wait = if second {
+    let max_wait = if is_duplicate {
         DUPLICATE_IDLE_TIMEOUT
     } else {
         IDLE_TIMEOUT

@@ -58,8 +58,8 @@ pub(crate) struct PipeWriter {
 
 impl PipeWriter {
     async fn write(&self, chunk: Bytes) -> Result<(), WriteError> {
-        let has_room = |state: &State| state.bytes < self.window_bytes;
-        until(&self.state, has_room).await;
+        let has_capacity = |state: &State| state.bytes < self.window_bytes;
+        until(&self.state, has_capacity).await;
         let mut written = Ok(());
         self.state.send_modify(|state| {
             if state.end.is_some() {

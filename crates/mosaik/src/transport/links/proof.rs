@@ -38,7 +38,8 @@ impl Prover {
         self.keys.proofs(&self.network, &self.local, peer).await
     }
 
-    /// Exchanges the offers on a connection of another ALPN, and returns why the connection must not be used.
+    /// Exchanges the offers on a connection with another ALPN. An error is the reason why the
+    /// connection must not be used.
     pub(super) async fn exchange(&self, connection: &Connection) -> Result<(), Reason> {
         let mut proofs = self.proofs(&connection.remote_id()).await;
         let exchange = async {
@@ -50,10 +51,10 @@ impl Prover {
                 if !self.keys.demands_proof() {
                     return Some(None);
                 }
-                verdict = proofs.judge(&recv.read_to_end(MAX_OFFER_BYTES).await.ok()?);
+                verdict = proofs.validate(&recv.read_to_end(MAX_OFFER_BYTES).await.ok()?);
             } else {
                 let (mut send, mut recv) = connection.accept_bi().await.ok()?;
-                verdict = proofs.judge(&recv.read_to_end(MAX_OFFER_BYTES).await.ok()?);
+                verdict = proofs.validate(&recv.read_to_end(MAX_OFFER_BYTES).await.ok()?);
                 // A dialler that demands nothing has stopped reading.
                 let _ = send.write_chunk(proofs.offer()).await;
             }
@@ -84,7 +85,7 @@ impl Links {
         };
         let link = LinkUse::new(Arc::clone(&conn));
         let failure = match self.send_header(link, &header).await {
-            Ok(opened) => match proofs.judge(&opened.reply) {
+            Ok(opened) => match proofs.validate(&opened.reply) {
                 Ok(None) => return self.accept_proof(&conn),
                 Ok(Some(mismatch)) => return self.refuse_peer(peer, mismatch),
                 Err(Malformed) => LinkError::Malformed,
@@ -109,7 +110,7 @@ impl Links {
     pub(super) async fn answer_proof(self, incoming: Incoming) {
         let (peer, conn) = (incoming.peer, Arc::clone(incoming.link().conn()));
         let mut proofs = self.0.prover.proofs(&peer).await;
-        let mismatch = match proofs.judge(&incoming.greeting) {
+        let mismatch = match proofs.validate(&incoming.greeting) {
             Ok(mismatch) => mismatch,
             Err(Malformed) => return close(&conn.connection, ProtocolViolation::REASON),
         };
@@ -156,7 +157,8 @@ impl Links {
             }
     }
 
-    /// Whenever a network key is removed, has all peers prove that they hold one of the others.
+    /// Whenever a network key is removed, makes all peers prove that they hold one of the remaining
+    /// keys.
     pub(super) async fn follow_keys(self) {
         let Some(mut keys) = self.keys().shared() else {
             return;

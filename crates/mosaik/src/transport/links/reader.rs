@@ -12,8 +12,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const MAX_CHUNKS: usize = 64;
 /// Maximum bytes reserved up front for a value, however long the peer claims that it is.
 const MAX_PREALLOCATION: usize = 64 << 10;
-/// Chunks of this size are joined only when their value is complete, so that each is copied once.
-/// Smaller ones could keep a much larger buffer alive.
+/// Chunks of at least this size are kept until their value is complete, so that each is copied only
+/// once. Smaller chunks are copied at once, because they could keep a much larger buffer alive.
 const KEPT_CHUNK_BYTES: usize = 16 << 10;
 
 /// Reads one sub-stream, without copying values that lie within a single chunk.

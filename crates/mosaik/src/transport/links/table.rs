@@ -497,7 +497,8 @@ impl Links {
         Some(conn)
     }
 
-    /// Marks `conn` as proven. Only now does it wake retry loops, or two nodes that refuse each other would dial without pause.
+    /// Marks `conn` as proven. Retry loops are woken only now, because otherwise two nodes that
+    /// refuse each other would redial without pause.
     pub(super) fn establish(&self, conn: &Conn) {
         let (peer, mut table) = (conn.peer(), self.0.table.lock());
         if !table.links.contains_key(&peer) {

@@ -36,7 +36,7 @@ impl ReceiveWindow {
         })
     }
 
-    /// Makes room for one more sub-stream.
+    /// Grows the window, if needed, for one more sub-stream.
     pub(super) fn reserve(self: &Arc<Self>) -> Reservation {
         let mut parts = self.parts.lock();
         parts.substreams += 1;
@@ -47,7 +47,7 @@ impl ReceiveWindow {
         Reservation(Arc::clone(self))
     }
 
-    /// Makes room for the segments of all sub-streams together.
+    /// Grows the window to hold `bytes` of segments, for all sub-streams together.
     pub(super) fn reserve_for_segments(&self, bytes: u32) {
         let mut parts = self.parts.lock();
         if bytes > parts.segment_bytes {

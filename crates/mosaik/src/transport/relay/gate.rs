@@ -147,7 +147,7 @@ impl ConnectionHandler {
             Request::Other { to, head } => {
                 let mut relay = self.checker.reach(&to).await?;
                 relay.write_all(&head).await?;
-                pass(&mut transport, &mut relay).await;
+                copy_both_ways(&mut transport, &mut relay).await;
                 Ok(())
             }
         }
@@ -190,19 +190,19 @@ impl ConnectionHandler {
         transport.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
         let own = relay.local_addr()?;
         let ended = tokio::select! {
-            ended = pass(&mut transport, &mut relay) => ended,
+            ended = copy_both_ways(&mut transport, &mut relay) => ended,
             // The health checker has marked the relay as dead.
             () = until(known, true) => End::Relay,
             // Close the tunnel if this machine loses the IP address that connects to the relay.
             // iroh would not notice, because it only sees its loopback connection to the proxy.
-            () = is_gone(own) => End::Transport,
+            () = until_unassigned(own) => End::Transport,
         };
         drop(relay);
         if ended == End::Transport {
             return Ok(());
         }
         if let Some(known) = known {
-            known.forgets_ticket();
+            known.mark_ticket_unknown();
         }
         let Err(error) = self.checker.reach(to).await else {
             return Ok(());
@@ -229,7 +229,7 @@ async fn until(relay: Option<&Relay>, is_dead: bool) {
 }
 
 /// Copies bytes in both directions until one side closes.
-async fn pass(transport: &mut TcpStream, relay: &mut TcpStream) -> End {
+async fn copy_both_ways(transport: &mut TcpStream, relay: &mut TcpStream) -> End {
     let (mut from_transport, mut to_transport) = transport.split();
     let (mut from_relay, mut to_relay) = relay.split();
     let out = copy(
@@ -264,7 +264,7 @@ async fn copy(
 }
 
 /// Resolves when the IP address of `own` is no longer assigned to this machine.
-async fn is_gone(own: SocketAddr) {
+async fn until_unassigned(own: SocketAddr) {
     let mut any_port = own;
     any_port.set_port(0);
     loop {

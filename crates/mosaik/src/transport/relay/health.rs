@@ -22,7 +22,7 @@ use {
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum addresses tried per relay, and the delay between the staggered attempts.
 const MAX_ADDRESSES: usize = 8;
-const HEAD_START: Duration = Duration::from_millis(250);
+const ATTEMPT_STAGGER: Duration = Duration::from_millis(250);
 /// A relay that accepts no connection within this time is considered dead.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Initial and maximum interval between probes of a dead relay.
@@ -73,7 +73,9 @@ impl HealthChecker {
             relay.until(false).await;
             if let Some(text) = relay.unknown_ticket() {
                 match ticket::show(self, &relay.url, &text).await {
-                    Ok(()) | Err(ticket::RenewalError::Unsupported) => relay.knows_ticket(&text),
+                    Ok(()) | Err(ticket::RenewalError::Unsupported) => {
+                        relay.mark_ticket_known(&text)
+                    }
                     // Only log the failure, because iroh gets the same error when it connects.
                     Err(why) => tracing::debug!(relay = %relay.url, %why, "ticket renewal failed"),
                 }
@@ -94,13 +96,13 @@ impl HealthChecker {
         }
     }
 
-    /// Marks a relay as dead until it accepts connections again. `error` is why it accepted none.
+    /// Marks a relay as dead until it accepts connections again. `error` is why connecting failed.
     pub(super) fn lost(&self, relay: &Relay, error: &io::Error) {
         problem::record(relay, &Problem::of_dial(error));
         if !self.relays.set_dead(relay, true) {
             return;
         }
-        relay.forgets_ticket();
+        relay.mark_ticket_unknown();
         let (checker, url) = (self.clone(), relay.url.clone());
         self.tasks().spawn(async move {
             let mut connectivity = checker.links.connectivity();
@@ -118,7 +120,7 @@ impl HealthChecker {
                 }
             }
             tracing::info!(relay = %url, "the relay accepts connections again");
-            checker.back(&url);
+            checker.mark_alive(&url);
         });
     }
 
@@ -141,7 +143,7 @@ impl HealthChecker {
                 }
             };
             let _ = timeout(REFUSED_RETRY_DELAY, is_needed).await;
-            checker.back(&url);
+            checker.mark_alive(&url);
         });
     }
 
@@ -151,7 +153,7 @@ impl HealthChecker {
         self.relays.set_dead(relay, false);
     }
 
-    fn back(&self, url: &RelayUrl) {
+    fn mark_alive(&self, url: &RelayUrl) {
         if let Some(relay) = self.relays.at(url) {
             relay.set_problem(None);
             self.relays.set_dead(relay, false);
@@ -180,7 +182,10 @@ impl HealthChecker {
         relay: &RelayUrl,
         stream: TcpStream,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let config = self.links.endpoint().map(|it| it.tls_config().clone());
+        let config = self
+            .links
+            .endpoint()
+            .map(|endpoint| endpoint.tls_config().clone());
         let tls = TlsConnector::from(Arc::new(config.ok_or(io::ErrorKind::NotConnected)?));
         let host = relay.host_str().unwrap_or_default();
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
@@ -195,16 +200,16 @@ impl HealthChecker {
         let mut found = pin!(found.take(MAX_ADDRESSES).enumerate());
         let mut attempts = FuturesUnordered::new();
         let mut failure = io::Error::from(io::ErrorKind::NotFound);
-        let mut is_over = false;
+        let mut is_resolved = false;
         loop {
             tokio::select! {
-                next = found.next(), if !is_over => match next {
+                next = found.next(), if !is_resolved => match next {
                     Some((number, Ok(address))) => attempts.push(async move {
-                        tokio::time::sleep(HEAD_START * number as u32).await;
+                        tokio::time::sleep(ATTEMPT_STAGGER * number as u32).await;
                         timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await?
                     }),
                     Some((_, Err(error))) => failure = io::Error::new(io::ErrorKind::NotFound, error),
-                    None => is_over = true,
+                    None => is_resolved = true,
                 },
                 Some(outcome) = attempts.next() => match outcome {
                     Ok(stream) => {

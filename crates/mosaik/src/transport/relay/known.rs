@@ -97,10 +97,10 @@ impl Relays {
     }
 
     pub(super) fn at(&self, url: &RelayUrl) -> Option<&Relay> {
-        let place = |url: &RelayUrl| (url.host_str().map(str::to_owned), port(url));
+        let host_and_port = |url: &RelayUrl| (url.host_str().map(str::to_owned), port(url));
         self.all
             .iter()
-            .find(|relay| place(&relay.url) == place(url))
+            .find(|relay| host_and_port(&relay.url) == host_and_port(url))
     }
 
     /// Returns a receiver that is notified when a relay dies or recovers.
@@ -197,7 +197,7 @@ impl Relay {
     }
 
     /// Records that the relay has received the ticket.
-    pub(super) fn knows_ticket(&self, text: &str) {
+    pub(super) fn mark_ticket_known(&self, text: &str) {
         let mut ticket = self.ticket.lock();
         if let Some(ticket) = ticket.as_mut().filter(|ticket| *ticket.text == *text) {
             ticket.is_known = true;
@@ -205,7 +205,7 @@ impl Relay {
     }
 
     /// Marks the ticket for resending after a disconnect, since the relay may have restarted.
-    pub(super) fn forgets_ticket(&self) {
+    pub(super) fn mark_ticket_unknown(&self) {
         if let Some(ticket) = self.ticket.lock().as_mut() {
             ticket.is_known = false;
         }

@@ -71,18 +71,18 @@ impl Relays {
 
     /// Sends a new token to all custom relays. Unreachable relays get it when they recover.
     pub(crate) async fn show(&self, links: &Links, text: &str) -> Result<(), ShowError> {
-        let named = |relay: &&known::Relay| relay.config().auth_token.is_some();
-        let named: Vec<_> = self.all().iter().filter(named).collect();
-        let endpoint = links.endpoint().filter(|_| !named.is_empty());
+        let custom = |relay: &&known::Relay| relay.config().auth_token.is_some();
+        let custom: Vec<_> = self.all().iter().filter(custom).collect();
+        let endpoint = links.endpoint().filter(|_| !custom.is_empty());
         let (Some(endpoint), Some(checker)) = (endpoint, HealthChecker::new(self, links)) else {
             return Err(ShowError::NoRelays);
         };
-        let shown = named
+        let shown = custom
             .iter()
             .map(|relay| ticket::show(&checker, &relay.url, text));
         let answers = join_all(shown).await;
         let mut outcome = Ok(());
-        for (relay, answer) in named.into_iter().zip(answers) {
+        for (relay, answer) in custom.into_iter().zip(answers) {
             let url = relay.url.clone();
             let is_known = match answer {
                 Ok(()) => true,
@@ -115,9 +115,11 @@ pub(crate) struct Everywhere(RelayMap);
 /// Returns the relays to try when dialling a peer. These are the custom relays, which can
 /// be told from public ones because only they are configured with an auth token.
 pub(super) fn everywhere(relays: &RelayMap) -> impl Iterator<Item = RelayUrl> {
-    let named = relays.relays::<Vec<Arc<RelayConfig>>>().into_iter();
-    let named = named.filter(|relay| relay.auth_token.is_some());
-    named.map(|relay| relay.url.clone()).take(MAX_LOOKUP_RELAYS)
+    let custom = relays.relays::<Vec<Arc<RelayConfig>>>().into_iter();
+    let custom = custom.filter(|relay| relay.auth_token.is_some());
+    custom
+        .map(|relay| relay.url.clone())
+        .take(MAX_LOOKUP_RELAYS)
 }
 
 impl Everywhere {
@@ -166,7 +168,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     loop {
         let home = status.get().into_iter().next();
         if let Some(home) = &home {
-            note(&checker, home);
+            record_admission(&checker, home);
         }
         let is_dead = home.as_ref().is_some_and(|home| relays.is_dead(home.url()));
         let is_down = is_dead || home.as_ref().is_some_and(|home| !home.is_connected());
@@ -196,8 +198,8 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
                     return;
                 };
                 for peer in links.connected() {
-                    links.close_unroutable(&peer, |way| {
-                        matches!(way, PeerPath::Relay(relay) if relays.is_dead(relay))
+                    links.close_unroutable(&peer, |path| {
+                        matches!(path, PeerPath::Relay(relay) if relays.is_dead(relay))
                     });
                 }
                 relays.leave_out_dead(&endpoint).await;
@@ -206,7 +208,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
             // the relay is marked dead, because `leave_out_dead` above then removes it from iroh.
             () = tokio::time::sleep(wait), if is_down && !is_dead && has_others => {
                 wait = (wait * 2).clamp(FAILOVER_INTERVAL_MIN, FAILOVER_INTERVAL_MAX);
-                look_again(&links).await;
+                reselect_home(&links).await;
             }
             event = events.recv() => match event {
                 // Check the home relay, because its failure may be why the link was lost.
@@ -223,7 +225,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
 }
 
 /// Records whether the home relay admits this node. iroh forgets a refusal whenever it retries.
-fn note(checker: &HealthChecker, home: &RelayStatus) {
+fn record_admission(checker: &HealthChecker, home: &RelayStatus) {
     let Some(relay) = checker.relays().at(home.url()) else {
         return;
     };
@@ -236,7 +238,7 @@ fn note(checker: &HealthChecker, home: &RelayStatus) {
 }
 
 /// Makes iroh probe its relays now and select the nearest one that responds.
-pub(super) async fn look_again(links: &Links) {
+pub(super) async fn reselect_home(links: &Links) {
     let relays: Vec<Arc<RelayConfig>> = links.relays().relays();
     // Any update to the relay map, even a no-op, makes iroh measure again.
     if let (Some(endpoint), Some(config)) = (links.endpoint(), relays.first()) {

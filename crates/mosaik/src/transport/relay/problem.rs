@@ -44,7 +44,7 @@ impl Problem {
     pub(super) fn of_dial(error: &io::Error) -> Self {
         match error
             .get_ref()
-            .and_then(|it| it.downcast_ref::<ProxyError>())
+            .and_then(|source| source.downcast_ref::<ProxyError>())
         {
             Some(error) => Self::Proxy(error.to_string()),
             None if error.kind() == io::ErrorKind::NotFound => Self::NoAddress,
@@ -53,13 +53,16 @@ impl Problem {
     }
 
     fn of_handshake(error: &io::Error) -> Self {
-        Self::Tls(match error.get_ref().and_then(|it| it.downcast_ref()) {
-            Some(rustls::Error::InvalidCertificate(error)) => certificate_fault(error),
-            Some(rustls::Error::InvalidMessage(_)) => {
-                "it does not speak TLS; if it has no certificate, use http:// in its URL".to_owned()
-            }
-            _ => format!("the TLS handshake fails: {error}"),
-        })
+        Self::Tls(
+            match error.get_ref().and_then(|source| source.downcast_ref()) {
+                Some(rustls::Error::InvalidCertificate(error)) => certificate_fault(error),
+                Some(rustls::Error::InvalidMessage(_)) => {
+                    "it does not speak TLS; if it has no certificate, use http:// in its URL"
+                        .to_owned()
+                }
+                _ => format!("the TLS handshake fails: {error}"),
+            },
+        )
     }
 }
 
@@ -101,7 +104,7 @@ fn certificate_fault(error: &CertificateError) -> String {
     format!("its certificate {fault}")
 }
 
-/// Records the problems of all relays, again and again. Runs while the node has no relay.
+/// Periodically records the problems of all relays. Runs while the node has no relay.
 pub(super) async fn examine(checker: HealthChecker) {
     let mut wait = Backoff::new(INTERVAL_MIN, INTERVAL_MAX);
     loop {

@@ -8,7 +8,7 @@ use {
 };
 
 /// Maximum size of a request's headers.
-const HEAD_BYTES: usize = 8 << 10;
+const MAX_HEAD_BYTES: usize = 8 << 10;
 const MAX_HEADERS: usize = 64;
 pub(super) const USER: &str = "mosaik";
 
@@ -30,7 +30,7 @@ impl Request {
         let mut head = Vec::new();
         // This never reads past the headers, because iroh sends nothing more until we respond.
         while !head.ends_with(b"\r\n\r\n") {
-            let left = HEAD_BYTES.saturating_sub(head.len()) as u64;
+            let left = MAX_HEAD_BYTES.saturating_sub(head.len()) as u64;
             if from.take(left).read_buf(&mut head).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }

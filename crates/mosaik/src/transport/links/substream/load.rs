@@ -3,10 +3,10 @@
 use {core::time::Duration, std::time::Instant};
 
 const PERIOD: Duration = Duration::from_millis(500);
-/// A sub-stream carries bulk data from this many bytes per period on. This is well below a
-/// sub-stream's window, so that the route changes before the window is full.
+/// A sub-stream carries bulk data if it writes at least this many bytes per period. This is well
+/// below a sub-stream's window, so that the route changes before the window is full.
 const BULK_BYTES: usize = 384 << 10;
-/// A sub-stream is chatty from this many writes per period on.
+/// A sub-stream is chatty if it makes at least this many writes per period.
 const CHATTY_WRITES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +43,14 @@ impl Load {
         self.writes = self.writes.wrapping_add(1);
     }
 
-    /// Notes that the writer had to wait. The period then goes on, because a writer that is held back
-    /// is not idle.
+    /// Records that the writer had to wait. This extends the period, because a blocked writer is
+    /// not idle.
     pub(super) const fn blocked(&mut self) {
         self.was_blocked = true;
     }
 
-    /// Returns the demand. A chatty sub-stream reports it only now and then, because the caller
-    /// looks up the connection's path each time.
+    /// Returns the demand. `Chatty` is reported only once per `CHATTY_WRITES` writes, because the
+    /// caller looks up the connection's path each time.
     pub(super) fn demand(&mut self, now: Instant) -> Option<Demand> {
         if !core::mem::take(&mut self.was_blocked) && now - self.since > PERIOD {
             let was_bulk = self.bytes >= BULK_BYTES && now - self.since < 2 * PERIOD;

@@ -57,13 +57,13 @@ impl Want<'_> {
 
 /// Where the next bytes come from.
 enum Route {
-    /// The next directive says.
+    /// The next directive will name the route.
     Undecided,
     /// This many bytes are next in the main stream.
     Inline(u64),
     Segment(Segment),
     Socket(Socket),
-    /// A segment was reset. The main stream will say why, and its data is useless.
+    /// A segment was reset. The main stream will report the reason, and its data is discarded.
     Broken,
 }
 
@@ -155,7 +155,8 @@ impl Receiver {
         }
     }
 
-    /// Returns up to `max` bytes of what has been fetched, and follows the directives before them.
+    /// Returns up to `max` of the bytes already fetched, after following the directives that
+    /// precede them.
     pub(super) fn next_fetched(&mut self, max: usize) -> Option<Bytes> {
         loop {
             if let Some(chunk) = chunks::pop(&mut self.carried, max) {
@@ -291,7 +292,7 @@ impl Receiver {
         let Route::Socket(socket) = &mut self.route else {
             unreachable!("only called while a socket is the route");
         };
-        // The main stream comes first, so that a socket never outlives its link.
+        // Poll the main stream first, so that a socket never outlives its link.
         let end = match want.poll_fetch(main, &mut self.unparsed, cx) {
             Poll::Pending => None,
             Poll::Ready(Ok(Some(_))) => return Poll::Ready(Ok(true)),

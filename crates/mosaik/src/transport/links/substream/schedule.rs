@@ -40,7 +40,8 @@ impl Schedule {
     /// Returns the position of the next step of inline data.
     pub(super) fn next_inline(&self, last: Position) -> Position {
         let next = self.after(last, STEP_BYTES);
-        // Flow control would not have let the sub-stream get here if the earlier steps were unsent.
+        // The earlier steps must have been sent, or flow control would have blocked the sub-stream
+        // before this step.
         self.sent(Position(next.0.saturating_sub(INLINE_STEPS)));
         next
     }

@@ -1,12 +1,12 @@
 //! Segments: pieces of a sub-stream that travel in unidirectional QUIC streams of their own.
 //!
-//! iroh closes a connection if a QUIC stream holds too many unread pieces, so a stream's window must
-//! stay small (ADR 3). With several segments in flight, a sub-stream has a large window all the same.
+//! iroh closes a connection if a QUIC stream holds too many unread pieces, so a stream's window
+//! must stay small (ADR 3). With several segments in flight, a sub-stream still has a large window.
 //!
-//! A segment holds [`SEGMENT_BYTES`] and is never finished. The receiver *stops* it after reading it,
-//! which tells the sender that there is room for another. The code of the stop is one more than the
-//! number of unread segments that the receiver allows on the connection, or 0 to leave that number as
-//! it is. The sender resets the unread segments of a sub-stream that ends early.
+//! A segment holds [`SEGMENT_BYTES`] and is never finished. The receiver *stops* it after reading
+//! it, which tells the sender that it may send another. The stop code is one more than the number
+//! of unread segments that the receiver allows on the connection, or 0 to leave that number
+//! unchanged. The sender resets the unread segments of a sub-stream that ends early.
 
 use {
     super::{routes::Routes, schedule::Position},
@@ -82,7 +82,7 @@ struct Sent {
 }
 
 pub(super) enum NoSegment {
-    /// There will be room once the receiver has read one of this sub-stream's segments.
+    /// A segment can be opened once the receiver has read one of this sub-stream's segments.
     Wait,
     /// The sub-stream has to send inline.
     Unavailable,
@@ -107,15 +107,15 @@ impl Unread {
         let useful = congestion_window.saturating_mul(CONGESTION_WINDOWS) / SEGMENT_BYTES as u64;
         // Half of the budget at most, so that one stalled reader does not take all of it.
         let limit = useful.min(routes.budget.own_limit as u64 / 2) as usize;
-        let has_room = limit >= MIN_SEGMENTS && self.0.len() < limit;
-        let slot = has_room.then(|| routes.budget.take());
+        let has_capacity = limit >= MIN_SEGMENTS && self.0.len() < limit;
+        let slot = has_capacity.then(|| routes.budget.take());
         let opened = slot.flatten().and_then(|slot| {
             let stream = routes.connection.open_uni().now_or_never()?.ok()?;
             Some((slot, stream))
         });
         let Some((slot, stream)) = opened else {
-            // Beside unread segments, inline data would keep the main stream's high priority, and get
-            // ahead of other sub-streams.
+            // Do not send inline while segments are unread. That data would keep the main stream's
+            // high priority, and get ahead of other sub-streams.
             return Err(if self.is_empty() {
                 NoSegment::Unavailable
             } else {
@@ -238,7 +238,8 @@ impl Arrivals {
         });
     }
 
-    /// Makes room for this node's limit of segments, and returns the stop code that announces it.
+    /// Reserves receive window for this node's limit of segments, and returns the stop code that
+    /// announces the limit.
     pub(super) fn grant(&self) -> VarInt {
         self.window.reserve_for_segments(self.window_bytes);
         VarInt::from_u32(1 + self.window_bytes / SEGMENT_BYTES as u32)

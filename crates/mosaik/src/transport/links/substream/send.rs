@@ -91,7 +91,7 @@ impl SendStream {
     fn with<R>(&self, action: impl FnOnce(&mut Sender) -> R) -> R {
         let mut shared = self.0.lock();
         let result = action(&mut shared.sender);
-        if !core::mem::take(&mut shared.sender.has_news) {
+        if !core::mem::take(&mut shared.sender.has_new_work) {
             return result;
         }
         if let Some(task) = &shared.task {
@@ -117,7 +117,7 @@ impl Drop for SendStream {
     }
 }
 
-/// The background task's hold on the sender, which it gives up when its work is done.
+/// The background task's reference to the sender, which is released when the task's work is done.
 struct Background(Option<Arc<Mutex<Shared>>>);
 
 impl Background {

@@ -21,7 +21,7 @@ use {
 
 /// Where the next bytes go.
 enum Route {
-    /// The next write chooses.
+    /// The next write chooses the route.
     Undecided,
     /// `left` more bytes go to the main stream, after the rest of their directive.
     Inline {
@@ -58,7 +58,7 @@ pub(super) struct Sender {
     /// The writer, if it waits for the background task.
     writer: Option<Waker>,
     /// Whether there is new work for the background task.
-    pub(super) has_news: bool,
+    pub(super) has_new_work: bool,
     scratch: Vec<Bytes>,
 }
 
@@ -85,7 +85,7 @@ impl Sender {
             step_bytes: 0,
             end: None,
             writer: None,
-            has_news: false,
+            has_new_work: false,
             scratch: Vec::new(),
         }
     }
@@ -114,10 +114,11 @@ impl Sender {
             return Poll::Ready(Err(WriteError::ClosedStream));
         }
         loop {
-            // A QUIC stream wakes only one task. For the backlog, that must be the background task.
+            // Poll without a waker. A QUIC stream wakes only one task, and for the backlog that
+            // must be the background task.
             let mut unwoken = Context::from_waker(Waker::noop());
             if self.poll_backlog(&mut unwoken)?.is_pending() {
-                self.has_news = true;
+                self.has_new_work = true;
                 return self.wait(cx);
             }
             let (len, left) = match &mut self.route {
@@ -129,7 +130,7 @@ impl Sender {
                 }
                 Route::Socket(socket) => {
                     let len = socket.write(data);
-                    self.has_news |= !socket.is_flushed();
+                    self.has_new_work |= !socket.is_flushed();
                     return if len == 0 {
                         self.wait(cx)
                     } else {
@@ -137,7 +138,8 @@ impl Sender {
                     };
                 }
                 Route::Inline { directive, left } => {
-                    // In one write, or the directive could get a packet of its own.
+                    // Write the directive and the data together, or the directive could get a
+                    // packet of its own.
                     self.scratch.push(directive.clone());
                     self.scratch.extend(chunks::front(data, *left));
                     let len = ready!(write(&mut self.main, &mut self.scratch, cx))?;
@@ -158,7 +160,7 @@ impl Sender {
                     let len = ready!(write(segment, &mut self.scratch, cx))?;
                     if *left == SEGMENT_BYTES {
                         self.backlog.push(Directive::Segment(*index).encode());
-                        self.has_news = true;
+                        self.has_new_work = true;
                     }
                     (len, left)
                 }
@@ -166,7 +168,7 @@ impl Sender {
             *left -= len;
             if *left == 0 {
                 self.route = Route::Undecided;
-                self.has_news |= self.next_socket.is_some();
+                self.has_new_work |= self.next_socket.is_some();
             }
             if len > 0 {
                 return Poll::Ready(Ok(len));
@@ -185,7 +187,8 @@ impl Sender {
         }
     }
 
-    /// Chooses a route. Returns `false` if the writer has to wait for room in the segments' window.
+    /// Chooses a route. Returns `false` if the writer has to wait until the receiver has read a
+    /// segment.
     fn choose_for(&mut self, data: &[Bytes]) -> bool {
         if self.use_next_socket() {
             return true;
@@ -197,7 +200,7 @@ impl Sender {
             Some((demand, Distance::Near(ip))) => {
                 if let Some(port) = self.offers.make(&self.routes, self.main.id(), ip, demand) {
                     self.backlog.push(Directive::Offer(port).encode());
-                    self.has_news = true;
+                    self.has_new_work = true;
                 }
             }
             Some((Demand::Bulk, Distance::Far { congestion_window })) => {
@@ -209,7 +212,7 @@ impl Sender {
                     Ok(index) => {
                         let left = SEGMENT_BYTES;
                         self.route = Route::Segment { index, left };
-                        (self.position, self.has_news) = (position, true);
+                        (self.position, self.has_new_work) = (position, true);
                         return true;
                     }
                     Err(NoSegment::Wait) => return false,
@@ -236,7 +239,7 @@ impl Sender {
             return false;
         };
         self.backlog.push(Directive::Socket.encode());
-        (self.route, self.has_news) = (Route::Socket(socket), true);
+        (self.route, self.has_new_work) = (Route::Socket(socket), true);
         true
     }
 
@@ -268,17 +271,17 @@ impl Sender {
 
     /// Does the work that must go on while the program is not writing. Resolves when none is left.
     pub(super) fn poll_background(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut has_room = self.segments.poll_read(&self.routes, cx);
+        let mut may_write = self.segments.poll_read(&self.routes, cx);
         if let Some(socket) = self.offers.poll_accepted(cx) {
             self.next_socket = Some(Box::new(socket));
         }
         if matches!(self.route, Route::Undecided) {
-            has_room |= self.use_next_socket();
+            may_write |= self.use_next_socket();
         }
         while let Route::Socket(socket) = &mut self.route
             && let Poll::Ready(progress) = socket.poll_progress(cx)
         {
-            has_room = true;
+            may_write = true;
             if let Err(reason) = progress {
                 tracing::trace!(%reason, "returning from a socket to QUIC");
                 self.close_socket();
@@ -286,15 +289,15 @@ impl Sender {
         }
         if !self.backlog.is_empty() {
             match self.poll_backlog(cx) {
-                Poll::Ready(Ok(())) => has_room = true,
+                Poll::Ready(Ok(())) => may_write = true,
                 Poll::Ready(Err(_)) => self.on_stopped(),
                 Poll::Pending => {}
             }
         }
-        if has_room {
+        if may_write {
             self.wake_writer();
         }
-        self.has_news = false;
+        self.has_new_work = false;
         if !self.is_settled() {
             return Poll::Pending;
         }
@@ -321,7 +324,7 @@ impl Sender {
             return Err(ClosedStream::default());
         }
         self.end = Some(End::Finishing);
-        self.has_news |= !self.is_settled();
+        self.has_new_work |= !self.is_settled();
         self.offers.withdraw();
         self.next_socket = None;
         match self.route {
@@ -339,7 +342,7 @@ impl Sender {
         if self.is_settled() {
             self.finish_main();
         } else {
-            self.has_news = true;
+            self.has_new_work = true;
         }
         Ok(())
     }
@@ -347,7 +350,7 @@ impl Sender {
     pub(super) fn reset(&mut self, code: VarInt) -> Result<(), ClosedStream> {
         let reset = self.main.reset(code);
         // Lets the background task end.
-        self.has_news |= !self.is_settled();
+        self.has_new_work |= !self.is_settled();
         self.on_stopped();
         self.end = Some(End::Ended);
         reset

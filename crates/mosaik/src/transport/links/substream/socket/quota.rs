@@ -14,10 +14,10 @@ use {
 };
 
 /// The sockets of all nodes in this process. Some systems allow a process only 256 open files.
-static IN_PROCESS: Semaphore = Semaphore::const_new(64);
+static PROCESS_PERMITS: Semaphore = Semaphore::const_new(64);
 
 /// How long a sub-stream counts as chatty after it has asked for a socket.
-const CHATTY_FOR: Duration = Duration::from_secs(1);
+const CHATTY_DURATION: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(in crate::transport::links::substream) struct Sockets {
@@ -102,7 +102,7 @@ impl Sockets {
     /// with writes of several, which costs less than a system call for each write.
     fn is_crowded(&self) -> bool {
         let chatty = self.chatty.lock();
-        chatty.len() > self.limit.div_ceil(2) && chatty[0].1.elapsed() < CHATTY_FOR
+        chatty.len() > self.limit.div_ceil(2) && chatty[0].1.elapsed() < CHATTY_DURATION
     }
 
     pub(super) fn for_receiving(self: &Arc<Self>) -> Option<Permit> {
@@ -114,7 +114,7 @@ impl Sockets {
             sockets: Arc::clone(self),
             is_chatty: false,
             _of_connection: Arc::clone(direction).try_acquire_owned().ok()?,
-            _of_process: IN_PROCESS.try_acquire().ok()?,
+            _of_process: PROCESS_PERMITS.try_acquire().ok()?,
         })
     }
 

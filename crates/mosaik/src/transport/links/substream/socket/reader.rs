@@ -55,8 +55,8 @@ impl SocketReader {
         let is_due = self.offset - self.acked >= u64::from(sockets.window_bytes / 4);
         if is_due || self.acked_at.elapsed() >= ACK_INTERVAL {
             let ack = self.ack();
-            // If this fails or is cut short, the sender sees no more valid acknowledgements and
-            // returns to QUIC. The record is good all the same.
+            // If this write fails or is cut short, the sender sees no more valid acknowledgements
+            // and returns to QUIC. The record is still valid.
             let _ = self.socket.try_write(&ack);
         }
         Poll::Ready(Ok(record))

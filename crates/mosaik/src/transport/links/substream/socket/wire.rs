@@ -11,8 +11,8 @@ use {
     tokio::{io::AsyncReadExt, net::TcpStream},
 };
 
-/// A read asks for this much beyond the current record. That gets small records in one system call,
-/// and leaves little to move when the buffer makes room for a large one.
+/// A read asks for this much beyond the current record. That fetches small records in one system
+/// call, and leaves little to copy when the buffer grows for a large one.
 const READ_AHEAD_BYTES: usize = 8 << 10;
 
 /// The records that arrive on a socket.
@@ -45,8 +45,8 @@ impl Records {
             if self.buffer.capacity() - self.buffer.len() < wanted - READ_AHEAD_BYTES / 2 {
                 self.buffer.reserve(wanted);
             }
-            let mut room = (&mut self.buffer).limit(wanted);
-            if ready!(pin!(socket.read_buf(&mut room)).poll(cx))? == 0 {
+            let mut spare = (&mut self.buffer).limit(wanted);
+            if ready!(pin!(socket.read_buf(&mut spare)).poll(cx))? == 0 {
                 return Poll::Ready(Err(ErrorKind::UnexpectedEof.into()));
             }
         }

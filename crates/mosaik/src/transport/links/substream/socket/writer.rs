@@ -33,7 +33,7 @@ use {
 const ACK_TIMEOUT: Duration = Duration::from_millis(400);
 /// A socket ends after this many bytes, a fifth of what one key may encrypt (RFC 8446, section 5.5).
 const MAX_BYTES: u64 = 64 << 30;
-/// The most that a sender keeps for a receiver, whatever window the receiver names.
+/// The most unacknowledged bytes that a sender keeps, whatever window the receiver announces.
 const MAX_WINDOW_BYTES: u32 = Limits::DEFAULT.substream_window_bytes;
 
 pub(in crate::transport::links::substream) struct SocketWriter {
@@ -78,11 +78,11 @@ impl SocketWriter {
         })
     }
 
-    /// Takes as much of `chunks` as there is room for, and returns how much that is. Afterwards,
+    /// Takes as much of `chunks` as the window allows, and returns the number of bytes. Afterwards,
     /// [`Self::poll_progress`] must run if [`Self::is_flushed`] does not hold.
     pub(crate) fn write(&mut self, chunks: &[Bytes]) -> usize {
-        let room = self.window - (self.written - self.acked);
-        let len = chunks::len(chunks, MAX_RECORD_BYTES.min(room as usize));
+        let capacity = self.window - (self.written - self.acked);
+        let len = chunks::len(chunks, MAX_RECORD_BYTES.min(capacity as usize));
         if len == 0 || !self.is_flushed() {
             return 0;
         }
@@ -103,8 +103,8 @@ impl SocketWriter {
         self.flushed == self.record.len()
     }
 
-    /// Sends the rest of the last record and reads acknowledgements. Resolves when there may be new
-    /// room for [`Self::write`], or with the reason why the socket must end.
+    /// Sends the rest of the last record and reads acknowledgements. Resolves when [`Self::write`]
+    /// may be able to take more, or with the reason why the socket must end.
     pub(crate) fn poll_progress(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Poll::Ready(record) = self.acks.poll_next(&mut self.socket, cx) {
             return Poll::Ready(self.on_ack(Ack::decode(record?)?));
