@@ -434,8 +434,8 @@ impl PeerEntry {
         self
     }
 
-    /// Takes over a program's changes to a copy of this entry. The copy may predate streams, functions or groups
-    /// that are open, so none is removed.
+    /// Applies the changes that a program made to `edited`, a copy of this entry. The copy may
+    /// predate streams, functions or groups that are open, so none is removed.
     pub(crate) fn adopting(mut self, edited: &Self) -> Self {
         self.tags.clone_from(&edited.tags);
         self.tickets.clone_from(&edited.tickets);

@@ -1,6 +1,7 @@
 //! [`Location`]: where a node says that it runs.
 //!
-//! It travels as a ticket, because the encoding of an entry is signed and cannot gain a field.
+//! A location is published as a ticket, because the encoding of an entry is signed and cannot gain
+//! a field.
 
 use {
     super::{PeerEntry, Ticket, TicketClass},
@@ -37,7 +38,7 @@ impl FromStr for Location {
         let is_valid = (1..=MAX_BYTES).contains(&path.len())
             && path
                 .chars()
-                .all(|it| it.is_alphanumeric() || "/-_.".contains(it));
+                .all(|character| character.is_alphanumeric() || "/-_.".contains(character));
         is_valid.then_some(Self(path)).ok_or(InvalidLocation)
     }
 }
@@ -60,7 +61,7 @@ impl Location {
 
     /// Returns how many parts of this path `other` does not share.
     fn distance(&self, other: Option<&Self>) -> u32 {
-        let mut theirs = other.into_iter().flat_map(|it| it.0.split('/'));
+        let mut theirs = other.into_iter().flat_map(|location| location.0.split('/'));
         self.0
             .split('/')
             .skip_while(|part| theirs.next() == Some(part))
@@ -73,11 +74,12 @@ impl PeerEntry {
     pub fn location(&self) -> Option<Location> {
         let ticket = self
             .tickets_of(CLASS)
-            .find(|it| it.data().len() <= MAX_BYTES)?;
+            .find(|ticket| ticket.data().len() <= MAX_BYTES)?;
         str::from_utf8(ticket.data()).ok()?.parse().ok()
     }
 
-    /// Ranks this peer for a node at `own`. Without a location, all peers are equally near.
+    /// Returns this peer's distance from a node at `own`. If `own` is `None`, all peers are equally
+    /// near.
     pub(crate) fn distance_from(&self, own: Option<&Location>) -> u32 {
         own.map_or(0, |own| own.distance(self.location().as_ref()))
     }
@@ -93,7 +95,7 @@ mod tests {
         assert_eq!(own.to_string(), "eu/zürich/a");
         let others = ["eu/zürich/a/1", "eu/zürich/ab", "eu", "us/zürich/a", ""];
         assert_eq!(
-            others.map(|it| own.distance(it.parse().ok().as_ref())),
+            others.map(|other| own.distance(other.parse().ok().as_ref())),
             [0, 1, 2, 3, 3]
         );
         for text in [
