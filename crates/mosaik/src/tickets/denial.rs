@@ -7,7 +7,7 @@ use {
 };
 
 /// Maximum length of a reason, in bytes.
-const MAX_TEXT: usize = 256;
+const MAX_REASON_BYTES: usize = 256;
 
 /// Why a peer is not admitted.
 ///
@@ -24,13 +24,14 @@ impl Denial {
     pub(super) const MISSING: Self =
         Self::fixed("missing", "the peer has no ticket of the required class");
     pub(crate) const EXPIRED: Self = Self::fixed("expired", "the peer's ticket has expired");
-    /// Every member of a zone is in this state for a moment after an eviction.
+    /// The peer's manifest is outdated. This holds briefly for every member of a zone after an
+    /// eviction.
     pub(crate) const OUTDATED: Self = Self::fixed(
         "manifest_outdated",
         "the peer does not use the zone's newest manifest",
     );
-    /// The validator is fetching what it needs. A [`Policy`](super::Policy) asks again instead of
-    /// refusing the peer, so a validator may say this for a few seconds only.
+    /// The validator is fetching what it needs. A [`Policy`](super::Policy) retries instead of
+    /// refusing the peer, so a validator may return this for a few seconds only.
     pub(crate) const UNDECIDED: Self =
         Self::fixed("undecided", "the ticket cannot be verified yet");
 
@@ -38,15 +39,15 @@ impl Denial {
     /// explanation is truncated, since it may contain text from the peer.
     pub fn new(label: &'static str, why: impl Into<Cow<'static, str>>) -> Self {
         let mut why = why.into();
-        if why.len() > MAX_TEXT {
-            let mut short = why[..why.floor_char_boundary(MAX_TEXT)].to_owned();
+        if why.len() > MAX_REASON_BYTES {
+            let mut short = why[..why.floor_char_boundary(MAX_REASON_BYTES)].to_owned();
             short.push('…');
             why = short.into();
         }
         Self { label, why }
     }
 
-    /// Like [`Denial::new`], for a text that no peer has chosen, and that must not be cut off.
+    /// Like [`Denial::new`], but never truncates. Only for a text that no peer has chosen.
     pub(crate) fn whole(label: &'static str, why: String) -> Self {
         let why = why.into();
         Self { label, why }
@@ -101,6 +102,6 @@ mod tests {
         let denial = Denial::from(Refusal::Issuer("é".repeat(10_000)));
         let text = denial.to_string();
         assert!(text.starts_with("the issuer is") && text.ends_with('…'));
-        assert!(text.len() <= MAX_TEXT + '…'.len_utf8());
+        assert!(text.len() <= MAX_REASON_BYTES + '…'.len_utf8());
     }
 }

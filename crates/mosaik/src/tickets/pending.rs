@@ -8,8 +8,8 @@ use {
 };
 
 impl Denial {
-    /// A validator that returns this reports a [change](super::TicketValidator::changes) when the
-    /// answer arrives.
+    /// The peer's answer is pending. A validator that returns this reports a
+    /// [change](super::TicketValidator::changes) when the answer arrives.
     pub(crate) const PENDING: Self = Self::fixed(
         "unproven",
         "the peer's attestation of this connection is pending",

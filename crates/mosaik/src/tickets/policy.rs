@@ -40,7 +40,7 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
 const VERDICT_TTL: Duration = Duration::from_secs(2);
 /// How soon a validator is asked again after [`Denial::UNDECIDED`].
 const UNDECIDED_TTL: Duration = Duration::from_millis(50);
-/// A policy logs at most one denial as a warning in this time, and the others as information.
+/// A policy logs at most one denial as a warning per interval, and the others at the info level.
 const DENIAL_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// Capacity of the verdict cache, and of the validation queue.
 const MAX_PEERS: usize = 65_536;
@@ -87,7 +87,8 @@ struct Inner {
     updates: watch::Sender<()>,
     _listener: Arc<Listener>,
     refused: ByReason,
-    /// Where denials are recorded for inspection, and what the peers are denied.
+    /// Where denials are recorded for inspection, and the class and subject to which access is
+    /// denied.
     record: OnceLock<(Probes, &'static str, Subject)>,
     /// The runtime to enter during validation, because validators may use Tokio.
     runtime: Option<Handle>,
@@ -130,7 +131,8 @@ impl Policy {
         Self::build(network, (owner, false), require, validators)
     }
 
-    /// Like [`Policy::new`], with a predicate that the builder's public configuration keeps too.
+    /// Like [`Policy::new`], but shares the predicate with the builder's public configuration,
+    /// which keeps a copy in `require`.
     pub(crate) fn sharing(
         network: &NetworkId,
         owner: &'static str,
@@ -161,7 +163,7 @@ impl Policy {
         let (mut changes, mut needs_polling) = (Changes::never(), false);
         for validator in validators {
             match ask("a ticket validator", || validator.changes()).flatten() {
-                Some(its) => changes = changes.and(&its),
+                Some(reported) => changes = changes.and(&reported),
                 None => needs_polling = true,
             }
         }
@@ -273,11 +275,19 @@ impl Policy {
 
     /// Returns whether the peer was admitted a moment ago, and nothing has changed since.
     pub(crate) fn has_just_admitted(&self, peer: &PeerId) -> bool {
-        self.0.state.lock().verdicts.get(peer).is_some_and(|it| {
-            it.cached_at.elapsed() < VERDICT_TTL
-                && it.changes == self.0.changes.count()
-                && it.verdict.as_ref().is_ok_and(|until| !until.is_expired())
-        })
+        self.0
+            .state
+            .lock()
+            .verdicts
+            .get(peer)
+            .is_some_and(|cached| {
+                cached.cached_at.elapsed() < VERDICT_TTL
+                    && cached.changes == self.0.changes.count()
+                    && cached
+                        .verdict
+                        .as_ref()
+                        .is_ok_and(|until| !until.is_expired())
+            })
     }
 
     /// Notifies when a verdict may have changed.
@@ -370,8 +380,9 @@ impl Inner {
         true
     }
 
-    /// Returns whether a denial points to a problem, and none was logged as one lately. A peer
-    /// lacks its ticket for a moment whenever it starts, and strangers must not flood the log.
+    /// Returns whether to log a denial as a warning: it points to a problem, and no warning was
+    /// logged recently. A starting peer briefly lacks its ticket, and strangers must not flood the
+    /// log.
     fn is_worth_a_warning(&self, why: &Denial) -> bool {
         if self.is_optional || [Denial::MISSING, Denial::PENDING, Denial::OUTDATED].contains(why) {
             return false;
@@ -415,7 +426,7 @@ impl Inner {
         while let Some(peer) = self.next() {
             // Read the counter first, so that a change during validation invalidates the verdict.
             let changes = self.changes.count();
-            let verdict = self.judge(&peer);
+            let verdict = self.validate(&peer);
             self.answer(&peer, &verdict, changes);
             unreported += 1;
             if unreported == NOTIFY_BATCH {
@@ -435,7 +446,7 @@ impl Inner {
         peer
     }
 
-    fn judge(&self, peer: &PeerInfo) -> Verdict {
+    fn validate(&self, peer: &PeerInfo) -> Verdict {
         let mut until = Expiration::Never;
         for validator in &self.validators {
             until = until.min(validator::judge(&**validator, peer)?);
@@ -443,11 +454,13 @@ impl Inner {
         Ok(until)
     }
 
-    /// Admits a peer without the validators' threads, whose low priority would delay every request after a change. Refusals still go there, to be logged.
+    /// Validates a peer on the calling thread, because the validator threads' low priority would
+    /// delay every request after a change. Returns `None` for a refusal, which still goes to those
+    /// threads to be logged.
     fn admit_at_once(&self, peer: &PeerInfo) -> Option<CachedVerdict> {
         let changes = self.changes.count();
         Some(CachedVerdict {
-            verdict: Ok(self.judge(peer).ok()?),
+            verdict: Ok(self.validate(peer).ok()?),
             entry: peer.update_version(),
             changes,
             cached_at: Instant::now(),

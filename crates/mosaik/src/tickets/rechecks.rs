@@ -1,9 +1,9 @@
 //! Decides when the peers that a [`Policy`] has admitted are checked again.
 //!
-//! Access must end within 5 s after a ticket does. A stalled validator may take 2 s of that, and a
-//! cached verdict another 2 s if the validator does not report its changes. Noticing each of the two
-//! takes up to one interval. Timers alone would miss an expiry if the clock jumps or the machine
-//! sleeps.
+//! The interval between rechecks. Access must end within 5 s after a ticket does. A stalled
+//! validator may take 2 s of that, and a cached verdict another 2 s if the validator does not
+//! report its changes. Noticing each of the two takes up to one interval. Timers alone would miss
+//! an expiry if the clock jumps or the machine sleeps.
 
 use {
     super::{Expiration, Policy},
@@ -18,7 +18,7 @@ pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval for validators that do not report their changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
-/// Wakes a task that holds on to admitted peers.
+/// Wakes a task when the peers that it has admitted must be checked again.
 pub(crate) struct Rechecks {
     updates: watch::Receiver<()>,
     interval: Duration,
@@ -35,7 +35,7 @@ impl Policy {
         }
     }
 
-    /// Returns how soon a peer whose admission lasts `until` then must be checked again.
+    /// Returns how soon a peer must be checked again, given that its admission expires at `until`.
     pub(crate) fn recheck_after(&self, until: Expiration) -> Duration {
         let interval = if self.needs_polling() {
             POLL_INTERVAL

@@ -37,7 +37,8 @@ pub trait TicketValidator: Send + Sync + 'static {
         self.validate(ticket, peer).map_err(Denial::from)
     }
 
-    /// Marks the library's rules for credentials, which never block, and judge a peer's whole entry even if it has no ticket. Not a stable API.
+    /// Marks the library's rules for credentials, which never block, and validate a peer's whole
+    /// entry even if it has no ticket. Not a stable API.
     #[doc(hidden)]
     fn is_builtin(&self) -> bool {
         false
