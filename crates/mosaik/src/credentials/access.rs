@@ -38,26 +38,30 @@ use {
 };
 
 const TICKET_LIFETIME: Duration = Duration::from_hours(1);
-/// How long a running node keeps the peers whose credentials have just been revoked. Their new tickets may still be on the way,
-/// and otherwise they hear in this time why they are refused. Servers refuse their requests at once.
-const GRACE: Duration = Duration::from_millis(1_500);
-/// How long a peer is kept waiting for what only a server can tell, before that is a refusal.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+/// How long a running node keeps the peers whose credentials have just been revoked. Their new
+/// tickets may still be on the way. If not, they learn in this time why they are refused. Servers
+/// refuse their requests at once.
+const GRACE_PERIOD: Duration = Duration::from_millis(1_500);
+/// How long a peer waits for a decision that needs a server's answer, before it is refused.
+pub(super) const SERVER_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CACHED: usize = 16_384;
 const MAX_SERVERS: usize = 128;
-/// A node shows two tickets for a moment while it renews one.
+/// The most credential tickets that are checked per peer. A node briefly has two while it renews
+/// one.
 const MAX_TICKETS: usize = 4;
 
 /// Changes whenever a decision may have changed.
 pub(crate) type Version = (u64, u64, bool);
 
-/// What a server publishes in its discovery entry, which even a node that it refuses can read.
+/// The revocations that a server publishes in its discovery entry. Even a node that the server
+/// refuses can read them.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Notice {
     /// The revision of the grants.
     pub(crate) revision: u64,
     pub(crate) revoked: BTreeSet<Serial>,
-    /// Whether no revocation can be missing, as one can on a server that is starting or has been restored.
+    /// Whether `revoked` is known to be complete. A server that is starting or has been restored
+    /// may lack revocations.
     pub(crate) is_complete: bool,
 }
 
@@ -83,7 +87,7 @@ pub(crate) struct Access {
     verified: Mutex<HashMap<Bytes, Arc<Presented>>>,
     /// The union of all notices, because a server that lags must not undo a revocation.
     known: RwLock<Notice>,
-    /// The revocations whose [`GRACE`] has not ended, with its end.
+    /// The revocations whose [`GRACE_PERIOD`] is running, and when each period ends.
     recent: Mutex<BTreeMap<Serial, Instant>>,
     /// The latest verdict on each node that offers to serve.
     servers: Mutex<BTreeMap<PeerId, Result<(), Denial>>>,
@@ -91,11 +95,11 @@ pub(crate) struct Access {
     /// Whether the node has read a complete notice.
     is_informed: AtomicBool,
     started: Instant,
-    /// Whether nothing but the credentials keeps strangers out.
+    /// Whether only the credentials keep strangers out.
     must_enforce: AtomicBool,
     /// Fires when peers must be validated again.
     pub(super) changes: Changes,
-    /// Fires then too, and when the grants have changed.
+    /// Fires together with `changes`, and also when the grants have changed.
     pub(crate) changed: watch::Sender<bool>,
     pub(super) ledger: Ledger,
     pub(super) permits: Permits,
@@ -131,7 +135,7 @@ impl Access {
         !self.own.read().is_report_only()
     }
 
-    /// Refuses reloaded files that only report, because the node would then admit everybody.
+    /// Makes later reloads refuse `report-only` files, with which the node would admit everybody.
     pub(crate) fn keep_enforcing(&self) {
         self.must_enforce.store(true, Relaxed);
     }
@@ -151,7 +155,7 @@ impl Access {
         if self.is_informed.load(Acquire) || !self.enforces() || !self.expects_servers() {
             return Ok(());
         }
-        if self.started.elapsed() < PATIENCE {
+        if self.started.elapsed() < SERVER_ANSWER_TIMEOUT {
             return Err(Denial::UNDECIDED);
         }
         Err(Denial::fixed(
@@ -169,7 +173,8 @@ impl Access {
         )
     }
 
-    /// Takes a reloaded file, unless that would cut the node off. Returns whether the file differs.
+    /// Replaces the credentials with a reloaded file, unless that would cut the node off. Returns
+    /// whether the file differs.
     pub(crate) fn replace(&self, new: Credentials) -> Result<bool, Error> {
         let old = self.own();
         if new.to_text() == old.to_text() {
@@ -188,7 +193,7 @@ impl Access {
                 old.holder()
             )));
         }
-        if !new.roots().iter().any(|it| old.roots().contains(it)) {
+        if !new.roots().iter().any(|root| old.roots().contains(root)) {
             return Err(Error(
                 "the new credentials are from another root, or skip a step of its rotation, so the node takes them only when it restarts".into(),
             ));
@@ -230,7 +235,7 @@ impl Access {
         Ok(())
     }
 
-    /// Returns whether the [`GRACE`] of any of the ticket's revocations has ended.
+    /// Returns whether the [`GRACE_PERIOD`] of any of the ticket's revocations has ended.
     fn is_past_grace(&self, ticket: &Presented) -> bool {
         let (known, recent) = (self.known.read(), self.recent.lock());
         ticket.ids().any(|id| {
@@ -288,13 +293,18 @@ impl Access {
         self.refusal_of(&first)
     }
 
-    /// Says why credentials keep this node apart from these servers, which may then be running.
+    /// Says why credentials keep this node from connecting to `servers`, if they do. The servers
+    /// may then be running although they seem absent.
     pub(crate) fn separation(&self, servers: impl IntoIterator<Item = PeerId>) -> Option<Refused> {
         if !self.enforces() {
             return None;
         }
         let own = self.check_own().err();
-        own.or_else(|| servers.into_iter().find_map(|it| self.refusal_of(&it)))
+        own.or_else(|| {
+            servers
+                .into_iter()
+                .find_map(|server| self.refusal_of(&server))
+        })
     }
 
     pub(crate) fn learn(&self, notice: &Notice) {
@@ -307,7 +317,7 @@ impl Access {
         let (count, revision) = (known.revoked.len(), known.revision);
         let has_more = !notice.revoked.is_subset(&known.revoked);
         let mut recent = self.recent.lock();
-        let room = if is_running {
+        let capacity = if is_running {
             MAX_REVOKED - recent.len()
         } else {
             0
@@ -316,8 +326,8 @@ impl Access {
             notice
                 .revoked
                 .difference(&known.revoked)
-                .take(room)
-                .map(|id| (*id, Instant::now() + GRACE)),
+                .take(capacity)
+                .map(|id| (*id, Instant::now() + GRACE_PERIOD)),
         );
         if has_more && count > 2 * MAX_REVOKED {
             known.revoked.clear();
@@ -331,14 +341,14 @@ impl Access {
         if has_more || is_first {
             self.changes.tell();
         }
-        self.permits.compare(notice.revision);
+        self.permits.requeue_outdated(notice.revision);
         if has_more || notice.revision > revision {
             self.ledger.findings.lock().clear();
             self.changed.send_replace(true);
         }
     }
 
-    /// Has the peers validated again whenever the grace of a revocation ends.
+    /// Triggers a new validation of the peers whenever a revocation's grace period ends.
     pub(crate) async fn end_graces(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         loop {
@@ -355,21 +365,22 @@ impl Access {
         }
     }
 
-    /// Reads a server's notice, or notes why a node that offers to serve is not admitted.
-    pub(super) fn meet(&self, peer: &PeerEntry, verdict: Result<&Presented, &Denial>) {
-        if let Ok(it) = verdict {
-            self.withdraw_findings(peer, it.enforces);
+    /// Records the `verdict` on a peer. Reads an admitted server's notice, or records why a node
+    /// that offers to serve is not admitted.
+    pub(super) fn record_verdict(&self, peer: &PeerEntry, verdict: Result<&Presented, &Denial>) {
+        if let Ok(presented) = verdict {
+            self.withdraw_findings(peer, presented.enforces);
         }
         if !peer.functions().contains(&Digest::hash(b"mosaik.keepers")) {
             return;
         }
         let verdict = match verdict {
-            Ok(it) if it.certificate.holder == Holder::Server => {
+            Ok(presented) if presented.certificate.holder == Holder::Server => {
                 let notice = peer
                     .tickets_of(Notice::class())
                     .next()
-                    .and_then(|it| postcard::from_bytes::<Notice>(it.data()).ok());
-                if let Some(notice) = notice.filter(|it| it.revoked.len() <= MAX_REVOKED) {
+                    .and_then(|ticket| postcard::from_bytes::<Notice>(ticket.data()).ok());
+                if let Some(notice) = notice.filter(|notice| notice.revoked.len() <= MAX_REVOKED) {
                     self.learn(&notice);
                 }
                 self.has_admitted_server.store(true, Relaxed);
@@ -391,7 +402,7 @@ impl Access {
             .verified
             .lock()
             .get(token)
-            .filter(|it| own.roots().contains(&it.certificate.root))
+            .filter(|cached| own.roots().contains(&cached.certificate.root))
         {
             return Ok(Arc::clone(known));
         }
@@ -402,7 +413,7 @@ impl Access {
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
-        // A slice would keep the peer's whole entry in memory.
+        // Copy the token, because a slice would keep the peer's whole entry in memory.
         cache.insert(Bytes::copy_from_slice(token), Arc::clone(&presented));
         Ok(presented)
     }
@@ -412,18 +423,18 @@ impl Access {
         let mut denial = Denial::fixed("no_credentials", "it has no credentials");
         for ticket in peer
             .tickets_of(Jwt::CLASS)
-            .filter(|it| is_credential(it.data()))
+            .filter(|ticket| is_credential(ticket.data()))
             .take(MAX_TICKETS)
         {
             denial = match self.verify(&ticket.data) {
-                Ok(it) if it.node != node(peer.id()) => {
+                Ok(presented) if presented.node != node(peer.id()) => {
                     Denial::fixed("other_peer", "its ticket is another node's")
                 }
-                Ok(it) if it.expires <= Utc::now() => Denial::new(
+                Ok(presented) if presented.expires <= Utc::now() => Denial::new(
                     "expired",
                     format!(
                         "the ticket of {} expired at {}",
-                        it.certificate.holder, it.expires
+                        presented.certificate.holder, presented.expires
                     ),
                 ),
                 Ok(ticket) => match self.check_ticket(&ticket) {
@@ -439,15 +450,15 @@ impl Access {
     pub(crate) fn holder(&self, peer: &PeerEntry) -> Option<(Holder, Serial)> {
         self.presented(peer)
             .ok()
-            .map(|it| (it.certificate.holder.clone(), it.certificate.id()))
+            .map(|ticket| (ticket.certificate.holder.clone(), ticket.certificate.id()))
     }
 
     pub(crate) fn is_server(&self, peer: &PeerEntry) -> bool {
         self.presented(peer)
-            .is_ok_and(|it| it.certificate.holder == Holder::Server)
+            .is_ok_and(|ticket| ticket.certificate.holder == Holder::Server)
     }
 
-    /// Returns whether the peer is admitted only for the [`GRACE`] of its revocation.
+    /// Returns whether the peer is admitted only for the [`GRACE_PERIOD`] of its revocation.
     pub(crate) fn is_in_grace(&self, peer: &PeerEntry) -> bool {
         self.presented(peer)
             .is_ok_and(|ticket| self.check_ticket(&ticket).is_err())

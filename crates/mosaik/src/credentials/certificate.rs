@@ -17,9 +17,10 @@ use {
     serde_json::{Value, json},
 };
 
-/// A certificate for the newest root, and one for the previous root during a rotation.
+/// The most certificates in a file: one from the newest root, and one from the previous root during
+/// a rotation.
 pub(super) const MAX_ROOTS: usize = 2;
-/// The label of the denial of credentials that no trusted root has issued.
+/// The label of a denial for credentials from an untrusted root.
 pub(super) const OTHER_ROOT: &str = "other_root";
 const MAX_TICKET_BYTES: usize = 4_096;
 const CERTIFICATE_AUDIENCE: &str = "mosaik certificate";
@@ -67,7 +68,7 @@ fn builder(key: &SecretKey, expires: DateTime<Utc>) -> JwtTicketBuilder {
     JwtTicketBuilder::new(key).expires_at(Expiration::At(expires))
 }
 
-/// Tells the tickets of credentials from a node's other JWTs, by the key id in their header.
+/// Returns whether a JWT is a ticket of credentials, judging by the key id in its header.
 pub(crate) fn is_credential(token: &[u8]) -> bool {
     /// `{"alg":"EdDSA","kid":"mosaik credentials","typ":"JWT"}`, and the same with `kid` last: a feature of `serde_json` decides the order.
     const HEADERS: [&[u8]; 2] = [
@@ -124,14 +125,14 @@ impl Certificate {
     pub(super) fn verify(token: &str) -> Result<Self, Denial> {
         let issuer = Unproven::read(token.as_bytes())?.claims.issuer;
         let root = issuer
-            .and_then(|it| Digest::from_hex(&it))
+            .and_then(|hex| Digest::from_hex(&hex))
             .ok_or_else(malformed)?;
         let (claims, key, expires) = verified(token.as_bytes(), &root, CERTIFICATE_AUDIENCE)?;
         let holder = claims
             .all
             .get("holder")
-            .and_then(|it| Holder::deserialize(it).ok())
-            .filter(|it| it.check().is_ok());
+            .and_then(|claim| Holder::deserialize(claim).ok())
+            .filter(|holder| holder.check().is_ok());
         let (holder, issued) = holder.zip(claims.issued).ok_or_else(malformed)?;
         Ok(Self {
             root,
@@ -156,7 +157,8 @@ fn certificates(ticket: &Claims) -> impl Iterator<Item = Result<Certificate, Den
         .map(|text| Certificate::verify(text.as_str().unwrap_or_default()))
 }
 
-/// A ticket that goes back to a trusted root. Its node, its expiry and revocations remain to be checked.
+/// A ticket whose certificate is from a trusted root. Its node, its expiry and revocations remain
+/// to be checked.
 #[derive(Debug)]
 pub(super) struct Presented {
     pub(super) certificate: Certificate,
@@ -167,7 +169,8 @@ pub(super) struct Presented {
 }
 
 impl Presented {
-    /// Returns the ids under which a token with this ticket is revoked: by its text, and by its id alone, which tells no expiry.
+    /// Returns the two ids under which a token with this ticket can be revoked. The first applies
+    /// if it is revoked by its text, and the second if by its id alone, which gives no expiry.
     pub(super) fn token_ids(&self) -> [Serial; 2] {
         let key = self.node.as_bytes();
         [
@@ -176,7 +179,8 @@ impl Presented {
         ]
     }
 
-    /// Returns every id whose revocation ends this ticket. A token's ticket is no server's, and never says that it enforces.
+    /// Returns every id whose revocation ends this ticket. The token ids are included only if this
+    /// may be a token's ticket, which is never a server's and never says that it enforces.
     pub(super) fn ids(&self) -> impl Iterator<Item = Serial> {
         let may_be_token = !self.enforces && self.certificate.holder != Holder::Server;
         let of_token = self.token_ids().into_iter().filter(move |_| may_be_token);

@@ -1,4 +1,5 @@
-//! Decides a server's requests by the registry's grants and limits, and words the refusals.
+//! Decides requests to a server by the registry's grants and limits, and builds the refusals'
+//! messages.
 
 use {
     super::{Access, Holder, Version, refusals::Refusals},
@@ -15,8 +16,9 @@ use {
     tokio::{sync::watch, time::Instant},
 };
 
-/// How long the grants count after a majority has confirmed them. This outlasts an election, and ends access within 5 s.
-const VALIDITY: Duration = Duration::from_secs(4);
+/// How long the grants stay valid after a majority has confirmed them. This outlasts an election,
+/// and ends access within 5 s.
+const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(4);
 const MAX_FINDINGS: usize = 256;
 const FINDING_LIFETIME: Duration = Duration::from_mins(10);
 
@@ -37,7 +39,7 @@ pub(crate) enum Refused {
     },
 }
 
-/// The cause of a denial, by which a finding is withdrawn.
+/// The cause of a denial. A finding is withdrawn when its cause has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
     /// The node has no valid credentials.
@@ -84,7 +86,7 @@ pub(super) struct Ledger {
     pub(super) registry: OnceLock<watch::Receiver<State>>,
     confirmed_at: Mutex<Option<Instant>>,
     usage: RwLock<BTreeMap<String, Amount>>,
-    /// What a node that only reports would have refused, and when last.
+    /// The requests that a `report-only` node would have refused, and when each last occurred.
     pub(super) findings: Mutex<BTreeMap<Refused, Instant>>,
     /// Set when the node starts.
     pub(super) refusals: OnceLock<Refusals>,
@@ -99,7 +101,7 @@ impl Access {
         self.ledger.registry.get().is_some()
     }
 
-    /// Notes that the registry's state has every change from before this time.
+    /// Records that the registry's state includes every change made before `at`.
     pub(crate) fn confirm(&self, at: Instant) {
         let mut confirmed_at = self.ledger.confirmed_at.lock();
         *confirmed_at = Some(at).max(*confirmed_at);
@@ -113,7 +115,7 @@ impl Access {
         self.ledger
             .confirmed_at
             .lock()
-            .is_some_and(|at| at.elapsed() < VALIDITY)
+            .is_some_and(|at| at.elapsed() < CONFIRMATION_LIFETIME)
     }
 
     fn grants<T: Default>(&self, read: impl FnOnce(&Grants) -> T) -> T {
@@ -132,7 +134,7 @@ impl Access {
     pub(crate) fn version(&self) -> Version {
         (
             self.changes.count(),
-            self.grants(|it| it.revision),
+            self.grants(|grants| grants.revision),
             self.is_confirmed(),
         )
     }
@@ -150,7 +152,8 @@ impl Access {
             .unwrap_or_default()
     }
 
-    /// Describes a limit on bytes that covers `target`, and that is used up this many `times`.
+    /// Describes a byte limit that covers `target` and whose usage has reached `times` the limit,
+    /// if there is one.
     pub(crate) fn exceeded(&self, target: &Target, times: u64) -> Option<String> {
         self.grants(|grants| {
             let (pattern, max) = target
@@ -168,16 +171,17 @@ impl Access {
     /// A write of up to an eighth of a limit may cross it, so that the prefix fills up and is reported as full.
     pub(crate) fn room(&self, target: &Target) -> Option<u64> {
         self.grants(|grants| {
-            let rooms = target.covering(&grants.limits).map(|(pattern, max)| {
+            let allowances = target.covering(&grants.limits).map(|(pattern, max)| {
                 let left = max.bytes.saturating_sub(self.usage(pattern).bytes);
                 left.max(max.bytes / 8)
             });
-            rooms.min()
+            allowances.min()
         })
     }
 
-    /// A handle that is being opened has not said what it will do, so the refusal may offer several rights.
-    pub(super) fn lacks(&self, service: &str, need: Need, target: &Target) -> Refused {
+    /// Returns the refusal for a service that lacks a right. It may suggest several rights, because
+    /// a handle that is being opened has not said what it will do.
+    pub(super) fn grant_refusal(&self, service: &str, need: Need, target: &Target) -> Refused {
         let rights = match need.rights(target.kind) {
             [] => {
                 return Refused::denied(
@@ -223,7 +227,7 @@ impl Access {
         )
     }
 
-    /// Decides by this server's state, however old that is.
+    /// Decides a request by this server's copy of the grants, however old that is.
     fn by_grants(&self, peer: &PeerEntry, need: Need, target: &Target) -> Result<(), Refused> {
         let presented = self
             .presented(peer)
@@ -247,10 +251,11 @@ impl Access {
                 "Send commands to the machine instead.",
             ));
         }
-        if !self.grants(|it| it.allows(service, need, target)) {
-            return Err(self.lacks(service, need, target));
+        if !self.grants(|grants| grants.allows(service, need, target)) {
+            return Err(self.grant_refusal(service, need, target));
         }
-        // A migration holds the content twice, and a service may need its locks to clean up.
+        // Refuse only at twice the limit. A migration holds the content twice, and a service may
+        // need its locks to clean up.
         let exceeded = matches!(need, Need::Fill | Need::Grow)
             .then(|| self.exceeded(target, 2))
             .flatten();
@@ -272,7 +277,7 @@ impl Access {
         self.by_grants(peer, need, target)
     }
 
-    /// Decides a request for good, and records a refusal.
+    /// Makes the final decision on a request, and records a refusal.
     pub(crate) fn check(
         &self,
         peer: &PeerEntry,
@@ -283,7 +288,8 @@ impl Access {
             .or_else(|why| self.refuse_request(peer, why))
     }
 
-    /// Tells how [`check`](Self::check) would end once the grants are confirmed, without reporting anything.
+    /// Returns what [`check`](Self::check) would return once the grants are confirmed, without
+    /// recording anything.
     pub(crate) fn preview(
         &self,
         peer: &PeerEntry,
@@ -300,15 +306,15 @@ impl Access {
     /// Fails if the peer's replica would bond with nodes that the servers refuse.
     pub(crate) fn check_replica(&self, peer: &PeerEntry, is_client: bool) -> Result<(), Refused> {
         match self.presented(peer) {
-            Ok(it) if it.enforces && is_client => Ok(()),
-            Ok(it) => self.refuse_request(
+            Ok(presented) if presented.enforces && is_client => Ok(()),
+            Ok(presented) => self.refuse_request(
                 peer,
                 Refused::because(
                     Cause::NotEnforcing(*peer.id()),
                     format_args!(
                         "node {} of {} does not enforce credentials, and so gets no replica",
                         peer.id().fmt_short(),
-                        it.certificate.holder
+                        presented.certificate.holder
                     ),
                     "Give it a file without `report-only`, or use a handle without a replica.",
                 ),
@@ -321,7 +327,8 @@ impl Access {
         self.refuse(why).inspect_err(|why| self.record(peer, why))
     }
 
-    /// Returns the refusal, unless this node only reports.
+    /// Fails with `why` if this node enforces credentials. Otherwise only records a denial as a
+    /// finding.
     pub(super) fn refuse(&self, why: Refused) -> Result<(), Refused> {
         if self.enforces() {
             return Err(why);

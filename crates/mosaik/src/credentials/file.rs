@@ -36,12 +36,12 @@ fn fields<'a, const N: usize>(
     for line in strip_bom(text)
         .split(['\r', '\n'])
         .map(str::trim)
-        .filter(|it| !it.is_empty() && !it.starts_with('#'))
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
     {
         let (keyword, value) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         let Some(at) = keywords
             .iter()
-            .position(|it| it.eq_ignore_ascii_case(keyword))
+            .position(|known| known.eq_ignore_ascii_case(keyword))
         else {
             return Err(match keyword {
                 "root-secret" => Error("this is the root's secret, which should stay offline; issue a file from it with `mosaik credentials issue`".into()),
@@ -67,7 +67,7 @@ pub(super) fn secret(hex: &str) -> Option<SecretKey> {
     Some(SecretKey::from_bytes(Digest::from_hex(hex)?.as_bytes()))
 }
 
-fn after(lifetime: Duration) -> Result<DateTime<Utc>, Error> {
+fn expiry_after(lifetime: Duration) -> Result<DateTime<Utc>, Error> {
     let is_valid = (Duration::from_secs(1)..=MAX_LIFETIME).contains(&lifetime);
     is_valid
         .then(|| Utc::now() + lifetime)
@@ -99,7 +99,7 @@ impl Root {
     /// Issues credentials with a new key. A name has up to 64 lower-case letters, digits and the characters `-_.@`.
     pub fn issue(&self, holder: &Holder, lifetime: Duration) -> Result<Credentials, Error> {
         holder.check().map_err(Error)?;
-        let (key, expires) = (SecretKey::generate(), after(lifetime)?);
+        let (key, expires) = (SecretKey::generate(), expiry_after(lifetime)?);
         let tokens = self
             .keys
             .iter()
@@ -133,11 +133,11 @@ impl Root {
         let keys: Vec<_> = self
             .keys
             .iter()
-            .map(|it| {
+            .map(|key| {
                 format!(
                     "root-secret {}:{}\n",
-                    public(it),
-                    Digest::from_bytes(it.to_bytes())
+                    public(key),
+                    Digest::from_bytes(key.to_bytes())
                 )
             })
             .collect();
@@ -162,7 +162,7 @@ impl FromStr for Root {
             .collect();
         Ok(Self {
             keys: keys
-                .filter(|it| it.len() <= MAX_ROOTS)
+                .filter(|keys| keys.len() <= MAX_ROOTS)
                 .ok_or_else(|| damaged("expected one or two matching pairs of keys"))?,
         })
     }
@@ -189,17 +189,20 @@ impl Credentials {
         }
         let all = tokens
             .iter()
-            .map(|it| Certificate::verify(it))
+            .map(|token| Certificate::verify(token))
             .collect::<Result<Vec<_>, _>>()
             .map_err(|why| damaged(format_args!("in the certificate, {why}")))?;
-        if all.iter().any(|it| it.key != public(&key)) {
+        if all
+            .iter()
+            .any(|certificate| certificate.key != public(&key))
+        {
             return Err(damaged("the key does not match the certificate"));
         }
         Ok(Self {
             key,
             tokens,
             certificate: all[0].clone(),
-            roots: all.iter().map(|it| it.root).collect(),
+            roots: all.iter().map(|certificate| certificate.root).collect(),
             is_report_only: false,
             reports_streams_and_functions: false,
             has_no_servers: false,
@@ -268,7 +271,7 @@ impl Credentials {
     /// Signs a ticket for a node that does not have the file. That node has the holder's rights, but gets no replica.
     pub fn ticket(&self, node: &PeerId, lifetime: Duration) -> Result<Ticket, Error> {
         self.check_expiry()?;
-        Ok(self.sign(node, after(lifetime)?, false))
+        Ok(self.sign(node, expiry_after(lifetime)?, false))
     }
 
     pub(super) fn sign(&self, node: &PeerId, expires: DateTime<Utc>, enforces: bool) -> Ticket {
@@ -327,9 +330,9 @@ impl FromStr for Credentials {
         let key = keys
             .first()
             .filter(|_| keys.len() == 1)
-            .and_then(|it| secret(it))
+            .and_then(|hex| secret(hex))
             .ok_or_else(|| damaged("expected one key of 64 hex digits"))?;
-        // `report-only false` must not turn the checks off.
+        // Reject values, so that `report-only false` cannot turn the checks off.
         let is_set = |keyword: &str, values: &[&str]| {
             if values.iter().any(|value| !value.is_empty()) {
                 return Err(damaged(format_args!(

@@ -1,12 +1,12 @@
 //! [`Gate`]: decides which services a producer, consumer, handler, caller or channel deals with (ADR 75).
 //!
-//! A gate is a validator in its owner's [`Policy`](crate::tickets::Policy), which caches the verdicts and ends what a
-//! peer may no longer do. A gate is part of no id.
+//! A gate is a validator in its owner's [`Policy`](crate::tickets::Policy), which caches the
+//! verdicts and ends a peer's access when its verdict changes. Gates do not affect any id.
 
 use {
     super::{
         Access, Holder,
-        access::PATIENCE,
+        access::SERVER_ANSWER_TIMEOUT,
         permits::{Permit, Question},
     },
     crate::{
@@ -27,7 +27,7 @@ const NOT_GRANTED: &str = "not_granted";
 pub(super) const UNCONFIRMED: &str = "unconfirmed";
 
 /// The library's own functions, which check their callers and handlers themselves.
-const LIBRARY: [&str; 2] = ["mosaik.keepers", "mosaik.inspect"];
+const LIBRARY_FUNCTIONS: [&str; 2] = ["mosaik.keepers", "mosaik.inspect"];
 const LIBRARY_PREFIXES: [&str; 3] = ["mosaik.clients.", "mosaik.servers.", "mosaik.machines."];
 
 #[derive(Clone, Copy)]
@@ -67,7 +67,7 @@ impl Side {
 #[derive(Clone, Default)]
 pub(crate) struct Terms {
     services: Vec<String>,
-    /// The name that grants use, if that is not the id's own.
+    /// The name by which grants refer to the id, if that differs from the id's own name.
     pub(crate) name: Option<String>,
     pub(crate) is_exempt: bool,
 }
@@ -85,12 +85,12 @@ impl Terms {
         self.services.push(name.to_ascii_lowercase());
     }
 
-    /// `id` is that of the stream, function or channel, without ticket rules.
+    /// Builds the gate. `id` is that of the stream, function or channel, without ticket rules.
     pub(crate) fn gate(self, side: Side, id: Digest, owner: &Owner<'_>) -> Arc<Gate> {
         let name = self.name.or_else(|| Some(id.name()?.to_string()));
         let name = name.unwrap_or_default();
         let is_library = matches!(side, Side::Handler | Side::Caller)
-            && (LIBRARY.contains(&&*name)
+            && (LIBRARY_FUNCTIONS.contains(&&*name)
                 || LIBRARY_PREFIXES
                     .iter()
                     .any(|prefix| name.starts_with(prefix)))
@@ -120,12 +120,12 @@ impl Terms {
 pub(crate) struct Gate {
     node: PeerId,
     access: Option<Arc<Access>>,
-    /// For whom the owner acts.
+    /// The holder for whom the owner acts.
     holder: Option<Holder>,
     side: Side,
     id: Digest,
     name: String,
-    /// If there are any, only these services pass, and they need no grant.
+    /// The required services. If there are any, only these are admitted, and they need no grant.
     services: Vec<String>,
     is_exempt: bool,
 }
@@ -141,7 +141,8 @@ impl Gate {
         gate.into_iter().chain(tickets.iter().cloned()).collect()
     }
 
-    /// Returns the code that tells a peer of a denial, if that concerns grants.
+    /// Returns the close code with which to report a denial to the peer, if the denial concerns
+    /// grants.
     pub(crate) fn code(why: &Denial) -> Option<Reason> {
         match why.label() {
             NOT_GRANTED => Some(NotGranted::REASON),
@@ -150,7 +151,8 @@ impl Gate {
         }
     }
 
-    /// Words the [`code`](Self::code) with which a peer has refused the owner. Returns `None` for other codes.
+    /// Explains the [`code`](Self::code) with which a peer has refused the owner. Returns `None`
+    /// for other codes.
     pub(crate) fn explain(&self, code: Reason) -> Option<String> {
         if code == Unconfirmed::REASON {
             return Some(
@@ -160,7 +162,7 @@ impl Gate {
         }
         (code == NotGranted::REASON).then(|| match (&self.access, &self.holder) {
             (Some(access), Some(Holder::Service(service))) => access
-                .lacks_permit(&self.question(service, self.side))
+                .permit_refusal(&self.question(service, self.side))
                 .reason(),
             _ => "the peer admits only services that have a grant".to_owned(),
         })
@@ -181,13 +183,15 @@ impl Gate {
             Permit::Granted => Ok(()),
             Permit::Denied => Err(Denial::whole(
                 NOT_GRANTED,
-                access.lacks_permit(&question).reason(),
+                access.permit_refusal(&question).reason(),
             )),
             // The servers do not answer a node whose own file is invalid.
             Permit::Asked(_) if let Err(why) = access.check_own() => {
                 Err(Denial::whole(UNCONFIRMED, why.reason()))
             }
-            Permit::Asked(since) if since.elapsed() < PATIENCE && access.expects_servers() => {
+            Permit::Asked(since)
+                if since.elapsed() < SERVER_ANSWER_TIMEOUT && access.expects_servers() =>
+            {
                 Err(Denial::UNDECIDED)
             }
             Permit::Asked(_) => Err(Denial::whole(
@@ -214,7 +218,8 @@ impl Gate {
             }
             _ => {}
         }
-        // The links do not wait for revocations on a server, in a derived network, or for a guest.
+        // Check here that the revocations are known, because the links do not wait for them on a
+        // server, in a derived network, or for a guest.
         if *holder != Holder::Server && *peer.id() != self.node {
             access.check_informed()?;
         }
@@ -244,7 +249,7 @@ impl TicketValidator for Gate {
             let why = "a service is required, but this node has no credentials";
             return Err(Denial::fixed("no_credentials", why));
         };
-        // A node that only reports decides too, so that the servers are asked.
+        // Decide even on a node that only reports, so that the servers are asked.
         let verdict = self.decide(access, peer);
         if self.services.is_empty() && !access.enforces_exchanges() {
             return Ok(Expiration::Never);

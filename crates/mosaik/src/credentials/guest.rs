@@ -20,7 +20,7 @@ use {
 
 pub(super) const PREFIX: &str = "mosaik_";
 const MAX_TICKETS: usize = 8;
-/// Leaves room for a call's types in its handshake.
+/// The size limit of a proof. It leaves space for a call's types in the handshake.
 const MAX_PROOF_BYTES: usize = 12 << 10;
 
 #[derive(Serialize, Deserialize)]
@@ -37,14 +37,17 @@ fn message(network: &NetworkId, gateway: &PeerId) -> Vec<u8> {
 impl Proof {
     fn entry(self, network: NetworkId) -> PeerInfo {
         let entry = PeerEntry::starting_now(network, EndpointAddr::new(self.id));
-        let tickets = self.jwts.into_iter().map(|it| Ticket::new(Jwt::CLASS, it));
+        let tickets = self
+            .jwts
+            .into_iter()
+            .map(|jwt| Ticket::new(Jwt::CLASS, jwt));
         PeerInfo::guest(Arc::new(tickets.fold(entry, PeerEntry::add_ticket)))
     }
 }
 
 /// Returns the guest that a call from `gateway` is for, unless the proof is invalid.
 pub(crate) fn verify(proof: &[u8], network: &NetworkId, gateway: &PeerId) -> Option<PeerInfo> {
-    let proof = Some(proof).filter(|it| it.len() <= MAX_PROOF_BYTES)?;
+    let proof = Some(proof).filter(|bytes| bytes.len() <= MAX_PROOF_BYTES)?;
     let proof: Proof = postcard::from_bytes(proof).ok()?;
     let signature = Signature::from_bytes(proof.signature[..].try_into().ok()?);
     let is_signed = proof.id.verify(&message(network, gateway), &signature);
@@ -60,7 +63,9 @@ pub(crate) struct Guest {
 impl_debug! { Guest { .. } }
 
 pub(super) fn parse(token: &str) -> Result<(SecretKey, &str), Error> {
-    let parts = token.strip_prefix(PREFIX).and_then(|it| it.split_once('.'));
+    let parts = token
+        .strip_prefix(PREFIX)
+        .and_then(|rest| rest.split_once('.'));
     let parsed = parts.and_then(|(key, ticket)| Some((super::file::secret(key)?, ticket)));
     parsed.ok_or_else(|| {
         let what = if token.starts_with("eyJ") {
@@ -73,7 +78,8 @@ pub(super) fn parse(token: &str) -> Result<(SecretKey, &str), Error> {
 }
 
 impl Guest {
-    /// Without a token, the guest has a key that nobody else knows. `jwts` are its tickets for objects' own rules.
+    /// Creates a guest. Without a token, it gets a key that nobody else knows. `jwts` are its
+    /// tickets for the ticket rules of individual objects.
     pub(crate) fn new(
         token: Option<&str>,
         jwts: &[&str],
@@ -82,8 +88,9 @@ impl Guest {
     ) -> Result<Self, Error> {
         let (key, ticket) = token.map(parse).transpose()?.unzip();
         let key = key.unwrap_or_else(SecretKey::generate);
-        // Otherwise, a further ticket could stand in for the token's own, after that has expired.
-        if jwts.iter().any(|it| is_credential(it.as_bytes())) {
+        // Refuse further credentials, which could stand in for the token's own ticket after that
+        // has expired.
+        if jwts.iter().any(|jwt| is_credential(jwt.as_bytes())) {
             return Err(Error(
                 "credentials are accepted only as part of a bearer token".into(),
             ));
@@ -93,7 +100,7 @@ impl Guest {
         let proof = Proof {
             id: key.public(),
             signature: Bytes::copy_from_slice(&signature),
-            jwts: jwts.map(|it| Bytes::from(it.to_string())).collect(),
+            jwts: jwts.map(|jwt| Bytes::from(jwt.to_string())).collect(),
         };
         let encoded = postcard::to_allocvec(&proof).expect("bytes can be encoded");
         if proof.jwts.len() > MAX_TICKETS || encoded.len() > MAX_PROOF_BYTES {
@@ -140,7 +147,8 @@ impl Access {
         }
     }
 
-    /// The links have checked only the gateway, so every call checks its guest.
+    /// Checks a guest's token. Every call must do this, because the links have checked only the
+    /// gateway.
     pub(crate) fn admit_guest(&self, guest: &PeerEntry) -> Result<(), Refused> {
         self.holder_of_guest(guest)
             .map(drop)
@@ -166,7 +174,7 @@ fn a_proof_holds_only_for_its_gateway_and_network_and_does_not_contain_the_token
         .issue(&Holder::Service("web".into()), Duration::from_hours(1))
         .unwrap();
     let (token, id) = file.token(Duration::from_hours(1)).unwrap();
-    let [gateway, handler] = [1, 2].map(|it| SecretKey::from_bytes(&[it; 32]).public());
+    let [gateway, handler] = [1, 2].map(|byte| SecretKey::from_bytes(&[byte; 32]).public());
     let (shop, other) = (NetworkId::from("shop"), NetworkId::from("other"));
     let Guest { proof, .. } = Guest::new(Some(&token), &[], &shop, &gateway).unwrap();
     let guest = verify(&proof, &shop, &gateway).unwrap();
@@ -179,7 +187,7 @@ fn a_proof_holds_only_for_its_gateway_and_network_and_does_not_contain_the_token
         verify(&proof, &shop, &handler).is_none() && verify(&proof, &other, &gateway).is_none()
     );
     let secret = parse(&token).unwrap().0.to_bytes();
-    assert!(proof.windows(32).all(|it| it != secret));
+    assert!(proof.windows(32).all(|window| window != secret));
 
     // Neither a guest without a token, nor one with a server's ticket, is admitted.
     let server = root

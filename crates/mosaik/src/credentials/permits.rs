@@ -24,7 +24,8 @@ pub(crate) struct Question {
     pub(crate) service: String,
     pub(crate) need: Need,
     pub(super) id: Digest,
-    /// The asking node's name for the id, or nothing. The answer binds only that node, so servers need not check the name.
+    /// The asking node's name for the id, or empty. The answer applies only to that node, so
+    /// servers need not check the name.
     pub(super) name: String,
 }
 
@@ -51,7 +52,7 @@ pub(super) enum Permit {
 
 struct Entry {
     permit: Permit,
-    /// The revision of the grants that has decided.
+    /// The revision of the grants on which the verdict is based.
     revision: Option<u64>,
     is_due: bool,
 }
@@ -72,7 +73,7 @@ impl Permits {
         }
     }
 
-    /// Returns the latest verdict, and has the servers asked if the question is new.
+    /// Returns the latest verdict. A new question is queued for the servers.
     pub(super) fn look_up(&self, question: &Question) -> Permit {
         let mut entries = self.entries.lock();
         if let Some(known) = entries.get(question) {
@@ -91,14 +92,16 @@ impl Permits {
         drop(entries);
         self.due.notify_one();
         if is_full {
-            // The peers that were admitted must ask again, or no revocation would reach them.
+            // Revalidate the admitted peers, so that their questions are asked again. Otherwise no
+            // revocation would reach them.
             self.changes.tell();
         }
         permit
     }
 
-    /// Has the verdicts of other revisions asked again. A restore lowers the revision.
-    pub(super) fn compare(&self, revision: u64) {
+    /// Queues every question again whose verdict is from another revision. That includes higher
+    /// ones, because a restore lowers the revision.
+    pub(super) fn requeue_outdated(&self, revision: u64) {
         for entry in self.entries.lock().values_mut() {
             if entry.revision != Some(revision) {
                 entry.is_due = true;
@@ -125,7 +128,8 @@ impl Access {
         }
     }
 
-    /// Takes a server's verdicts, and returns `true`. Without them, the questions are due again.
+    /// Stores a server's verdicts, and returns `true`. Without valid verdicts, queues the questions
+    /// again and returns `false`.
     pub(crate) fn settle(&self, questions: &[Question], verdicts: Option<Verdicts>) -> bool {
         let verdicts = verdicts.filter(|answer| answer.are_granted.len() == questions.len());
         let (only_reports, mut has_changed) = (!self.enforces_exchanges(), false);
@@ -147,7 +151,7 @@ impl Access {
             if core::mem::replace(&mut entry.permit, permit) != permit {
                 has_changed = true;
                 if only_reports && permit == Permit::Denied {
-                    tracing::warn!("would refuse: {}", self.lacks_permit(question).reason());
+                    tracing::warn!("would refuse: {}", self.permit_refusal(question).reason());
                 }
             }
         }
@@ -158,17 +162,19 @@ impl Access {
         verdicts.is_some()
     }
 
-    pub(super) fn lacks_permit(&self, question: &Question) -> Refused {
-        self.lacks(&question.service, question.need, &question.target())
+    pub(super) fn permit_refusal(&self, question: &Question) -> Refused {
+        self.grant_refusal(&question.service, question.need, &question.target())
     }
 
     /// Returns the grants that peers of this node's streams and functions have lacked, and still lack.
     pub(super) fn missing_permits(&self, max: usize) -> Vec<Refused> {
         let entries = self.permits.entries.lock();
-        let denied = entries.iter().filter(|(_, it)| it.permit == Permit::Denied);
+        let denied = entries
+            .iter()
+            .filter(|(_, entry)| entry.permit == Permit::Denied);
         denied
             .take(max)
-            .map(|(question, _)| self.lacks_permit(question))
+            .map(|(question, _)| self.permit_refusal(question))
             .collect()
     }
 }

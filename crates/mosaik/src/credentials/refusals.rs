@@ -18,11 +18,12 @@ use {
     tokio::time::Instant,
 };
 
-const WINDOW: Duration = Duration::from_mins(1);
+const LOG_WINDOW: Duration = Duration::from_mins(1);
 const MAX_LINES: usize = 100;
-/// Keeps one service's refusals from hiding another's. All peers without valid credentials count as one holder.
+/// The log lines per holder and window, so that one service's refusals cannot hide another's. All
+/// peers without valid credentials count as one holder.
 const MAX_LINES_OF_HOLDER: usize = 10;
-/// A refusal may quote a name that the peer has chosen.
+/// A refusal may quote a name that the peer has chosen, so it is truncated.
 const MAX_DETAIL_BYTES: usize = 512;
 
 meter! {
@@ -46,15 +47,16 @@ struct Line {
 
 #[derive(Default)]
 struct Log {
-    /// The lines of the last [`WINDOW`], the oldest first.
+    /// The lines of the last [`LOG_WINDOW`], the oldest first.
     lines: VecDeque<Line>,
     omitted: u64,
 }
 
 impl Log {
-    /// If a refusal gets a line, returns how many have got none since the previous line.
+    /// Decides whether to log a refusal. If so, returns how many were omitted since the previous
+    /// line.
     fn admit(&mut self, holder: Option<Holder>, detail: &str, now: Instant) -> Option<u64> {
-        self.lines.retain(|line| now - line.at < WINDOW);
+        self.lines.retain(|line| now - line.at < LOG_WINDOW);
         let own = || self.lines.iter().filter(|line| line.holder == holder);
         if self.lines.len() >= MAX_LINES
             || own().count() >= MAX_LINES_OF_HOLDER
@@ -82,7 +84,8 @@ impl Access {
         });
     }
 
-    /// Records that a request of `peer` has been refused. Unconfirmed grants are the server's problem, and are reported as one.
+    /// Records that a request of `peer` has been denied. Unconfirmed grants are not recorded here,
+    /// because they are reported as a problem of the server.
     pub(crate) fn record(&self, peer: &PeerEntry, why: &Refused) {
         let (Some(refusals), Refused::Denied { detail, .. }) = (self.ledger.refusals.get(), why)
         else {
@@ -123,6 +126,6 @@ fn the_log_is_bounded_for_all_holders_together_and_resumes_with_the_number_omitt
     let logged = (0..MAX_LINES + 7)
         .filter_map(|number| log.admit(Some(Holder::Service(number.to_string())), "why", start));
     assert_eq!(logged.count(), MAX_LINES);
-    assert_eq!(log.admit(None, "why", start + WINDOW), Some(7));
-    assert_eq!(log.admit(None, "why", start + WINDOW), None);
+    assert_eq!(log.admit(None, "why", start + LOG_WINDOW), Some(7));
+    assert_eq!(log.admit(None, "why", start + LOG_WINDOW), None);
 }

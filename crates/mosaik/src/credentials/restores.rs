@@ -1,4 +1,4 @@
-//! Refuses the files that a restore or recovery may have brought back from revocation.
+//! Refuses the credentials whose revocation a restore or recovery may have undone.
 
 use {
     super::{Access, Holder, Refused, certificate::Presented},
@@ -8,8 +8,8 @@ use {
 };
 
 impl Access {
-    /// Returns the time in Unix milliseconds before which a file may have a revocation that this server
-    /// has lost.
+    /// Returns a time in Unix milliseconds. This server may have lost the revocations of files
+    /// issued before it.
     pub(crate) fn doubted_before(&self) -> Option<u64> {
         self.ledger.registry.get()?.borrow().doubted_before()
     }

@@ -188,7 +188,7 @@ fn damage_never_changes_what_a_file_or_ticket_means_and_reveals_no_key() {
             damaged
                 .parse::<Root>()
                 .ok()
-                .is_none_or(|it| it.ids() == root.ids()),
+                .is_none_or(|parsed| parsed.ids() == root.ids()),
             "seed {seed}"
         );
         assert_eq!(

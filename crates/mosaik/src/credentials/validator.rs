@@ -1,4 +1,4 @@
-//! The ticket rules that a credentials file implies. They are part of no id.
+//! The ticket rules that a credentials file implies. They do not affect any id.
 
 use {
     super::{Access, Holder, Refused},
@@ -16,7 +16,8 @@ use {
 pub(crate) enum Required {
     /// The rule for the network.
     Member,
-    /// The rule for everything but discovery, through which a starting node finds the servers and their revocations.
+    /// The rule for every protocol but discovery, which a starting node needs to find the servers
+    /// and their revocations.
     Informed,
     /// The rule for keepers.
     Server,
@@ -52,7 +53,8 @@ impl TicketValidator for Rule {
     fn judge(&self, _: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
         let (Self(access, required), presented) = (self, self.0.presented(peer));
         if *required == Required::Informed {
-            // A server checks each request against confirmed grants, and must stay open to inspection without them.
+            // A server is exempt. It checks each request against confirmed grants, and must stay
+            // open to inspection without them.
             let may_be_revoked = !access.is_keeper()
                 && !presented.is_ok_and(|ticket| ticket.certificate.holder == Holder::Server);
             if may_be_revoked {
@@ -61,12 +63,12 @@ impl TicketValidator for Rule {
             return Ok(Expiration::Never);
         }
         if *required == Required::Member {
-            access.meet(peer, presented.as_deref());
+            access.record_verdict(peer, presented.as_deref());
         }
-        let verdict = presented.and_then(|it| match (required, &it.certificate.holder) {
-            (Required::Member, _) | (_, Holder::Server) => Ok(Expiration::At(it.expires)),
-            (Required::Operator, Holder::Admin(_)) => match access.check_issued(&it) {
-                Ok(()) => Ok(Expiration::At(it.expires)),
+        let verdict = presented.and_then(|ticket| match (required, &ticket.certificate.holder) {
+            (Required::Member, _) | (_, Holder::Server) => Ok(Expiration::At(ticket.expires)),
+            (Required::Operator, Holder::Admin(_)) => match access.check_issued(&ticket) {
+                Ok(()) => Ok(Expiration::At(ticket.expires)),
                 Err(why) => Err(Denial::new("restored", why.to_string())),
             },
             (_, holder) => Err(Denial::new(
@@ -79,7 +81,8 @@ impl TicketValidator for Rule {
                 if *required != Required::Operator
                     && access.refuse(Refused::stranger(peer, &why)).is_ok() =>
             {
-                // An admission that ends keeps the finding alive for as long as the peer stays.
+                // Admit the peer only briefly, so that revalidation renews the finding for as long
+                // as the peer stays.
                 Ok(Expiration::after(ChronoDuration::minutes(1)))
             }
             verdict => verdict,
