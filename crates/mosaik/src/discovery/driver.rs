@@ -185,7 +185,7 @@ impl Driver {
                         timers.hurry_rejoin();
                     }
                 }
-                Action::Join(candidate) => self.want(candidate),
+                Action::Join(candidate) => self.request_neighbor(candidate),
                 Action::Call(address) => {
                     // If the queue is full, drop the address: the process that may be using this
                     // node's key will be reported again.
@@ -208,7 +208,7 @@ impl Driver {
     }
 
     /// Asks a peer to become a gossip neighbour, now or after a delay.
-    fn want(&mut self, candidate: Candidate) {
+    fn request_neighbor(&mut self, candidate: Candidate) {
         let known = self.state.snapshot().signed_peers_count();
         if let Some(peer) = self.joins.add(candidate, known, !self.neighbors.is_empty()) {
             self.gossip.join(vec![peer]);
@@ -361,7 +361,7 @@ impl Driver {
     /// Asks some known peers to become gossip neighbours.
     fn rejoin(&mut self) {
         for peer in self.some_peers() {
-            self.want(Candidate::Chosen(peer));
+            self.request_neighbor(Candidate::Chosen(peer));
         }
     }
 

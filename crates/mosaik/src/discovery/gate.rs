@@ -105,7 +105,7 @@ impl Gate {
     pub(super) fn has_just_admitted(&self, peer: &PeerId) -> bool {
         self.0
             .as_ref()
-            .is_some_and(|it| it.policy.has_just_admitted(peer))
+            .is_some_and(|inner| inner.policy.has_just_admitted(peer))
     }
 
     /// Limits requests for an unknown peer's entry to one per [`REQUEST_INTERVAL`].
@@ -135,7 +135,7 @@ impl Gate {
         let expel = |peer: &PeerId| {
             tracing::debug!(peer = %peer.fmt_short(), "peer no longer admitted to discovery");
             state.remove(peer);
-            gossip.part();
+            gossip.evict();
         };
         loop {
             tokio::select! {

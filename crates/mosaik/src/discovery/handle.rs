@@ -71,7 +71,7 @@ struct Inner {
     /// Set if the whole network requires tickets.
     own_ticket: OnceLock<Arc<OwnTicket>>,
     access: OnceLock<Arc<Access>>,
-    /// The credentials of a derived network's parent.
+    /// The credentials of the parent network, if this one is derived.
     inherited: OnceLock<Arc<Access>>,
     holders: OnceLock<Weak<Holders>>,
     held: HeldCounts,
@@ -296,7 +296,8 @@ impl Discovery {
         self.0.access.get()
     }
 
-    /// Has streams, functions and channels judge peers by the credentials of this derived network's parent.
+    /// Makes streams, functions and channels validate peers with the credentials of this derived
+    /// network's parent.
     pub(crate) fn inherit(&self, access: &Arc<Access>) {
         self.0.inherited.get_or_init(|| Arc::clone(access));
     }
@@ -853,11 +854,11 @@ mod tests {
         // A peer reports a possibly stale entry with this node's key and another address.
         let elsewhere = EndpointAddr::new(mine.public()).with_ip_addr(([10, 9, 8, 7], 6).into());
         let other = entry(&mine).update_address(elsewhere.clone()).unwrap();
-        state.known_as(Some(&other.clone().sign(&mine).unwrap()));
+        state.on_own_entry_reply(Some(&other.clone().sign(&mine).unwrap()));
         let calls = |action: &Action| matches!(action, Action::Call(to) if *to == elsewhere);
         let wanted = actions();
         assert!(wanted.iter().any(calls) && !wanted.iter().any(is_broadcast));
-        state.comes_first();
+        state.mark_started_first();
         assert!(actions().iter().any(is_broadcast), "no duplicate responded");
 
         let me = state.me();

@@ -34,7 +34,8 @@ impl Held {
     }
 
     fn new(discovery: &Discovery, key: Key, add: impl FnOnce(PeerEntry) -> PeerEntry) -> Self {
-        // The lock is held during the update, so that the entry changes in the order of the counts.
+        // Hold the lock during the update, so that the entry changes in the same order as the
+        // counts.
         let mut counts = discovery.held().0.lock();
         *counts.entry(key).or_default() += 1;
         discovery.update_local(add);

@@ -81,7 +81,10 @@ impl Holders {
     #[cfg(feature = "zones")]
     pub(super) fn entries(&self) -> Vec<PeerInfo> {
         let admitted = self.admitted.lock();
-        admitted.values().map(|it| it.entry.clone()).collect()
+        admitted
+            .values()
+            .map(|holder| holder.entry.clone())
+            .collect()
     }
 
     /// Returns whether a connected peer is admitted. If so, it is watched from now on.
@@ -118,7 +121,8 @@ impl Holders {
             tokio::select! {
                 () = rechecks.due() => self.check(),
                 _ = ticks.tick() => {
-                    // A request would reconnect to a peer that is still listed here.
+                    // Check first, because a request would reconnect to a disconnected peer that is
+                    // still listed here.
                     self.check();
                     self.ask_unlisted();
                 }

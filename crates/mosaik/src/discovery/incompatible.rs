@@ -1,9 +1,10 @@
 //! Decides which nodes with another release or key may hold this network's data (ADR 73, 74).
 //!
-//! A seed counts, and so does a node with a live note in this user's runtime directory. If every refused peer counted,
-//! a stranger could keep the network from creating anything. So any other key counts only on a newcomer: a node that
-//! met another key as it arrived in the local network, and knows neither a cluster nor a seed. Other peers
-//! prove nothing, because one wrong file may have been copied to several machines.
+//! A seed counts, and so does a node with a live note in this user's runtime directory. If every
+//! refused peer counted, a stranger could keep the network from creating anything. So any other
+//! peer with another key counts only if this node is a newcomer: it met another key as it arrived
+//! in the local network, and knows neither a cluster nor a seed. Having other peers proves nothing,
+//! because one wrong key file may have been copied to several machines.
 
 use {
     super::Discovery,
@@ -22,8 +23,9 @@ use {
 
 /// For how long a refusal counts. Seeds and the authors of notes are contacted at least every 5 s.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(20);
-/// A node that is met this soon after the arrival in the local network may have been there first.
-const ARRIVAL: Duration = Duration::from_secs(6);
+/// A peer that is met this soon after this node's arrival in the local network may have been there
+/// first.
+const ARRIVAL_WINDOW: Duration = Duration::from_secs(6);
 const MAX_SEEDS: usize = 1_024;
 
 /// The peers for which the operator vouches.
@@ -57,7 +59,7 @@ impl Vouched {
         *self.neighbours.lock() = neighbours;
     }
 
-    /// Adds the node's process, and returns whether the operator vouches for the node.
+    /// Fills in the process id of `other`, and returns whether the operator vouches for that node.
     fn identify(&self, other: &mut IncompatiblePeer) -> bool {
         let process = self.neighbours.lock().get(&other.peer).copied();
         other.process = process.flatten();
@@ -72,7 +74,8 @@ impl Discovery {
         let counted = others.filter(|(other, is_vouched)| {
             *is_vouched || !other.mismatch.is_release() && self.is_refused_newcomer()
         });
-        // The choice is stable, so that a problem is not raised again for each node in turn.
+        // Choose the same node every time, so that a problem is not raised again for each node in
+        // turn.
         counted
             .map(|(other, _)| other)
             .min_by_key(|other| other.peer)
@@ -83,8 +86,9 @@ impl Discovery {
         self.vouched().knows_cluster.store(true, Relaxed);
     }
 
-    /// Only a few nodes answer each multicast query. So it counts whichever side has found the other, and the nodes that
-    /// refused the newcomer first need not be those that refuse it now.
+    /// Returns whether this node met another key on its arrival, and knows neither a cluster nor a
+    /// seed. Only a few nodes answer each multicast query. So it does not matter which side found
+    /// the other, or whether the nodes that refused this one first are those that refuse it now.
     fn is_refused_newcomer(&self) -> bool {
         let (arrived, refused) = (
             self.vouched().arrived.get(),
@@ -92,7 +96,7 @@ impl Discovery {
         );
         arrived
             .zip(refused)
-            .is_some_and(|(arrived, refused)| refused < *arrived + ARRIVAL)
+            .is_some_and(|(arrived, refused)| refused < *arrived + ARRIVAL_WINDOW)
             && !self.vouched().knows_cluster.load(Relaxed)
             && !self.knows_a_seed()
     }
@@ -129,8 +133,9 @@ impl Discovery {
             (other, is_vouched)
         };
         let others = self.links().incompatible_peers(within).into_iter();
-        // A peer in the catalog has restarted with this release. One with another key can stay there for a while, and
-        // the links forget its refusal themselves.
+        // A peer of another release that is now in the catalog has restarted with this release. A
+        // peer with another key can stay in the catalog for a while, so the links decide when to
+        // forget its refusal.
         let has_upgraded = |other: &IncompatiblePeer| {
             other.mismatch.is_release() && self.entry(&other.peer).is_some()
         };

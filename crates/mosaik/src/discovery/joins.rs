@@ -8,9 +8,9 @@ use {super::driver::random_unit, crate::util::PeerId, std::time::Duration, tokio
 
 /// A node that knows at most this many peers sends its requests immediately.
 const MAX_PEERS_TO_JOIN_AT_ONCE: usize = 8;
-/// In a large network, a request waits `JOIN_AFTER`, plus a random time of up to
+/// In a large network, a request waits `JOIN_DELAY`, plus a random time of up to
 /// `JOIN_SPREAD_PER_PEER` per known peer, capped at `JOIN_SPREAD_MAX`.
-const JOIN_AFTER: Duration = Duration::from_secs(1);
+const JOIN_DELAY: Duration = Duration::from_secs(1);
 const JOIN_SPREAD_PER_PEER: Duration = Duration::from_millis(40);
 const JOIN_SPREAD_MAX: Duration = Duration::from_secs(10);
 const MAX_WAITING: usize = 16;
@@ -55,7 +55,7 @@ impl Joins {
             let spread = JOIN_SPREAD_PER_PEER
                 .saturating_mul(known)
                 .min(JOIN_SPREAD_MAX);
-            Instant::now() + JOIN_AFTER + spread.mul_f64(random_unit())
+            Instant::now() + JOIN_DELAY + spread.mul_f64(random_unit())
         });
         None
     }
@@ -84,7 +84,7 @@ mod tests {
         let now = candidates.filter_map(|candidate| joins.add(candidate, known, has_neighbors));
         let now = now.count();
         assert_eq!(joins.take_due(start), None);
-        let later = joins.take_due(Instant::now() + JOIN_AFTER + JOIN_SPREAD_MAX);
+        let later = joins.take_due(Instant::now() + JOIN_DELAY + JOIN_SPREAD_MAX);
         assert_eq!(joins.due(), None);
         (now, later.unwrap_or_default().len())
     }

@@ -22,7 +22,7 @@ pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 pub(crate) fn decides<T: PartialEq>(peer: &PeerInfo, wanted: impl Fn(&PeerInfo) -> T) -> bool {
     let now = wanted(peer);
     (2..16)
-        .map(|turn| Duration::from_micros(1 << (2 * turn)))
+        .map(|step| Duration::from_micros(1 << (2 * step)))
         .any(|rtt| wanted(&peer.with_rtt(rtt)) != now)
 }
 

@@ -1,7 +1,7 @@
 //! [`OwnTicket`]: whether this node would pass its own network-wide ticket requirement.
 //!
-//! Peers enforce the requirement, and a node that they shut out sees only an outage. This check
-//! lets the node name the likely cause, and stop writing on its own once its ticket has lapsed.
+//! Peers enforce the requirement, and a node that they refuse sees only an outage. This check lets
+//! the node name the likely cause, and stop writing by itself once its ticket has lapsed.
 
 use {
     super::state::State,
@@ -47,8 +47,8 @@ impl OwnTicket {
         own
     }
 
-    /// Returns the verdict on this node. A verdict ends as soon as the node's tickets
-    /// change, so that a program can write right after adding one.
+    /// Returns the verdict on this node, or `None` if its tickets have changed since the last
+    /// check. A program can thus write right after adding a ticket.
     pub(super) fn verdict(&self) -> Option<Verdict> {
         let (entry, verdict) = self.checked.lock().clone()?;
         let me = self.state.me();

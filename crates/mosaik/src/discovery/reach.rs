@@ -13,7 +13,7 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    /// Returns whether the node has the reach of one without any setting.
+    /// Returns whether this is the reach of a node without any settings.
     pub(crate) const fn is_default(self) -> bool {
         matches!(
             (self.preset, self.audience),

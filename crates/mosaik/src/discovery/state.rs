@@ -63,7 +63,8 @@ pub(super) enum Action {
     ForgetConsumers(Duration),
     /// After this delay, resume publishing, which was paused because another process has our key.
     Return(Duration),
-    /// After this delay, take the other process with our key to have ended, unless it shows itself again.
+    /// After this delay, assume that the other process with our key has ended, unless it is seen
+    /// again.
     ForgetDuplicate(Duration),
     /// Contact the process at this address to find out whether it uses this node's key.
     Call(EndpointAddr),
@@ -84,7 +85,7 @@ pub(crate) struct SeekGuard {
 impl Drop for SeekGuard {
     fn drop(&mut self) {
         if let Some(state) = self.state.upgrade() {
-            state.seek_no_more(&self.function);
+            state.stop_seeking(&self.function);
         }
     }
 }
@@ -276,9 +277,9 @@ impl State {
     }
 
     /// Reverts one call of [`State::seek`].
-    pub(super) fn seek_no_more(&self, function: &Digest) {
+    pub(super) fn stop_seeking(&self, function: &Digest) {
         let mut core = self.core.lock();
-        if core.consumers.seek_no_more(function) && core.has_partial_view {
+        if core.consumers.stop_seeking(function) && core.has_partial_view {
             core.publish_consumers();
         }
         self.finish(core);

@@ -5,7 +5,7 @@ use {
     std::sync::Arc,
 };
 
-/// A state of this node's tickets. A peer's refusal of one state says nothing about later ones.
+/// A version of this node's set of tickets. A peer that refused one version may accept a later one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TicketVersion {
     number: u64,

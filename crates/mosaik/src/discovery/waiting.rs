@@ -30,15 +30,16 @@ use {
     tokio::sync::watch,
 };
 
-const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
+const WARNING_DELAY: Duration = Duration::from_secs(3);
 /// Maximum number of streams, and of failed attempts, listed in one warning.
 const MAX_LISTED: usize = 8;
 /// Maximum number of waits in a report. Describing one takes a pass over the catalog.
 const MAX_REPORTED: usize = 64;
-/// Stands between the item type and the declared name of a stream that has no stated id.
+/// Separates the item type from the declared name, in the name of a stream that has no stated id.
 pub(crate) const DECLARED_AS: &str = " as ";
 
-/// A program that lacks its network key would otherwise wait for other machines in silence.
+/// Warns on standard error, because a program that lacks its network key would otherwise wait
+/// silently for other machines.
 static ALONE: Unlogged = Unlogged::new();
 
 #[derive(Clone, Copy, Debug)]
@@ -120,7 +121,7 @@ impl Waiting {
         if !*online.borrow() {
             let need = Need::Consumers(*stream);
             begun.call_once(|| {
-                explain(discovery, need, EXPLAIN_AFTER, online.clone(), |online| {
+                explain(discovery, need, WARNING_DELAY, online.clone(), |online| {
                     *online
                 });
             });
@@ -153,7 +154,7 @@ pub(crate) fn among_streams_of_its_type(discovery: &Discovery, stream: StreamId)
     }
     let catalog = discovery.catalog_watch();
     discovery.tasks().spawn(async move {
-        tokio::time::sleep(EXPLAIN_AFTER).await;
+        tokio::time::sleep(WARNING_DELAY).await;
         let catalog = catalog.borrow().clone();
         let need = Need::Producers(stream);
         let is_waiting = catalog.local().consumers_of(&stream) != Some(0)
@@ -201,8 +202,9 @@ pub(crate) fn for_producers(
     stream: StreamId,
     online: watch::Receiver<bool>,
 ) {
-    // By default, a consumer is online without any producer. Waiting for one is normal, unless no setting has been made and
-    // no node is in sight. The tool has its own message, and mutes this target.
+    // By default, a consumer is online without any producer. Waiting for one is normal, unless the
+    // node has the default reach and finds no peer at all. The tool has its own message, and mutes
+    // this log target.
     if discovery.has_default_reach() && tokio::runtime::Handle::try_current().is_ok() {
         let (own, state) = (discovery.clone(), online.clone());
         // An offline consumer gets the other warning.
@@ -210,7 +212,7 @@ pub(crate) fn for_producers(
         discovery.tasks().spawn(async move {
             let mut catalog = own.catalog_watch();
             let found = catalog.wait_for(|known| known.peers_count() > 0);
-            if tokio::time::timeout(EXPLAIN_AFTER, found).await.is_err() && is_online() {
+            if tokio::time::timeout(WARNING_DELAY, found).await.is_err() && is_online() {
                 let seen =
                     explanation(&own.catalog(), Need::Producers(stream)) + &circumstances(&own);
                 tracing::warn!(target: "mosaik::discovery::alone", "{seen}");
@@ -221,7 +223,7 @@ pub(crate) fn for_producers(
     explain(
         discovery,
         Need::Producers(stream),
-        EXPLAIN_AFTER,
+        WARNING_DELAY,
         online,
         |online| *online,
     );
@@ -234,7 +236,7 @@ pub(crate) fn for_handlers(
     online: watch::Receiver<bool>,
 ) {
     let need = Need::Handlers(function);
-    explain(discovery, need, EXPLAIN_AFTER, online, |online| *online);
+    explain(discovery, need, WARNING_DELAY, online, |online| *online);
 }
 
 /// Warns if a group is still forming shortly after `usual`, the time that forming normally takes.
@@ -247,7 +249,7 @@ pub(crate) fn for_members<T: Send + Sync + 'static>(
     is_forming: impl FnOnce() -> bool + Send + 'static,
 ) {
     let need = move || is_forming().then_some(Need::Members(membership));
-    explain_if(discovery, need, EXPLAIN_AFTER + usual, state, is_formed);
+    explain_if(discovery, need, WARNING_DELAY + usual, state, is_formed);
 }
 
 fn explain<T: Send + Sync + 'static>(

@@ -105,7 +105,7 @@ impl Consumers {
     }
 
     /// Removes a caller, and returns whether it was the last.
-    pub(crate) fn seek_no_more(&mut self, function: &UniqueId) -> bool {
+    pub(crate) fn stop_seeking(&mut self, function: &UniqueId) -> bool {
         let Some(callers) = self.sought.get_mut(function) else {
             return false;
         };
@@ -191,7 +191,7 @@ mod tests {
         let listed = consumers.listed(true);
         assert!(listed.topics().eq([Topic::from(&function)]));
         assert_eq!(listed.consumers_of(&function), Some(0));
-        assert!(!consumers.seek_no_more(&function) && consumers.seek_no_more(&function));
+        assert!(!consumers.stop_seeking(&function) && consumers.stop_seeking(&function));
         assert_eq!(consumers.listed(true), Consumed::default());
     }
 }

@@ -203,7 +203,8 @@ impl Introducer {
     pub(in crate::discovery) async fn resolve(&self, peer: PeerId) -> Result<(), Error> {
         let entry = self.who_are_you(peer.into()).await?;
         self.state.feed(entry);
-        // An unchanged entry does not bring back a peer that is marked down. Its refutation does.
+        // Report the answer too. An unchanged entry does not bring back a peer that is marked down,
+        // but the peer's refutation does.
         self.transport.heard(peer);
         Ok(())
     }
@@ -216,7 +217,7 @@ impl Introducer {
             return Err(suspended(first.clone()));
         }
         let entry = self.transport.who_are_you(address).await?;
-        self.state.takes_part().await.map_err(suspended)?;
+        self.state.await_start_order().await.map_err(suspended)?;
         let peer = PeerInfo::signed(Arc::new(entry.clone()), None);
         let admitted = self.state.gate.admit(&peer).await;
         admitted.map_err(|why| Error::Other(Box::new(why)))?;

@@ -4,8 +4,8 @@
 //! each other. Multicast is best effort. It runs only while this machine has a reachable address,
 //! since otherwise a query would fail and be logged every second.
 //!
-//! The records are those of iroh's mDNS lookup. That lookup never queries
-//! over IPv6, and cannot slow down.
+//! The records have the format of iroh's mDNS lookup. That lookup is not used, because it never
+//! queries over IPv6 and cannot slow down.
 
 use {
     super::{introduce::Introducer, settling},
@@ -33,13 +33,15 @@ const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_800);
 /// A peer that keeps answering is contacted at most once in this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum number of peers that are taken in that time. The rest are found by catalog sync.
+/// Maximum number of peers that are contacted per `RETRY_INTERVAL`. The rest are found by catalog
+/// sync.
 const MAX_PEERS: usize = 256;
 /// The time between the queries of idle nodes. They still answer a newcomer's query at once.
 const IDLE_CADENCE: Duration = Duration::from_secs(16);
 /// The answers per second among idle nodes: two for each query, as among other nodes.
 const IDLE_RESPONSE_RATE: f32 = 0.125;
-/// Each interface takes a socket, and a host of containers can have thousands.
+/// The most interfaces that are used. Each takes a socket, and a host of containers can have
+/// thousands.
 const MAX_INTERFACES: usize = 32;
 /// A DNS query without questions, which nobody answers.
 const EMPTY_QUERY: [u8; 12] = [0; 12];
@@ -57,7 +59,7 @@ struct Responder {
 #[derive(Clone, PartialEq)]
 struct Reach {
     families: IpClass,
-    /// Empty if the routing table's choice is the only one.
+    /// The interfaces to send on. Empty if the routing table's choice is the only one.
     interfaces: Vec<Ipv4Addr>,
 }
 
@@ -101,7 +103,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
             settings = wanted;
             match settings
                 .as_ref()
-                .map(|it| it.spawn(&name, sender.clone()))
+                .map(|responder| responder.spawn(&name, sender.clone()))
                 .transpose()
             {
                 Ok(None) => {}
@@ -218,7 +220,8 @@ fn routed_interface() -> Option<Ipv4Addr> {
     ipv4(&socket.local_addr().ok()?)
 }
 
-/// Rules out external addresses, and tunnels that refuse multicast only when it is sent.
+/// Returns whether a multicast packet can be sent from `from`. This rules out external addresses,
+/// and tunnels that refuse multicast only when it is sent.
 fn can_send(from: impl Into<IpAddr>, group: SocketAddr) -> bool {
     UdpSocket::bind(SocketAddr::new(from.into(), 0))
         .and_then(|socket| socket.send_to(&EMPTY_QUERY, group))

@@ -38,9 +38,9 @@ use {
 const MAX_BYTES: usize = 4 << 10;
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A process that has never replied is assumed to have exited after this many attempts to reach it.
-const ATTEMPTS: u32 = 2;
+const MAX_ATTEMPTS: u32 = 2;
 /// A process that has replied before is assumed to have exited after this many unanswered attempts.
-const ATTEMPTS_AFTER_REPLY: u32 = 3;
+const MAX_ATTEMPTS_AFTER_REPLY: u32 = 3;
 /// How often to check whether an earlier process with this node's key is still running.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// TLS exporter label for the secret that binds a proof to its connection (RFC 5705, §4).
@@ -142,14 +142,14 @@ impl Caller {
             // Let this node join the network only when the queue is empty, that is, when no other
             // process that may have its key remains to be checked.
             if self.wanted.is_empty() && !self.state.has_left() {
-                self.state.comes_first();
+                self.state.mark_started_first();
             }
         }
     }
 
     /// Waits until the process at `address`, which started earlier with the same key, has exited.
     async fn wait_for_exit(&self, temp: &TempEndpoint, address: &EndpointAddr, secret: &SecretKey) {
-        let (mut silent, mut attempts) = (0, ATTEMPTS);
+        let (mut silent, mut attempts) = (0, MAX_ATTEMPTS);
         while silent < attempts {
             let Some(mine) = self.state.process_info() else {
                 return;
@@ -159,7 +159,7 @@ impl Caller {
             match answer.ok().flatten() {
                 Some(theirs) if theirs.life == mine.life => return,
                 Some(theirs) if self.state.met_duplicate(&mine, &theirs) => {
-                    (silent, attempts) = (0, ATTEMPTS_AFTER_REPLY);
+                    (silent, attempts) = (0, MAX_ATTEMPTS_AFTER_REPLY);
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 Some(_) => return,

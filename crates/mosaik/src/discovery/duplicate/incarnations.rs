@@ -21,8 +21,9 @@ use {
 /// When two processes share a key, the newer one stops publishing its entry for this long. It then
 /// publishes again, in case the older one has crashed.
 pub(in crate::discovery) const YIELD_PERIOD: Duration = Duration::from_mins(1);
-/// How long a duplicate is reported after its last sign of life. One that runs gives a sign after each yield.
-pub(in crate::discovery) const FORGET_AFTER: Duration =
+/// How long a duplicate is reported after it was last seen. A running one is seen again after each
+/// `YIELD_PERIOD`.
+pub(in crate::discovery) const DUPLICATE_LIFETIME: Duration =
     YIELD_PERIOD.saturating_add(Duration::from_secs(15));
 
 /// Another process that uses this node's key: an identity was copied, or a secret used twice.
@@ -170,7 +171,7 @@ impl Incarnations {
         reaction
     }
 
-    /// Has the other process reported again if it shows itself.
+    /// Forgets that the other process was reported, so that it is reported again if it reappears.
     pub(in crate::discovery) const fn forget(&mut self) {
         self.yields_until = None;
     }

@@ -1,4 +1,4 @@
-//! [`Batch`]: keeps the reply to a catalog comparison behind the entries that belong to it.
+//! [`Batch`]: sends the reply to a catalog comparison only after the entries that belong to it.
 //!
 //! Each message has a sub-stream of its own, so a short reply would overtake the entries, and the
 //! peer would consider its sync complete without them. All other messages are sent concurrently.

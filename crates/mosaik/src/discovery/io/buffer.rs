@@ -28,13 +28,13 @@ struct Inner {
     /// One permit per KiB of total capacity. [`Buffer::emptied`] waits until all permits are free.
     total: Arc<Semaphore>,
     /// Enforces each peer's share, in KiB.
-    shares: Arc<Quota<1>>,
+    per_peer: Arc<Quota<1>>,
 }
 
 /// A permit for one item's memory, released on drop.
 #[derive(Debug)]
 pub(in crate::discovery) struct Reservation {
-    share: Permit<1>,
+    peer_permit: Permit<1>,
     permit: OwnedSemaphorePermit,
 }
 
@@ -45,16 +45,19 @@ impl Buffer {
         Self(Arc::new(Inner {
             quota_kib,
             total: Arc::new(Semaphore::new(total.min(Semaphore::MAX_PERMITS))),
-            shares: Quota::new([quota_kib as usize], [usize::MAX]),
+            per_peer: Quota::new([quota_kib as usize], [usize::MAX]),
         }))
     }
 
     /// Charges `bytes` to `peer`. Returns `None` if that would exceed a limit.
     pub(in crate::discovery) fn take(&self, peer: PeerId, bytes: usize) -> Option<Reservation> {
         let kib = kib(bytes);
-        let share = self.0.shares.try_acquire(peer, [kib as usize])?;
+        let peer_permit = self.0.per_peer.try_acquire(peer, [kib as usize])?;
         let permit = Arc::clone(&self.0.total).try_acquire_many_owned(kib).ok()?;
-        Some(Reservation { share, permit })
+        Some(Reservation {
+            peer_permit,
+            permit,
+        })
     }
 
     /// Waits until all permits are released. No new permits are granted meanwhile.
@@ -71,12 +74,12 @@ impl Reservation {
     pub(super) fn grow_to(&mut self, bytes: usize) -> bool {
         let held = self.permit.num_permits();
         let lacking = (kib(bytes) as usize).saturating_sub(held);
-        if !self.share.try_grow([lacking]) {
+        if !self.peer_permit.try_grow([lacking]) {
             return false;
         }
         let total = Arc::clone(self.permit.semaphore());
         let Ok(more) = total.try_acquire_many_owned(lacking as u32) else {
-            self.share.resize([held]);
+            self.peer_permit.resize([held]);
             return false;
         };
         self.permit.merge(more);
@@ -110,7 +113,7 @@ mod tests {
         drop(held);
         assert!(buffer.take(peer(1), MIB).is_some());
         drop(reservation);
-        assert!(buffer.0.shares.is_unused());
+        assert!(buffer.0.per_peer.is_unused());
     }
 
     #[test]
@@ -128,7 +131,7 @@ mod tests {
                 .is_some_and(|mut reservation| reservation.grow_to(7 * MIB))
         );
         drop(reservations);
-        assert!(buffer.0.shares.is_unused());
+        assert!(buffer.0.per_peer.is_unused());
     }
 
     #[test]

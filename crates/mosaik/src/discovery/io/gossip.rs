@@ -40,8 +40,9 @@ const NEIGHBOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// The layer is restarted after this many neighbours have left. iroh-gossip 0.101 never frees the
 /// addresses and send queues of some departed peers, about 1 kB on average.
 const MAX_DEPARTURES: usize = 4_096;
-/// How long the neighbours have to notice that the layer has stopped. In iroh-gossip 0.101, a peer that
-/// takes the new connection first ignores all joins on it, until [`Task::close_unused`] closes it.
+/// How long the neighbours have to notice that the layer has stopped. In iroh-gossip 0.101, a peer
+/// that accepts the new connection before it notices ignores all joins on it, until
+/// [`Task::close_unused`] closes it.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
@@ -204,7 +205,7 @@ impl Gossip {
     /// Restarts gossip so that it forgets peers that are no longer admitted. Call this even if
     /// such a peer is not a current neighbour, because iroh-gossip also remembers standby peers
     /// and dials them without an admission check.
-    pub(in crate::discovery) fn part(&self) {
+    pub(in crate::discovery) fn evict(&self) {
         self.command(Command::Evict);
     }
 
@@ -248,7 +249,11 @@ impl Task {
         let mut rejoin = Vec::new();
         loop {
             let mut peers = self.bootstrap.clone();
-            peers.extend(rejoin.drain(..).filter(|it| self.transport.talks_to(it)));
+            peers.extend(
+                rejoin
+                    .drain(..)
+                    .filter(|peer| self.transport.talks_to(peer)),
+            );
             match self.layer.subscribe(self.topic, peers).await {
                 Ok(topic) => {
                     drop(lagged.take());
@@ -356,13 +361,16 @@ impl Task {
         End::Departures
     }
 
-    /// Closes the connections that lead to no neighbour, if they were `unused` last time too, and returns
-    /// the new ones. iroh-gossip 0.101 never closes any, and each costs keep-alive packets.
+    /// Closes the connections that lead to no neighbour and were already `unused` at the last
+    /// sweep. Returns those that are newly unused. iroh-gossip 0.101 never closes any, and each
+    /// costs keep-alive packets.
     fn close_unused(&self, unused: &HashSet<usize>) -> HashSet<usize> {
         let mut connections = self.transport.links().connections_of(iroh_gossip::ALPN);
-        connections.retain(|it| !self.active_view.lock().contains(&it.remote_id()));
+        connections.retain(|connection| !self.active_view.lock().contains(&connection.remote_id()));
         let reason = ApplicationClose::from(Success);
-        for connection in connections.extract_if(.., |it| unused.contains(&it.stable_id())) {
+        for connection in
+            connections.extract_if(.., |connection| unused.contains(&connection.stable_id()))
+        {
             connection.close(reason.error_code, &reason.reason);
         }
         connections
@@ -371,8 +379,9 @@ impl Task {
             .collect()
     }
 
-    /// Returns the neighbours that have no connection. iroh-gossip 0.101 misses the end of a connection on which it
-    /// has stopped sending, and then keeps a neighbour from which nothing arrives. A join restores or removes that one.
+    /// Returns the neighbours that have no connection. iroh-gossip 0.101 misses the end of a
+    /// connection on which it has stopped sending, and then keeps a neighbour from which nothing
+    /// arrives. Joining that neighbour again restores or removes it.
     fn stranded(&self) -> HashSet<PeerId> {
         let mut neighbors = self.active_view.lock().clone();
         for connection in self.transport.links().connections_of(iroh_gossip::ALPN) {

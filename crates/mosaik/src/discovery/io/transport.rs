@@ -176,7 +176,8 @@ impl Transport {
             greeting,
             Some(Greeting::Message(_) | Greeting::LongMessage { .. })
         );
-        // A short command's last messages arrive after its departure, when asking for its entry would only delay its exit.
+        // Skip the check for a peer that was just admitted. A short command's last messages arrive
+        // after its departure, when asking for its entry would only delay its exit.
         if is_message && !self.0.state.gate.has_just_admitted(&peer) && !self.admits(peer).await {
             return incoming.refuse(NotAllowed).await;
         }
@@ -205,7 +206,7 @@ impl Transport {
             }
             Some(Greeting::WhoAreYou) => {
                 // Reply only if no older process is running with this node's key.
-                if self.0.state.takes_part().await.is_ok() {
+                if self.0.state.await_start_order().await.is_ok() {
                     let _ = incoming.accept(self.0.state.me().encode()).await;
                 }
             }
@@ -369,7 +370,7 @@ impl Transport {
                 drop(
                     tokio::time::timeout(
                         gate::REQUEST_INTERVAL,
-                        catalog.wait_for(|it| it.get_signed(&peer).is_some()),
+                        catalog.wait_for(|catalog| catalog.get_signed(&peer).is_some()),
                     )
                     .await,
                 );
@@ -491,9 +492,11 @@ impl Transport {
     fn check_release(&self, peer: PeerId, error: LinkError) -> LinkError {
         let links = &self.0.links;
         let is_later = match error.refusal() {
-            // Wire version 1 has no code for another version, and this version finds no fault with the greeting.
+            // Wire version 1 has no code for another version. A peer of this version would have
+            // accepted the request.
             Some(ProtocolViolation::REASON | InvalidAlpn::REASON) => false,
-            // If the peer has greeted first, this node has closed the connection, and knows the version.
+            // If the peer sent its handshake first, this node has closed the connection and already
+            // recorded the peer's version.
             Some(DifferentVersion::REASON) => {
                 let known = links.incompatible_peers(links.limits().handshake_timeout);
                 known
@@ -520,7 +523,7 @@ impl Transport {
                     let entry = codec::decode_bounded::<SignedPeerEntry>(&opened.reply, max);
                     let local = transport.0.links.local_id();
                     let entry = entry.ok().filter(|entry| *entry.id() == local);
-                    transport.0.state.known_as(entry.as_ref());
+                    transport.0.state.on_own_entry_reply(entry.as_ref());
                 }
                 Ok((_, opened)) if !opened.reply.is_empty() => {
                     transport.received(peer, opened.reply.len(), Input::Feed(opened.reply));

@@ -5,7 +5,7 @@ use {
     crate::{
         discovery::duplicate::{
             check::{ProcessInfo, may_be_duplicate},
-            incarnations::{FORGET_AFTER, SharedKey, StartOrder, YIELD_PERIOD},
+            incarnations::{DUPLICATE_LIFETIME, SharedKey, StartOrder, YIELD_PERIOD},
         },
         peer::{PeerEntry, SignedPeerEntry},
     },
@@ -65,7 +65,7 @@ impl State {
 
     /// Waits until it is known whether another process with this node's key started earlier. If one
     /// did, returns its description as the error.
-    pub(in crate::discovery) async fn takes_part(&self) -> Result<(), SharedKey> {
+    pub(in crate::discovery) async fn await_start_order(&self) -> Result<(), SharedKey> {
         let mut start_order = self.start_order.subscribe();
         // The channel cannot close, because `self` owns the sender.
         let known = start_order
@@ -80,7 +80,7 @@ impl State {
     /// Handles a peer's reply with the catalog entry that it holds for this node's key. If the
     /// entry may belong to another running process, contacts that process. Otherwise, concludes
     /// that this node has no duplicate.
-    pub(in crate::discovery) fn known_as(&self, entry: Option<&SignedPeerEntry>) {
+    pub(in crate::discovery) fn on_own_entry_reply(&self, entry: Option<&SignedPeerEntry>) {
         let mut core = self.core.lock();
         if *self.start_order.borrow() != StartOrder::Unknown {
             return;
@@ -98,19 +98,19 @@ impl State {
             core.local.supersede(before.update_version());
         }
         self.finish(core);
-        self.comes_first();
+        self.mark_started_first();
     }
 
     /// Handles the timeout of the check for an older process with this node's key. If the check
     /// is still undecided, assumes that there is no such process.
     pub(in crate::discovery) fn duplicate_check_timed_out(&self) {
         if *self.start_order.borrow() == StartOrder::Unknown {
-            self.comes_first();
+            self.mark_started_first();
         }
     }
 
     /// Records that no earlier process with this node's key is running.
-    pub(in crate::discovery) fn comes_first(&self) {
+    pub(in crate::discovery) fn mark_started_first(&self) {
         let mut core = self.core.lock();
         if std::mem::replace(&mut core.suspended, false) && !core.left {
             let latest = core.incarnations.latest();
@@ -160,7 +160,7 @@ impl State {
         let mut core = self.core.lock();
         core.incarnations.decide(theirs.life, was_first);
         core.actions
-            .push_back(Action::ForgetDuplicate(FORGET_AFTER));
+            .push_back(Action::ForgetDuplicate(DUPLICATE_LIFETIME));
         if was_first && !core.left {
             core.suspended = true;
             let after = StartOrder::After(shared.clone());
@@ -184,7 +184,7 @@ impl State {
         let reaction = core.incarnations.read(entry, now);
         if reaction.shared.is_some() || core.incarnations.latest() > before {
             core.actions
-                .push_back(Action::ForgetDuplicate(FORGET_AFTER));
+                .push_back(Action::ForgetDuplicate(DUPLICATE_LIFETIME));
         }
         if let Some(other) = reaction.name
             && !core.left

@@ -30,10 +30,10 @@ const INITIAL_LOOKUPS: u32 = 5;
 /// Once a node knows this many peers, it looks up less often the more peers it knows. The
 /// whole network then makes about this many lookups per [`LOOKUP_MAX`].
 const LOOKUP_NODES: usize = 8;
-/// Maximum number of DHT records read per lookup. `READS` applies while fewer than
-/// `LOOKUP_NODES` peers are known, and `READS_LATER` otherwise.
-const READS: usize = 6;
-const READS_LATER: usize = 3;
+/// Maximum number of DHT records read per lookup. `MAX_READS` applies while fewer than
+/// `LOOKUP_NODES` peers are known, and `MAX_LATER_READS` otherwise.
+const MAX_READS: usize = 6;
+const MAX_LATER_READS: usize = 3;
 /// Mean interval between publications. BitTorrent nodes keep announcements for at least 30 minutes.
 const PUBLISH_INTERVAL: Duration = Duration::from_mins(23);
 const PUBLISH_JITTER: f64 = 0.2;
@@ -397,9 +397,9 @@ impl Machine {
         let mut ranked: Vec<_> = ranked.collect();
         ranked.sort_by_key(|(rank, _)| *rank);
         let limit = if self.known < LOOKUP_NODES {
-            READS
+            MAX_READS
         } else {
-            READS_LATER
+            MAX_LATER_READS
         };
         // Reduce the number of reads by the number of peers that were found but not yet contacted.
         // Otherwise, a steady supply of fake records could keep those peers waiting forever.
@@ -487,8 +487,8 @@ impl Machine {
         self.lookups = self.lookups.saturating_add(1);
         let delay = if self.known >= LOOKUP_NODES && self.lookups >= INITIAL_LOOKUPS {
             // Scale the delay with the peer count, to keep the network's lookup rate constant.
-            let share = u32::try_from(self.known / LOOKUP_NODES).unwrap_or(u32::MAX);
-            LOOKUP_MAX.saturating_mul(share)
+            let factor = u32::try_from(self.known / LOOKUP_NODES).unwrap_or(u32::MAX);
+            LOOKUP_MAX.saturating_mul(factor)
         } else {
             self.lookup_delay.delay()
         };

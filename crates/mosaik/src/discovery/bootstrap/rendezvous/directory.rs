@@ -26,7 +26,8 @@ use {
 /// Maximum number of directory entries read per scan.
 const MAX_NAMES: usize = 4_096;
 const OWNER_ONLY: Mode = Mode::RWXU;
-/// Marks a note that its writer keeps locked. A note is unlocked just after it is written, and where locks fail.
+/// The mode bit that marks a note whose writer keeps it locked. A note is unlocked just after it is
+/// written, and where locks fail.
 const HELD: Mode = Mode::SVTX;
 
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +50,8 @@ pub(super) struct Location {
 #[derive(Debug)]
 pub(super) struct Directory(pub(super) OwnedFd);
 
-/// The variables are read at every use, but a relative one must not follow the working directory.
+/// Returns the absolute path to which `base` first resolved. The variables are read at every use,
+/// but a relative path must not follow the working directory.
 fn as_first_resolved(base: PathBuf) -> PathBuf {
     static RESOLVED: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::new(BTreeMap::new());
     let mut resolved = RESOLVED.lock();
@@ -288,7 +290,8 @@ impl Directory {
             return None;
         }
         let file = File::from(file);
-        // A writer also unlocks a note that it has replaced, which then has no name.
+        // Remove a note whose writer has exited and so released its lock. A writer also unlocks a
+        // note that it has replaced, but that file has no links left.
         if Mode::from_raw_mode(status.st_mode).contains(HELD)
             && file.try_lock_shared().is_ok()
             && fs::fstat(&file).ok()?.st_nlink > 0
@@ -303,8 +306,8 @@ impl Directory {
         Some(bytes)
     }
 
-    /// Makes the note of `peer` last only while the returned file is open. A process id cannot show
-    /// that a container has ended, since its next process has the same one.
+    /// Locks the note of `peer`, so that it is valid only while the returned file is open. A
+    /// process id cannot show that a container has ended, since its next process has the same one.
     pub(super) fn hold(&self, peer: &PeerId) -> std::io::Result<File> {
         let file = self.open_file(&peer.to_string(), OFlags::empty())?;
         file.try_lock()?;

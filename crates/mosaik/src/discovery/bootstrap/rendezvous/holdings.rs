@@ -7,7 +7,7 @@
 //! <runtime directory>/mosaik/groups/<network id>.<peer id>.<process id>.<random>
 //! ```
 //!
-//! The file is an array of group ids, with zeros in unused places. It counts only while it is
+//! The file is an array of group ids, with zeros in unused slots. It counts only while it is
 //! locked, and the kernel releases the lock when the process exits. It still counts if a cleaner of
 //! temporary directories has [removed](RemovedFile) it.
 
@@ -42,7 +42,7 @@ pub(crate) struct Holdings {
     name: String,
     /// This node's file in each usable runtime directory.
     files: Vec<(Directory, File)>,
-    places: Slab<()>,
+    slots: Slab<()>,
     removed: Vec<RemovedFile>,
     /// The directories' modification times when `removed` was found.
     modified: Vec<Option<SystemTime>>,
@@ -78,7 +78,7 @@ impl Holdings {
             local,
             name,
             files,
-            places: Slab::new(),
+            slots: Slab::new(),
             removed: Vec::new(),
             modified: Vec::new(),
         }
@@ -86,13 +86,13 @@ impl Holdings {
 
     /// Adds `group` to the list, and returns the key for [`Self::remove`].
     pub(crate) fn insert(&mut self, group: &GroupId) -> usize {
-        let key = self.places.insert(());
+        let key = self.slots.insert(());
         self.write(key, group.as_bytes());
         key
     }
 
     pub(crate) fn remove(&mut self, key: usize) {
-        self.places.remove(key);
+        self.slots.remove(key);
         self.write(key, &[0; ID_BYTES]);
     }
 
@@ -119,7 +119,7 @@ impl Holdings {
         };
         let removed = self.removed.iter();
         let mut lists: Vec<_> = removed
-            .filter_map(|it| read(&it.name, &|| it.open()))
+            .filter_map(|file| read(&file.name, &|| file.open()))
             .collect();
         // The directories may have been replaced since this node created its files.
         for directory in Location::open_shared(DIRECTORY) {
@@ -145,14 +145,16 @@ impl Holdings {
     pub(crate) fn find_removed(&mut self) {
         let paths = runtime_directories(DIRECTORY).into_iter().flatten();
         let paths: Vec<_> = paths.flat_map(std::fs::canonicalize).collect();
-        let modified = paths.iter().map(|it| it.metadata().ok()?.modified().ok());
+        let modified = paths
+            .iter()
+            .map(|path| path.metadata().ok()?.modified().ok());
         let modified: Vec<_> = modified.collect();
         if modified != self.modified {
             self.modified = modified;
-            // Searching the processes that still have a list would take quadratic time when many
-            // start together.
-            let names =
-                Location::open_shared(DIRECTORY).flat_map(|it| it.names().unwrap_or_default());
+            // Skip the processes that still have a list. Searching them would take quadratic time
+            // when many start together.
+            let names = Location::open_shared(DIRECTORY)
+                .flat_map(|directory| directory.names().unwrap_or_default());
             let listed = names.filter_map(|name| Some(parse(&name)?.2)).collect();
             self.removed = RemovedFile::find(&paths, &listed);
         }

@@ -33,7 +33,7 @@ impl RemovedFile {
             let target = fs::read_link(&link).ok()?;
             let name = target.file_name()?.to_str()?;
             let name = name.strip_suffix(" (deleted)")?.to_owned();
-            let is_ours = |parent: &Path| directories.iter().any(|it| it == parent);
+            let is_ours = |parent: &Path| directories.iter().any(|directory| directory == parent);
             is_ours(target.parent()?).then_some(Self { name, link, target })
         };
         // Listing fails for the processes of other users, and for those that have exited.

@@ -11,10 +11,11 @@ use {
     },
 };
 
-/// Each value of `MOSAIK_RUNTIME_DIR` has a scope. Beyond this number, the oldest unused ones are removed.
+/// The most scopes that are kept, one for each value of `MOSAIK_RUNTIME_DIR`. Beyond this number,
+/// the oldest unused ones are removed.
 const MAX_SCOPES: usize = 256;
-/// Links a scope to its runtime directory.
-const RUNTIME: &str = "runtime";
+/// The name of the symlink from a scope to its runtime directory.
+const RUNTIME_LINK: &str = "runtime";
 
 /// The part of the state directory that belongs to this process's runtime directories.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ impl StateDirectory {
     /// Returns `None` if the user has no state directory. Creates nothing there.
     pub(crate) fn find() -> Option<Self> {
         let stated = variables::path("XDG_STATE_HOME");
-        // The specification of the base directories says to ignore a relative path.
+        // The XDG Base Directory Specification says to ignore a relative path.
         let home = stated.filter(|path| path.is_absolute()).or_else(|| {
             Some(
                 env::home_dir()
@@ -36,7 +37,8 @@ impl StateDirectory {
                     .join(".local/state"),
             )
         })?;
-        // Root may have inherited another user's variables.
+        // Check the owner, because a process running as root may have inherited another user's
+        // variables.
         let nearest = home.ancestors().find_map(|path| fs::metadata(path).ok())?;
         if nearest.uid() != rustix::process::geteuid().as_raw() {
             return None;
@@ -69,12 +71,12 @@ impl StateDirectory {
         let Some(runtime) = &self.runtime else {
             return Ok(());
         };
-        match symlink(runtime, self.path.join(RUNTIME)) {
+        match symlink(runtime, self.path.join(RUNTIME_LINK)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
         let is_unused = |scope: &Path| {
-            let link = scope.join(RUNTIME);
+            let link = scope.join(RUNTIME_LINK);
             link.is_symlink() && !link.exists()
         };
         let scopes = self.path.parent().unwrap_or(&self.path);

@@ -259,7 +259,8 @@ impl NoteFiles {
                 self.keep_note(&directory, ours, note.as_ref())?;
                 let mut peers = directory.peers(&known).map_err(|error| error.to_string())?;
                 present.extend(peers.iter().copied());
-                // Each note has a signature to check, and only a few peers will be contacted.
+                // Read only a few notes, because each has a signature to check, and only a few
+                // peers will be contacted.
                 while !peers.is_empty() && unknown.len() <= FEW_PEERS {
                     let peer = peers.swap_remove(random_below(peers.len()));
                     if let Some(address) = self.examine(&directory, &peer, seen) {

@@ -32,7 +32,7 @@ const RETRY_MAX: Duration = Duration::from_secs(4);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_CONTACTS: usize = 16;
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
-/// How often an address is asked again whether it leads to another node.
+/// How many times an address is probed to see whether it also leads to another node.
 const BALANCER_PROBES: usize = 8;
 const BALANCED: &str = "several nodes answer there, as behind a load balancer, so connections reach the wrong one. \
                         Give each node's own address, or a name that lists them all, such as a headless Service";
@@ -112,7 +112,8 @@ pub(in crate::discovery) fn follow(
     status
 }
 
-/// Returns whether another node than `peer` answers at `address` too. Each probe is a new flow for a balancer.
+/// Returns whether a node other than `peer` also answers at `address`. A load balancer sees each
+/// probe as a new flow.
 async fn leads_to_others(from: IpAddr, address: SocketAddr, peer: PeerId) -> bool {
     for _ in 0..BALANCER_PROBES {
         match identify(from, address).await {
@@ -255,11 +256,15 @@ impl Follower {
     ) -> Result<PeerId, Failure> {
         let catalog = self.introducer.state.snapshot();
         let announces_it = |peer: &PeerId| {
-            catalog
-                .get_signed(peer)
-                .is_some_and(|entry| entry.address().ip_addrs().any(|it| *it == address))
+            catalog.get_signed(peer).is_some_and(|entry| {
+                entry
+                    .address()
+                    .ip_addrs()
+                    .any(|announced| *announced == address)
+            })
         };
-        // An address that its node does not announce may be a load balancer's, and lead to others too.
+        // Skip the probe only if the node announces this address. Any other address may be a load
+        // balancer's, and lead to other nodes too.
         if let Some(peer) = [catalog.local_id()]
             .into_iter()
             .chain(before)
@@ -303,7 +308,7 @@ impl Follower {
         introducer.state.attempts.begin(&address, FoundBy::Address);
         let met = introducer.meet(address, Candidate::Found).await;
         met.map_err(|error| {
-            Obstacle::of(&error).map_or_else(|| error.to_string(), |it| it.to_string())
+            Obstacle::of(&error).map_or_else(|| error.to_string(), |obstacle| obstacle.to_string())
         })?;
         if introducer.state.knows(&peer) {
             Ok(())

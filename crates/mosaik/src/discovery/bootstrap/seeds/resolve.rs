@@ -11,7 +11,7 @@ use {
     tokio::sync::oneshot,
 };
 
-/// Of a name with more addresses, each lookup takes this many at random.
+/// The most addresses per lookup. If a name has more, this many are chosen at random.
 const MAX_ADDRESSES: usize = 64;
 
 /// Returns at least one address of `host`, each with the `bound` address from which to reach it.
@@ -29,7 +29,7 @@ pub(super) async fn routes(
         let has_route = |from: &IpAddr| {
             from.is_ipv4() == to.is_ipv4()
                 && UdpSocket::bind((*from, 0))
-                    .and_then(|it| it.connect(to))
+                    .and_then(|socket| socket.connect(to))
                     .is_ok()
         };
         routes.extend(
@@ -42,7 +42,7 @@ pub(super) async fn routes(
     }
     if !routes.is_empty() {
         Ok(routes)
-    } else if bound.iter().all(|it| it.ip().is_loopback()) {
+    } else if bound.iter().all(|address| address.ip().is_loopback()) {
         Err(format!(
             "cannot reach {host}, because this node listens only on loopback; use the preset `lan`"
         ))
@@ -51,8 +51,9 @@ pub(super) async fn routes(
     }
 }
 
-/// Asks the system's resolver, which knows the hosts file and the search domains. A blocking task would
-/// keep the runtime from shutting down while a name server is silent.
+/// Asks the system's resolver, which knows the hosts file and the search domains. This uses its own
+/// thread, because a blocking task would keep the runtime from shutting down while a name server is
+/// silent.
 async fn lookup(host: &str) -> io::Result<Vec<SocketAddr>> {
     let (host, (done, found)) = (host.to_owned(), oneshot::channel());
     thread::Builder::new()

@@ -63,7 +63,7 @@ impl FromStr for Seed {
     }
 }
 
-/// Returns whether `text` is rather a host without its port than a damaged id.
+/// Returns whether `text` looks more like a host without a port than like a damaged id.
 fn is_word(text: &str) -> bool {
     text.len() < 32 && !text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
