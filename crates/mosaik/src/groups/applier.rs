@@ -13,6 +13,7 @@ mod tests;
 
 use {
     super::{
+        carrier::Carrier,
         driver::{
             ErasedQuery, Inbox, Reply, Slot,
             proposing::results::Awaited,
@@ -22,7 +23,7 @@ use {
         index::Index,
         machine::StateMachine,
         query::QueryResultAt,
-        replica::{Replica, carrier::Carrier},
+        replica::Replica,
     },
     crate::{transport::tasks::Tasks, util::PeerId},
     bytes::Bytes,

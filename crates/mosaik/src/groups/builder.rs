@@ -2,6 +2,7 @@
 
 use {
     super::{
+        carrier::Carrier,
         config::GroupConfig,
         consensus::ConsensusConfig,
         handle::Group,
@@ -11,7 +12,7 @@ use {
         machine::{NoOp, StateMachine},
         naming::Naming,
         registry::Groups,
-        replica::{MachineFactory, carrier::Carrier},
+        replica::MachineFactory,
         secrets::GroupSecret,
     },
     crate::{tickets::TicketValidator, util::impl_debug},

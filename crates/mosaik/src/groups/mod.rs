@@ -15,6 +15,7 @@
 mod applier;
 mod bond;
 mod builder;
+mod carrier;
 mod config;
 mod consensus;
 mod context;
@@ -55,14 +56,12 @@ mod watcher;
 mod when;
 
 pub(crate) use {
+    carrier::{Carrier, Handover},
     driver::holding::{Hold, MAX_HOLD},
     driver::problems::log_problem,
     driver::setup::Shared,
     registry::Overview,
-    replica::{
-        carrier::{Carrier, Handover},
-        panic_text,
-    },
+    replica::panic_text,
     status::is_forming,
     store::{
         NodeStore,

@@ -5,11 +5,8 @@
 //! still share the checkpoints of the longer one (ADR 27).
 
 use {
-    super::{
-        carrier::Carrier,
-        digests::{Checkpoint, Statement},
-    },
-    crate::groups::context::Committed,
+    super::digests::{Checkpoint, Statement},
+    crate::groups::{carrier::Carrier, context::Committed},
     core::{
         pin::Pin,
         sync::atomic::{AtomicU64, Ordering},

@@ -6,12 +6,11 @@
 use {
     super::{
         super::{
-            config::GroupConfig, context::Committed, error::Halted, event::Event, index::Index,
-            machine::StateMachine, sync::SyncContext,
+            carrier::Carrier, config::GroupConfig, context::Committed, error::Halted, event::Event,
+            index::Index, machine::StateMachine, sync::SyncContext,
         },
         Replica,
         audit::Audit,
-        carrier::Carrier,
         divergence::Divergence,
         guarded,
         parts::Kind,

@@ -5,7 +5,6 @@
 //! makes these calls, and its work queue, are in the `applier` module.
 
 mod audit;
-pub(super) mod carrier;
 mod catching_up;
 mod digests;
 mod divergence;

@@ -8,8 +8,8 @@
 
 use {
     crate::groups::{
+        carrier::{Carrier, Handover},
         driver::{io::Io, member::Member},
-        replica::carrier::{Carrier, Handover},
         store::{self, Store},
     },
     bytes::Bytes,
