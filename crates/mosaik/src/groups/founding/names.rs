@@ -5,7 +5,7 @@
 
 use {
     crate::{
-        groups::{GroupConfig, Overview},
+        groups::GroupConfig,
         primitives::Datum,
         util::{GroupId, replace_file},
     },
@@ -50,15 +50,17 @@ impl Names {
         Self { path, notes }
     }
 
-    /// Notes the collections among `joined`. Blocks.
-    pub(crate) fn note(&mut self, joined: &[Overview]) {
+    /// Notes the collections among `joined`, each with the groups that it migrates from. Blocks.
+    pub(crate) fn note<'a>(
+        &mut self,
+        joined: impl Iterator<Item = (&'a GroupConfig, Vec<GroupId>)>,
+    ) {
         let mut is_changed = false;
-        for Overview { config, shared, .. } in joined {
+        for (config, mut predecessors) in joined {
             let Some(name) = config.naming.name else {
                 continue;
             };
             // A program that no longer has its migration learns of it only once it has read its log.
-            let mut predecessors = shared.predecessors.lock().clone();
             if let Some(known) = self
                 .notes
                 .get(config.group_id())

@@ -108,7 +108,11 @@ async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<
         found.retain(|id, _| ids.contains(id));
         let mut store = store.clone();
         let check = move || {
-            names.note(&joined);
+            names.note(
+                joined
+                    .iter()
+                    .map(|group| (&*group.config, group.shared.predecessors.lock().clone())),
+            );
             for Overview { config, shared, .. } in joined {
                 let id = config.group_id();
                 let others = match found.entry(*id) {
