@@ -429,7 +429,7 @@ impl Groups {
             .joined
             .lock()
             .get(group)
-            .is_some_and(|it| it.group.strong_count() > 0)
+            .is_some_and(|joined| joined.group.strong_count() > 0)
     }
 
     /// Returns the data directory, if the node has one and is running.
@@ -595,7 +595,12 @@ impl Groups {
             .with_carrier(view.clone()),
         );
         let core = core_config(&config, &machine, local);
-        let durable = self.0.durable && self.0.warden.as_ref().is_none_or(|it| it.is_unlocked());
+        let durable = self.0.durable
+            && self
+                .0
+                .warden
+                .as_ref()
+                .is_none_or(|warden| warden.is_unlocked());
         let config = Arc::new(if durable {
             config.with_durability(Durability::Disk)
         } else {

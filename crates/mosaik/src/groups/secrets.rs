@@ -127,10 +127,10 @@ fn review(
         let id = group.config.group_id();
         let has_secret = group.config.has_secret();
         let is_trusted = |peer: &PeerId| {
-            group.shared.grants().is_none_or(|it| {
+            group.shared.grants().is_none_or(|grants| {
                 discovery
                     .entry(peer)
-                    .is_some_and(|peer| it.access.trusts(&peer))
+                    .is_some_and(|peer| grants.access.trusts(&peer))
             })
         };
         let voter = voters[common_half(id)].filter(is_trusted);

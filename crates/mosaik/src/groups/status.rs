@@ -146,12 +146,12 @@ impl GroupStatus {
 
     /// Returns why this member may be unable to serve clients, if it knows.
     pub(crate) fn obstacle(&self) -> Option<String> {
-        let error = self.problems.iter().find(|it| it.is_error);
+        let error = self.problems.iter().find(|problem| problem.is_error);
         let (halted, stall) = (self.halted.as_ref(), self.stall.as_ref());
         halted
             .map(ToString::to_string)
             .or(stall.map(ToString::to_string))
-            .or(error.map(|it| it.detail.clone()))
+            .or(error.map(|problem| problem.detail.clone()))
     }
 
     /// The members with this standing.

@@ -56,7 +56,9 @@ impl Backlog {
 impl Member {
     fn reaches_leader(&self, io: &Io) -> bool {
         let leader = self.shared.leadership.borrow().leader;
-        leader.is_some_and(|it| it == io.local() || self.membership.up(&peer_key(&it)).is_some())
+        leader.is_some_and(|leader| {
+            leader == io.local() || self.membership.up(&peer_key(&leader)).is_some()
+        })
     }
 
     /// Returns whether news can wait, because no caller depends on this group at the moment.
@@ -116,7 +118,7 @@ impl Driver {
         if !self.backlog.pending.is_empty() {
             self.backlog.waking.retain(|(slot, since)| {
                 let member = self.members.get(slot);
-                member.is_some_and(|it| it.is_waking(*since, &self.io))
+                member.is_some_and(|member| member.is_waking(*since, &self.io))
             });
         }
         while self.backlog.waking.len() < WAKING

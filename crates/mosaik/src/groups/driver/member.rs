@@ -94,7 +94,12 @@ impl Member {
         };
         let mut config = join.core.clone();
         // Servers with credentials ignore a client that asks to vote, as one with an old log would.
-        if join.shared.grants().is_some_and(|it| it.access.enforces()) && !join.shared.is_keeper() {
+        if join
+            .shared
+            .grants()
+            .is_some_and(|grants| grants.access.enforces())
+            && !join.shared.is_keeper()
+        {
             config.preference = consensus::Preference::Observer;
         }
         let preference = config.preference;
@@ -183,7 +188,7 @@ impl Member {
                     .shared
                     .kept
                     .as_ref()
-                    .map(|it| it.keeping.lock().clone())
+                    .map(|kept| kept.keeping.lock().clone())
                 {
                     self.handle(Input::Keeping(keeping), io);
                 }

@@ -138,7 +138,14 @@ impl Member {
                 // This is a zone's register, which the owner restores from the disks.
                 return;
             }
-            CoreEvent::LastCopy if self.machine.carrier().is_some_and(|it| it.is_idle()) => return,
+            CoreEvent::LastCopy
+                if self
+                    .machine
+                    .carrier()
+                    .is_some_and(|carrier| carrier.is_idle()) =>
+            {
+                return;
+            }
             CoreEvent::LastCopy => {
                 tracing::warn!(
                     group = ?self.config.group_id(),

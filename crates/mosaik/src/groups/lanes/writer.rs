@@ -378,7 +378,7 @@ mod tests {
         now += DEFERRAL;
         assert_eq!(flushes.flush(now), None, "the frames were due");
         for urgent in 0..3 {
-            (0..3).for_each(|it| send(it != urgent));
+            (0..3).for_each(|index| send(index != urgent));
             assert_eq!(flushes.flush(now), None, "frame {urgent} was urgent");
         }
     }

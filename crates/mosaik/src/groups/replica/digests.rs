@@ -58,7 +58,7 @@ impl Recent {
     }
 
     fn find(&self, at: Checkpoint) -> Option<Statement> {
-        self.0.iter().rfind(|it| it.at == at).copied()
+        self.0.iter().rfind(|statement| statement.at == at).copied()
     }
 }
 
@@ -142,7 +142,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     pub(super) fn poll_audit(&mut self, cx: &mut Context<'_>) {
-        if let Some(own) = self.digests.audit.as_mut().and_then(|it| it.poll(cx)) {
+        if let Some(own) = self.digests.audit.as_mut().and_then(|audit| audit.poll(cx)) {
             self.broadcast(own);
         }
         while self.digests.divergence.any_differs() {
@@ -167,7 +167,9 @@ impl<M: StateMachine> Replica<M> {
             if let Some(ahead) = self.digests.ahead.get_mut(&peer)
                 && let Some(theirs) = ahead.find(own.at)
             {
-                ahead.0.retain(|it| it.at.index > own.at.index);
+                ahead
+                    .0
+                    .retain(|statement| statement.at.index > own.at.index);
                 self.compare(peer, own, theirs);
             }
         }

@@ -56,7 +56,10 @@ impl Divergence {
     }
 
     pub(super) fn note(&mut self, peer: PeerId, theirs: Statement, differs: bool) {
-        let since = self.peers.get(&peer).and_then(|it| it.differs_since);
+        let since = self
+            .peers
+            .get(&peer)
+            .and_then(|compared| compared.differs_since);
         let differs_since = differs.then(|| since.unwrap_or(theirs.at.index));
         self.peers.insert(
             peer,
@@ -68,7 +71,9 @@ impl Divergence {
     }
 
     pub(super) fn any_differs(&self) -> bool {
-        self.peers.values().any(|it| it.differs_since.is_some())
+        self.peers
+            .values()
+            .any(|compared| compared.differs_since.is_some())
     }
 
     /// Forgets the peers for which `keep` returns `false`.

@@ -102,7 +102,7 @@ pub(crate) fn replay<M: StateMachine>(
     for entry in restored
         .entries
         .iter()
-        .filter(|it| Some(it.index) > covered)
+        .filter(|entry| Some(entry.index) > covered)
     {
         let EntryBody::Commands(all) = entry.decode().map_err(io::Error::other)? else {
             continue;

@@ -52,12 +52,12 @@ impl Member {
                 .and_then(|holder| self.membership.process_of(holder)),
             needed_bytes: None,
             lacks_ticket: io.discovery.lacks_ticket()
-                || io.discovery.attempts().iter().any(|it| {
-                    it.obstacle == Some(Obstacle::TicketRefusedThere)
+                || io.discovery.attempts().iter().any(|attempt| {
+                    attempt.obstacle == Some(Obstacle::TicketRefusedThere)
                         && stall
                             .missing
                             .iter()
-                            .any(|voter| peer_id(voter) == Some(it.address.id))
+                            .any(|voter| peer_id(voter) == Some(attempt.address.id))
                 }),
             refusal: refusal(stall, io).map(Into::into),
             is_guarded: io.warden.is_some(),

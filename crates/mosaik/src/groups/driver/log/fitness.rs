@@ -77,8 +77,8 @@ impl Member {
         fitness.retry_at = now + DELAY.after(fitness.attempts);
         fitness.due = Some(fitness.retry_at);
         let (voters, stuck) = (status.membership.voters().iter(), self.core.stuck_voters());
-        let others =
-            voters.filter(|it| self.membership.up(&it.peer).is_some() && !stuck.contains(it));
+        let others = voters
+            .filter(|voter| self.membership.up(&voter.peer).is_some() && !stuck.contains(voter));
         let to = *others.cycle().nth(fitness.attempts as usize % 1_024)?;
         fitness.attempts = fitness.attempts.saturating_add(1);
         self.shared

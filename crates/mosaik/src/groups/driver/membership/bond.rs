@@ -457,7 +457,7 @@ impl Member {
         let state = BondState::new(id, cell, lane.level(), control);
         // The grants or the peer's credentials may have changed since its hello.
         let (grants, entry) = (self.shared.grants(), state.entry());
-        if grants.is_some_and(|it| it.bond_verdict(&entry, bond.side) != Verdict::Bond) {
+        if grants.is_some_and(|grants| grants.bond_verdict(&entry, bond.side) != Verdict::Bond) {
             return;
         }
         let is_outdated = self
@@ -470,7 +470,9 @@ impl Member {
         if !commands::announce(&self.config, &lane, slot) || bond.evidence.conflict.is_some() {
             return;
         }
-        state.set_may_write(rights.may_write() && grants.is_none_or(|it| it.access.trusts(&entry)));
+        state.set_may_write(
+            rights.may_write() && grants.is_none_or(|grants| grants.access.trusts(&entry)),
+        );
         state.set_value_type(bond.value_type);
         self.shared.bonds.insert(peer, Arc::clone(&state));
         let Some(bond) = self.membership.bonds.get_mut(&key) else {
@@ -667,7 +669,7 @@ impl Member {
         let known = io.discovery.entry(&bond.peer);
         let info = known.unwrap_or_else(|| PeerInfo::signed(up.state.entry(), None));
         let grants = self.shared.grants();
-        if grants.is_some_and(|it| it.bond_verdict(&info, bond.side) != Verdict::Bond) {
+        if grants.is_some_and(|grants| grants.bond_verdict(&info, bond.side) != Verdict::Bond) {
             return self.close_bond(key, reasons::GroupNotFound::REASON.code, io);
         }
         match self.membership.admission.of(&info) {
@@ -676,7 +678,7 @@ impl Member {
             Some(Ok(rights)) => {
                 bond.rights = Some(rights);
                 up.state.set_may_write(
-                    rights.may_write() && grants.is_none_or(|it| it.access.trusts(&info)),
+                    rights.may_write() && grants.is_none_or(|grants| grants.access.trusts(&info)),
                 );
                 let delay = self.membership.admission.revalidate_after(&rights);
                 let at = delay.map(|left| io.real_now() + left);

@@ -79,8 +79,10 @@ impl Driver {
             }
         }
         self.seen.all = seen;
-        let versions = listing.iter().map(|it| (*it.id(), it.update_version()));
-        let grants = self.io.discovery.access().map(|it| it.version());
+        let versions = listing
+            .iter()
+            .map(|info| (*info.id(), info.update_version()));
+        let grants = self.io.discovery.access().map(|access| access.version());
         // A server's clients come and go, and must not each cost a pass over all groups.
         if std::mem::replace(&mut self.seen.listing, (versions.collect(), grants))
             != self.seen.listing
@@ -101,7 +103,10 @@ impl Driver {
         for info in peers {
             for group in info.groups() {
                 if let Some(slot) = self.by_id.get(group)
-                    && self.members.get(slot).is_none_or(|it| it.heeds(&info))
+                    && self
+                        .members
+                        .get(slot)
+                        .is_none_or(|member| member.heeds(&info))
                 {
                     listed.entry(*slot).or_default().add(&info, group);
                 }
@@ -129,7 +134,10 @@ impl Driver {
         for info in self.io.discovery.infos() {
             if info.groups().contains(group)
                 && self.io.discovery.is_eligible(&info)
-                && self.members.get(&slot).is_none_or(|it| it.heeds(&info))
+                && self
+                    .members
+                    .get(&slot)
+                    .is_none_or(|member| member.heeds(&info))
             {
                 listed.add(&info, group);
             }

@@ -118,7 +118,10 @@ impl Member {
         let mut holders = io.holders_of(self.config.group_id());
         // Servers with credentials take no other node's copy, so waiting for one would let it block the name.
         if let Some(kept) = &self.shared.kept
-            && kept.grants.as_ref().is_some_and(|it| it.access.enforces())
+            && kept
+                .grants
+                .as_ref()
+                .is_some_and(|grants| grants.access.enforces())
         {
             holders.retain(|(peer, _)| kept.lists(peer));
         }

@@ -130,8 +130,8 @@ impl Member {
     /// Decides on a message with commands, if the node has credentials and the peer's other tickets let it write.
     fn is_granted(&self, peer: &PeerId, body: &Body) -> Option<bool> {
         let commands = match body {
-            Body::Forward(it) => &it.commands,
-            Body::Resubmit(it) => &it.commands,
+            Body::Forward(forward) => &forward.commands,
+            Body::Resubmit(resubmit) => &resubmit.commands,
             _ => return None,
         };
         let grants = self
@@ -142,9 +142,11 @@ impl Member {
             self.membership.up(&peer_key(peer))?.state.entry(),
             self.machine.carrier(),
         );
-        let needs = commands
-            .iter()
-            .map(|command| carrier.as_ref().map_or(Need::Write, |it| it.need(command)));
+        let needs = commands.iter().map(|command| {
+            carrier
+                .as_ref()
+                .map_or(Need::Write, |carrier| carrier.need(command))
+        });
         Some(grants.takes(&entry, needs))
     }
 

@@ -33,7 +33,7 @@ impl Member {
 
     /// Returns whether it counts that the peer lists the group, or has its key.
     pub(super) fn heeds(&self, peer: &PeerEntry) -> bool {
-        self.shared.grants().is_none_or(|it| it.heeds(peer))
+        self.shared.grants().is_none_or(|grants| grants.heeds(peer))
     }
 
     fn verdict(&self, theirs: Option<Side>, exists: bool) -> Verdict {
@@ -48,8 +48,10 @@ impl Member {
     }
 
     pub(super) fn judge_side(&self, peer: &PeerEntry, theirs: Option<Side>) -> Verdict {
-        if let Some(refusal @ (Verdict::Later | Verdict::Never)) =
-            self.shared.grants().map(|it| it.bond_verdict(peer, theirs))
+        if let Some(refusal @ (Verdict::Later | Verdict::Never)) = self
+            .shared
+            .grants()
+            .map(|grants| grants.bond_verdict(peer, theirs))
         {
             return refusal;
         }
@@ -124,7 +126,7 @@ impl Member {
         let Some(peer_policy) = self
             .shared
             .peer_policy()
-            .filter(|it| it.refuses_merges || it.allowed < Intent::Write)
+            .filter(|policy| policy.refuses_merges || policy.allowed < Intent::Write)
         else {
             return Some(message);
         };
@@ -163,7 +165,11 @@ impl Member {
         else {
             return Some(message);
         };
-        let intent = if forward.commands.iter().all(|it| carrier.is_transition(it)) {
+        let intent = if forward
+            .commands
+            .iter()
+            .all(|command| carrier.is_transition(command))
+        {
             Intent::Migrate
         } else {
             Intent::Write

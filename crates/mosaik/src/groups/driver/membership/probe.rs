@@ -208,7 +208,7 @@ impl Driver {
                 key.validate_proof(link, probe.proof, *PROBE_GROUP_ID)
                     && info
                         .as_ref()
-                        .map_or(member.shared.grants().is_none(), |it| member.heeds(it))
+                        .map_or(member.shared.grants().is_none(), |info| member.heeds(info))
             })
             .map(|(slot, _)| *slot)
             .collect();

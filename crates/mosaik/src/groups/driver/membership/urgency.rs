@@ -82,7 +82,7 @@ fn the_fastest_connected_followers_that_complete_a_majority_never_wait() {
     let mut random = mosaik_primitives::prng::Prng::new(1);
     for _ in 0..1_000 {
         let keepers: Vec<_> = (0..=random.next() % 7)
-            .map(|it| PeerKey([it as u8; 32]))
+            .map(|index| PeerKey([index as u8; 32]))
             .collect();
         let mut followers = std::collections::BTreeMap::new();
         // The first keeper leads.
@@ -96,9 +96,11 @@ fn the_fastest_connected_followers_that_complete_a_majority_never_wait() {
                 followers.insert(*peer, urgency);
             }
         }
-        let (spare, needed): (Vec<_>, Vec<_>) = followers
-            .iter()
-            .partition(|(peer, _)| is_spare(**peer, &keepers, |it| followers.get(it).copied()));
+        let (spare, needed): (Vec<_>, Vec<_>) = followers.iter().partition(|(peer, _)| {
+            is_spare(**peer, &keepers, |follower| {
+                followers.get(follower).copied()
+            })
+        });
         assert_eq!(needed.len(), followers.len().min(keepers.len() / 2));
         for (_, fast) in needed {
             assert!(spare.iter().all(|(_, slow)| slow.acked <= fast.acked));
