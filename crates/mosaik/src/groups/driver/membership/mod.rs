@@ -8,7 +8,7 @@ pub(super) mod founding;
 mod handshake;
 pub(super) mod holders;
 mod messages;
-mod namesakes;
+mod name_conflicts;
 mod peer_policy;
 pub(super) mod peers;
 pub(super) mod probe;
@@ -25,7 +25,7 @@ use {
     bond::{Bond, Up},
     catalog::Listed,
     mosaik_protocol::consensus::{Core, PeerKey},
-    namesakes::Namesake,
+    name_conflicts::Namesake,
     probe::Probing,
     std::collections::{BTreeMap, BTreeSet},
 };
