@@ -21,7 +21,7 @@ use {
 };
 
 /// The kind of the groups that are no collection or topic.
-const PROGRAMS: &str = "group";
+const PROGRAM_KIND: &str = "group";
 
 /// Settings that apply to all groups of a node.
 #[derive(Clone, Debug)]
@@ -150,7 +150,7 @@ impl GroupConfig {
             signatures,
             durability: Durability::Memory,
             name: stable_type_name::<M>().into(),
-            kind: PROGRAMS.into(),
+            kind: PROGRAM_KIND.into(),
             types: Default::default(),
             commands: M::Command::positional_shape,
             may_go_quiet: true,
@@ -196,7 +196,7 @@ impl GroupConfig {
 
     /// Returns whether the group runs a program's own state machine.
     pub(crate) fn is_programs(&self) -> bool {
-        *self.kind == *PROGRAMS && !matches!(self.hosting_mode, HostingMode::Registry(_))
+        *self.kind == *PROGRAM_KIND && !matches!(self.hosting_mode, HostingMode::Registry(_))
     }
 
     /// Returns the ids that compatible value types give this collection, each with the difference.

@@ -258,7 +258,7 @@ impl Shared {
     }
 
     /// Returns whether this node, `local`, is a client without a vote from before it took its role.
-    pub(super) fn is_mere_client(&self, local: &PeerId) -> bool {
+    pub(super) fn is_non_voting_client(&self, local: &PeerId) -> bool {
         self.kept.as_ref().is_some_and(|kept| kept.is_client)
             && self
                 .status

@@ -10,10 +10,10 @@ use {
 };
 
 /// How often a pending change is checked, and requested again.
-const INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Extra time for which the status is polled beyond the consensus timeouts. A stall appears
 /// in the status only after a few seconds, and this lets the error report it.
-const STALL_REPORTED: Duration = Duration::from_secs(10);
+const STALL_REPORT_DELAY: Duration = Duration::from_secs(10);
 
 /// Why removing a member, or leaving, deleting or recovering a collection failed.
 ///
@@ -153,7 +153,7 @@ impl<M: StateMachine> Group<M> {
             None => status.leader.map(|_| Err(ManageError::NotStalled)),
         });
         stalled.await.unwrap_or(Err(ManageError::Offline))?;
-        if self.0.shared.is_mere_client(&self.0.local) {
+        if self.0.shared.is_non_voting_client(&self.0.local) {
             return Err(ManageError::CannotVote);
         }
         self.recover();
@@ -193,7 +193,7 @@ impl<M: StateMachine> Group<M> {
             .saturating_mul(timing.max_missed_heartbeats);
         let wait_limit = [death, timing.election_timeout, timing.bootstrap_delay]
             .into_iter()
-            .fold(STALL_REPORTED, Duration::saturating_add);
+            .fold(STALL_REPORT_DELAY, Duration::saturating_add);
         let started = Instant::now();
         while started.elapsed() < wait_limit {
             if *self.0.shared.ended.borrow() {
@@ -202,7 +202,7 @@ impl<M: StateMachine> Group<M> {
             if let Some(result) = decide(&self.status()) {
                 return Some(result);
             }
-            sleep(INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
         None
     }

@@ -113,7 +113,7 @@ impl Records {
         store: &mut DiskStore,
         config: &GroupConfig,
     ) -> Result<Vec<GroupId>, Halted> {
-        let _turn = self.0.lock();
+        let _guard = self.0.lock();
         let (path, id) = (store.directory().join(FILE), *config.group_id());
         let mut content = Content::read(&path)
             .map_err(|error| Halted::Storage(format!("{}: {error}", path.display()).into()))?;
@@ -123,7 +123,7 @@ impl Records {
             name: config.name_key(),
             versions: Vec::new(),
         };
-        let mut namesakes = Vec::new();
+        let mut conflicts = Vec::new();
         if is_founded(id)? {
             record.versions.extend(
                 content
@@ -135,7 +135,7 @@ impl Records {
         } else {
             for (other, known) in &content.groups {
                 if known.name == record.name && is_founded(*other)? {
-                    namesakes.push(*other);
+                    conflicts.push(*other);
                 }
             }
         }
@@ -157,7 +157,7 @@ impl Records {
         {
             tracing::warn!(%error, ?path, "cannot record the group's commands, so a change to them may go unnoticed");
         }
-        Ok(namesakes)
+        Ok(conflicts)
     }
 }
 

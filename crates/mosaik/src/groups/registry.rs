@@ -376,7 +376,8 @@ impl Groups {
             let shared = joined.shared.upgrade()?;
             Some(Overview {
                 config: Arc::clone(&joined.config),
-                is_observer: joined.is_observer || shared.is_mere_client(&self.0.links.local_id()),
+                is_observer: joined.is_observer
+                    || shared.is_non_voting_client(&self.0.links.local_id()),
                 shared,
                 managed: Weak::clone(&joined.managed),
                 slot: joined.slot,

@@ -23,9 +23,9 @@ use {
     std::collections::{BTreeSet, HashMap},
 };
 
-const HALF: usize = 16;
+const HALF_ID_BYTES: usize = 16;
 /// The shortest interval between two searches of the catalog.
-const INTERVAL: Duration = Duration::from_millis(500);
+const MIN_SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Default)]
 pub(crate) enum GroupSecret {
@@ -39,12 +39,12 @@ pub(crate) enum GroupSecret {
 /// Returns the id of a group with a secret, from the ids that its key gives with and without it.
 pub(super) fn combine(with: &GroupId, without: &GroupId) -> GroupId {
     let mut bytes = *with.as_bytes();
-    bytes[HALF..].copy_from_slice(common_half(without));
+    bytes[HALF_ID_BYTES..].copy_from_slice(common_half(without));
     GroupId::from_bytes(bytes)
 }
 
 fn common_half(id: &GroupId) -> &[u8] {
-    &id.as_bytes()[HALF..]
+    &id.as_bytes()[HALF_ID_BYTES..]
 }
 
 /// Returns whether two groups differ in their secret and in nothing else.
@@ -81,7 +81,7 @@ async fn watch(groups: Groups, discovery: Discovery, stored: BTreeSet<GroupId>) 
     let (mut catalog, mut unused) = (discovery.catalog_watch(), stored.clone());
     loop {
         review(&groups.overview(), &discovery, &stored, &mut unused);
-        tokio::time::sleep(INTERVAL.max(25 * groups.pause_after_pass())).await;
+        tokio::time::sleep(MIN_SEARCH_INTERVAL.max(25 * groups.pause_after_pass())).await;
         tokio::select! {
             Ok(()) = joins.changed() => {}
             Ok(()) = catalog.changed() => {}

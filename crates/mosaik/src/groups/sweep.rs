@@ -22,11 +22,11 @@ use {
 /// A task that falls behind by more changes looks at all groups.
 const MAX_CHANGES: usize = 16_384;
 /// With up to this many groups and topics, every round looks at all.
-const FEW: usize = 16;
-/// Unchanged groups are visited `FEW` per step, or more if a whole cycle would otherwise take
-/// longer than `CYCLE`.
-const STEP: Duration = Duration::from_millis(450);
-const CYCLE: Duration = Duration::from_mins(2);
+const FEW_GROUPS: usize = 16;
+/// Unchanged groups are visited `FEW_GROUPS` per step, or more if a whole cycle would otherwise take
+/// longer than `CYCLE_DURATION`.
+const STEP_INTERVAL: Duration = Duration::from_millis(450);
+const CYCLE_DURATION: Duration = Duration::from_mins(2);
 
 /// The groups of one round.
 #[derive(Debug, PartialEq, Eq)]
@@ -215,7 +215,7 @@ impl Sweep {
         let changed = groups.changes().since(&mut self.position);
         let topics = groups.changes().shared_topics();
         groups.with_joined(|joined| {
-            let is_few = joined.len() + topics <= FEW;
+            let is_few = joined.len() + topics <= FEW_GROUPS;
             let changed = if is_few { Scope::All } else { changed };
             self.widen(changed, joined, Instant::now())
         })
@@ -228,9 +228,9 @@ impl Sweep {
             *at = now;
             return Scope::All;
         };
-        if now - *at >= STEP {
-            let share = (now - *at).div_duration_f64(CYCLE) * joined.len() as f64;
-            let count = (share.ceil() as usize).max(FEW).min(joined.len());
+        if now - *at >= STEP_INTERVAL {
+            let share = (now - *at).div_duration_f64(CYCLE_DURATION) * joined.len() as f64;
+            let count = (share.ceil() as usize).max(FEW_GROUPS).min(joined.len());
             let later = joined
                 .range(*last..)
                 .skip(usize::from(joined.contains_key(last)));
@@ -287,13 +287,16 @@ mod tests {
             let (mut sweep, started, mut seen) =
                 (Sweep::default(), Instant::now(), BTreeSet::new());
             let interval = Duration::from_millis(millis);
-            for round in 0..=(CYCLE + STEP).as_millis().div_ceil(millis.into()) as u32 {
+            for round in 0..=(CYCLE_DURATION + STEP_INTERVAL)
+                .as_millis()
+                .div_ceil(millis.into()) as u32
+            {
                 let unchanged = Scope::Only(BTreeSet::new());
                 let Scope::Only(ids) = sweep.widen(unchanged, &joined, started + interval * round)
                 else {
                     panic!("a round has all of {count} groups");
                 };
-                assert!(ids.len() <= FEW.max(joined.len() / 100));
+                assert!(ids.len() <= FEW_GROUPS.max(joined.len() / 100));
                 seen.extend(ids);
             }
             assert_eq!(seen.len(), joined.len());

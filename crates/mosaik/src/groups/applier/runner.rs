@@ -105,7 +105,7 @@ impl<M: StateMachine> Runner<M> {
                     }
                     self.publish();
                 }
-                let is_idle = applier.queue.lock().work.is_empty() && !self.has_released();
+                let is_idle = applier.queue.lock().work.is_empty() && !self.can_run_deferred();
                 return match woken.as_mut().poll(cx) {
                     Poll::Pending if is_idle => Poll::Pending,
                     _ => Poll::Ready(()),
@@ -113,7 +113,7 @@ impl<M: StateMachine> Runner<M> {
             }
         })
         .await;
-        while self.has_released()
+        while self.can_run_deferred()
             && let Some(work) = self.deferred.pop_front()
         {
             self.work(work).await;
@@ -121,7 +121,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Returns whether deferred work can run now.
-    fn has_released(&mut self) -> bool {
+    fn can_run_deferred(&mut self) -> bool {
         !self.deferred.is_empty() && !self.is_torn()
     }
 
@@ -277,7 +277,7 @@ impl<M: StateMachine> Runner<M> {
 
     async fn save(&mut self, mut request: SaveRequest) {
         // Wait for the previous save, because both would write to the store's staging area.
-        self.saved().await;
+        self.wait_for_save().await;
         let Some(mut store) = request.take_store() else {
             return;
         };
@@ -289,7 +289,7 @@ impl<M: StateMachine> Runner<M> {
             Ok(Some(snapshot)) => {
                 let (done, end) = oneshot::channel::<()>();
                 self.saving = Some(end);
-                self.block(move || {
+                self.spawn_blocking(move || {
                     let saved = snapshot.save(&mut store, group, is_cancelled);
                     drop((store, snapshot));
                     request.end(saved);
@@ -321,7 +321,7 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    async fn saved(&mut self) {
+    async fn wait_for_save(&mut self) {
         if let Some(end) = self.saving.take() {
             // The save signals completion by dropping the sender.
             drop(warn_while_slow("saving a group's state", end).await);
@@ -329,7 +329,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     async fn restore(&mut self, state: StoredState) {
-        self.saved().await;
+        self.wait_for_save().await;
         let restored = self.with_replica_blocking(move |replica| {
             let StoredState {
                 mut store,
@@ -353,7 +353,7 @@ impl<M: StateMachine> Runner<M> {
             .take()
             .expect("blocking work has returned the replica");
         let (done, end) = oneshot::channel();
-        self.block(move || {
+        self.spawn_blocking(move || {
             let result = what(&mut replica);
             // The receiver is gone if the group has ended.
             drop(done.send((replica, result)));
@@ -368,7 +368,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Spawns blocking work. Network shutdown waits for it.
-    fn block(&self, what: impl FnOnce() + Send + 'static) {
+    fn spawn_blocking(&self, what: impl FnOnce() + Send + 'static) {
         let running = crate::util::spawn_blocking(what);
         self.applier.tasks.spawn_to_end(async move {
             // The join result can be ignored, because the task itself catches panics in user code.

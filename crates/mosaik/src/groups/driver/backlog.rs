@@ -20,12 +20,12 @@ use {
 };
 
 /// How long a group counts as waking. This limits how many send heartbeats before they rest again.
-const MIN_WAKING: Duration = Duration::from_millis(100);
+const MIN_WAKING_TIME: Duration = Duration::from_millis(100);
 /// The same for a group that cannot reach a leader.
-const MAX_WAKING: Duration = Duration::from_millis(250);
+const MAX_WAKING_TIME: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) enum News {
+pub(super) enum PeerEvent {
     LanesLost(PeerKey),
     LaneOpened(PeerKey),
     Listed(Listed),
@@ -73,22 +73,22 @@ impl Member {
 
     fn is_waking(&self, since: Instant, io: &Io) -> bool {
         let time = io.now.since(since);
-        time < MIN_WAKING
-            || time < MAX_WAKING && !self.reaches_leader(io)
+        time < MIN_WAKING_TIME
+            || time < MAX_WAKING_TIME && !self.reaches_leader(io)
             || self.membership.awaits_hello()
     }
 }
 
 impl Driver {
-    pub(super) fn tell(&mut self, slot: Slot, news: News) {
+    pub(super) fn deliver_or_defer(&mut self, slot: Slot, event: PeerEvent) {
         let Some(member) = self.members.get(&slot) else {
             return;
         };
         let pending = self.backlog.pending.entry(slot).or_default();
-        match news {
-            News::LanesLost(peer) => drop(pending.lost.insert(peer)),
-            News::LaneOpened(peer) => drop(pending.opened.insert(peer)),
-            News::Listed(listed) => pending.listed = Some(listed),
+        match event {
+            PeerEvent::LanesLost(peer) => drop(pending.lost.insert(peer)),
+            PeerEvent::LaneOpened(peer) => drop(pending.opened.insert(peer)),
+            PeerEvent::Listed(listed) => pending.listed = Some(listed),
         }
         if self.members.len() <= WAKING || !member.is_idle() {
             self.wake(slot);
@@ -114,7 +114,7 @@ impl Driver {
     }
 
     /// Wakes as many groups as have settled.
-    pub(super) fn work_off_backlog(&mut self) {
+    pub(super) fn process_backlog(&mut self) {
         if !self.backlog.pending.is_empty() {
             self.backlog.waking.retain(|(slot, since)| {
                 let member = self.members.get(slot);

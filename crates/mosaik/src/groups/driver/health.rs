@@ -16,7 +16,7 @@ use {
 };
 
 /// How long a merge is reported, so that periodic health checks see it.
-const MERGE_SHOWN: Duration = Duration::from_mins(10);
+const MERGE_REPORT_DURATION: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
@@ -138,7 +138,7 @@ impl Member {
                 resubmitted,
                 dropped,
             };
-            self.health.merged = Some((merged, now + MERGE_SHOWN));
+            self.health.merged = Some((merged, now + MERGE_REPORT_DURATION));
         }
     }
 

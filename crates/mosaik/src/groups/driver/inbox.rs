@@ -118,7 +118,7 @@ pub(crate) enum Action {
     /// Pass the latest knowledge of the keepers to the core.
     Keep,
     /// The group's `PeerPolicy` have changed.
-    ReviewTerms,
+    ReviewPeerPolicy,
     Allow(PeerId, crate::groups::peer_policy::Intent),
     Forget,
     Erase,

@@ -68,7 +68,7 @@ pub(super) struct Io {
     /// The incarnation with which the last guarded member started.
     pub(super) incarnation: u64,
     /// The groups whose request for a permit the warden has yet to answer.
-    pub(super) asking: HashSet<Digest>,
+    pub(super) pending_permits: HashSet<Digest>,
     /// Whether the network has begun to close.
     pub(super) is_closing: bool,
 }
@@ -109,7 +109,7 @@ impl Io {
             notes: None,
             warden: None,
             incarnation: 0,
-            asking: HashSet::new(),
+            pending_permits: HashSet::new(),
             is_closing: false,
         }
     }

@@ -3,7 +3,7 @@
 
 use {
     super::{
-        backlog::News,
+        backlog::PeerEvent,
         inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
         io::{Io, peer_key},
         member::Member,
@@ -230,10 +230,10 @@ impl Driver {
         match change {
             Change::None => {}
             Change::Opened => {
-                self.tell_groups(peer, News::LaneOpened);
+                self.notify_groups(peer, PeerEvent::LaneOpened);
                 self.send_probes(peer);
             }
-            Change::Lost => self.tell_groups(peer, News::LanesLost),
+            Change::Lost => self.notify_groups(peer, PeerEvent::LanesLost),
         }
     }
 
@@ -246,7 +246,7 @@ impl Driver {
             if let Err(what) = self.on_frame(peer, frame) {
                 self.report(peer, what);
                 if self.io.peers.in_ended(&peer, lane) == Change::Lost {
-                    self.tell_groups(peer, News::LanesLost);
+                    self.notify_groups(peer, PeerEvent::LanesLost);
                 }
             }
         }
@@ -341,9 +341,9 @@ impl Driver {
     }
 
     /// Tells every group that has or wants a bond with the peer.
-    fn tell_groups(&mut self, peer: PeerId, news: fn(PeerKey) -> News) {
+    fn notify_groups(&mut self, peer: PeerId, event: fn(PeerKey) -> PeerEvent) {
         for slot in self.io.peers.slots(&peer) {
-            self.tell(slot, news(peer_key(&peer)));
+            self.deliver_or_defer(slot, event(peer_key(&peer)));
         }
     }
 

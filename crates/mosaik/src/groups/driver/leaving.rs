@@ -77,36 +77,36 @@ impl Member {
     /// Finishes leaving the group at once if no peer is connected that could take over.
     pub(super) fn check_left(&mut self) {
         if self.leaving.is_some() && self.membership.is_alone() {
-            self.over.get_or_insert(EndReason::Left);
+            self.end_reason.get_or_insert(EndReason::Left);
         }
     }
 
     pub(super) fn erase(&mut self) {
         self.leaving.get_or_insert_default().keeps_membership = false;
-        self.over = Some(EndReason::Left);
+        self.end_reason = Some(EndReason::Left);
     }
 
     pub(super) fn on_leave_timer(&mut self) {
         if let Some(leaving) = &mut self.leaving {
             leaving.timer = None;
         }
-        self.over.get_or_insert(EndReason::Left);
+        self.end_reason.get_or_insert(EndReason::Left);
     }
 
     /// Ends the group on this node and resolves all pending requests.
-    pub(super) fn end(mut self, over: &EndReason, io: &mut Io) {
-        let disposal = match over {
+    pub(super) fn end(mut self, end_reason: &EndReason, io: &mut Io) {
+        let disposal = match end_reason {
             EndReason::Left => self.disposal(io),
             EndReason::Halted(_) => Disposal::Keep,
         };
-        if let EndReason::Halted(why) = over {
+        if let EndReason::Halted(why) = end_reason {
             // Set the reason before waking callers, whose errors include it.
             self.shared.status.lock().halted = Some(why.clone());
         }
         self.requests.fail_batch(&*self.machine);
         drop(self.log.compaction.thaw());
         self.handle(Input::StorageFailed, io);
-        let code = match over {
+        let code = match end_reason {
             EndReason::Left => reasons::GroupNotFound::REASON.code,
             EndReason::Halted(_) => Cancelled::REASON.code,
         };
@@ -119,7 +119,7 @@ impl Member {
         io.unlist(*self.config.group_id());
         self.requests.fail_proposed(&*self.machine);
         self.shared.metrics.active.decrement(1.0);
-        let why = match over {
+        let why = match end_reason {
             EndReason::Left => None,
             EndReason::Halted(why) => Some(why.clone()),
         };
@@ -139,7 +139,7 @@ impl Member {
         if let Some(leaving) = &mut self.leaving {
             leaving.is_confirmed = true;
         }
-        self.over.get_or_insert(EndReason::Left);
+        self.end_reason.get_or_insert(EndReason::Left);
     }
 
     fn disposal(&self, io: &Io) -> Disposal {

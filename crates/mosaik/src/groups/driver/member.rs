@@ -55,7 +55,7 @@ pub(super) struct Member {
     pub(super) leaving: Option<Leaving>,
     pub(super) health: Health,
     /// If set, the member is dropped at the end of the round.
-    pub(super) over: Option<EndReason>,
+    pub(super) end_reason: Option<EndReason>,
 }
 
 #[derive(Clone, Debug)]
@@ -136,7 +136,7 @@ impl Member {
             discounted: io.discounted,
             leaving: None,
             health: Health::default(),
-            over: None,
+            end_reason: None,
         };
         member.shared.metrics.active.increment(1.0);
         member.note_preference(preference);
@@ -193,11 +193,11 @@ impl Member {
                     self.handle(Input::Keeping(keeping), io);
                 }
             }
-            Action::ReviewTerms => self.review_terms(io),
-            Action::Allow(peer, intent) => self.take_held(peer_key(&peer), intent, io),
+            Action::ReviewPeerPolicy => self.review_peer_policy(io),
+            Action::Allow(peer, intent) => self.release_held_commands(peer_key(&peer), intent, io),
             Action::Forget => self.handle(Input::Forget, io),
             Action::Erase => self.erase(),
-            Action::Compact(upto) => self.compact_whole(consensus::LogIndex(upto)),
+            Action::Compact(upto) => self.compact_whole_log(consensus::LogIndex(upto)),
             Action::Vote(_) if self.core.must_observe() => {}
             Action::Vote(preference) => {
                 self.note_preference(preference.into());
@@ -241,7 +241,7 @@ impl Member {
     /// writes to the core and publishes status changes. Returns `false` if the group has ended.
     pub(super) fn finish_round(&mut self, io: &mut Io) -> bool {
         if self.log.compaction.is_frozen() {
-            return self.over.is_none();
+            return self.end_reason.is_none();
         }
         self.review_founding(io);
         self.update_clock(io);
@@ -282,7 +282,7 @@ impl Member {
         ];
         let next = next.into_iter().flatten().min();
         self.set_timer(next, io);
-        self.over.is_none()
+        self.end_reason.is_none()
     }
 
     pub(super) fn set_timer(&mut self, at: Option<Instant>, io: &mut Io) {
@@ -305,7 +305,7 @@ impl Member {
 
     pub(super) fn halt(&mut self, why: Halted) {
         tracing::error!(group = ?self.config.group_id(), %why, "group has stopped on this node");
-        self.over = Some(EndReason::Halted(why));
+        self.end_reason = Some(EndReason::Halted(why));
     }
 }
 

@@ -18,8 +18,8 @@ impl Member {
         for output in outputs.drain(..) {
             match output {
                 Output::Send(mut message) => {
-                    if !self.is_cut_off() && self.prepare(&mut message, io) {
-                        self.send_in_turn(message, io.now);
+                    if !self.is_cut_off() && self.rewrite_for_merge(&mut message, io) {
+                        self.send_throttled(message, io.now);
                     }
                 }
                 Output::Persist { token, writes } => {
@@ -35,7 +35,7 @@ impl Member {
                     upto,
                     max_bytes,
                 } => {
-                    self.fetch_in_turn((from, upto), max_bytes, io);
+                    self.fetch_throttled((from, upto), max_bytes, io);
                 }
                 Output::FetchSnapshot { meta, source } => {
                     self.log.compaction.want(meta.clone());
@@ -165,7 +165,7 @@ impl Member {
                 return;
             }
             CoreEvent::Stopped(why) => {
-                if self.over.is_none() {
+                if self.end_reason.is_none() {
                     self.halt(Halted::Other(why.into()));
                 }
                 return;

@@ -27,7 +27,7 @@ impl Io {
         let Some(warden) = &self.warden else {
             return;
         };
-        if self.asking.insert(request.group) {
+        if self.pending_permits.insert(request.group) {
             let answer = warden.permit(request.group, request.permit, request.token);
             let inbox = Arc::clone(&self.inbox);
             self.links.tasks().spawn(async move {
@@ -46,7 +46,7 @@ impl Io {
 
 impl Driver {
     pub(super) fn on_permit(&mut self, request: Request, granted: bool) {
-        self.io.asking.remove(&request.group);
+        self.io.pending_permits.remove(&request.group);
         if !granted {
             return;
         }

@@ -105,9 +105,9 @@ impl Member {
         };
         let (group, voters) = (self.config.group_id(), status.membership.voters().len());
         // A keeper that is down is reported once, for the registry.
-        let is_news = self.shared.kept.is_none()
+        let should_warn = self.shared.kept.is_none()
             || matches!(self.config.hosting_mode, HostingMode::Registry(_));
-        if is_news && before.is_some_and(|before| losses < before) {
+        if should_warn && before.is_some_and(|before| losses < before) {
             tracing::warn!(
                 ?group,
                 voters,

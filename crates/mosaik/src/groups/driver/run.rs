@@ -227,10 +227,10 @@ impl Driver {
             for command in commands.drain(..) {
                 self.on_command(command);
             }
-            self.fire();
-            self.work_off_backlog();
+            self.fire_timers();
+            self.process_backlog();
             self.finish_round();
-            self.copy_in_turn();
+            self.release_throttled();
             self.watch_space();
             self.io.flush();
             self.discount_overload(began);
@@ -247,7 +247,7 @@ impl Driver {
         match command {
             // The peer policies of all groups change when the registry loses its leader.
             Command::Action {
-                action: Action::ReviewTerms,
+                action: Action::ReviewPeerPolicy,
                 ..
             } => {}
             Command::Propose(Propose { slot, .. })
@@ -299,7 +299,7 @@ impl Driver {
                 peer,
                 message,
             } => self.with(slot, |member, io| {
-                member.send_sync_in_turn(peer, message, io);
+                member.send_sync_throttled(peer, message, io);
             }),
             Command::Synced {
                 slot,
@@ -466,7 +466,7 @@ impl Driver {
                 action:
                     Action::Leave { .. }
                     | Action::Keep
-                    | Action::ReviewTerms
+                    | Action::ReviewPeerPolicy
                     | Action::Forget
                     | Action::Erase,
                 ..
@@ -563,7 +563,7 @@ impl Driver {
         self.closing = Closing::Leaving(done);
     }
 
-    fn fire(&mut self) {
+    fn fire_timers(&mut self) {
         while let Some(Timer::Bond(slot, key)) = self.io.expiries.pop(self.io.real_now()) {
             self.with(slot, |member, io| member.on_expiry(key, io));
         }
@@ -584,7 +584,7 @@ impl Driver {
         }
     }
 
-    fn copy_in_turn(&mut self) {
+    fn release_throttled(&mut self) {
         self.io.throttle.refill(self.io.now);
         while let Some(slot) = self.io.throttle.next() {
             self.with(slot, Member::copy_next);
@@ -610,13 +610,13 @@ impl Driver {
             if runs {
                 continue;
             }
-            let over = member.over.clone().unwrap_or(EndReason::Left);
+            let end_reason = member.end_reason.clone().unwrap_or(EndReason::Left);
             let Some(member) = self.members.remove(&slot) else {
                 continue;
             };
             self.gated.remove(&slot);
             let id = *member.config.group_id();
-            member.end(&over, &mut self.io);
+            member.end(&end_reason, &mut self.io);
             self.free(&id);
         }
         if self.members.is_empty()

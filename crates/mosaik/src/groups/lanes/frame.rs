@@ -36,9 +36,9 @@ const DELAYED: u8 = 7;
 const HELLO_BYTES: usize = 32 + 4 + 8 + 8 + 32 + 4;
 
 /// Size of a frame's length and kind fields.
-pub(super) const PREFIX: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 /// Header size of a `Core` or `Sync` frame: length, kind and the four-byte `slot`.
-const SLOTTED: usize = PREFIX + 4;
+const SLOT_HEADER_BYTES: usize = PREFIX_BYTES + 4;
 /// Maximum size of a control frame, which is any known frame other than `Core` and `Sync`.
 pub(super) const CONTROL_BYTES: usize = 256;
 
@@ -79,7 +79,7 @@ pub(crate) struct Probe {
     pub(crate) answer: bool,
     /// Proof that the sender holds the key, bound to the lane's connection.
     pub(crate) proof: Digest,
-    pub(crate) facets: ConfigDigests,
+    pub(crate) config_digests: ConfigDigests,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,7 +188,7 @@ impl Frame {
             _ => Self::Probe(Probe {
                 answer: body.get_u8() != 0,
                 proof: digest(&mut body),
-                facets: ConfigDigests {
+                config_digests: ConfigDigests {
                     consensus: digest(&mut body),
                     machine: digest(&mut body),
                     sync: digest(&mut body),
@@ -244,7 +244,7 @@ impl Frame {
                     machine,
                     sync,
                     auth,
-                } = probe.facets;
+                } = probe.config_digests;
                 for digest in [probe.proof, consensus, machine, sync, auth] {
                     bytes.put_slice(digest.as_bytes());
                 }
@@ -274,7 +274,9 @@ impl Frame {
     /// Returns the frame's size on the wire, or an upper bound for control frames.
     pub(crate) fn len(&self) -> usize {
         match self {
-            Self::Core { message, .. } | Self::Sync { message, .. } => SLOTTED + message.len(),
+            Self::Core { message, .. } | Self::Sync { message, .. } => {
+                SLOT_HEADER_BYTES + message.len()
+            }
             _ => CONTROL_BYTES,
         }
     }
@@ -340,7 +342,7 @@ mod tests {
             Frame::Probe(Probe {
                 answer: true,
                 proof: group,
-                facets: ConfigDigests {
+                config_digests: ConfigDigests {
                     consensus: Digest::hash(b"consensus"),
                     machine: Digest::hash(b"machine"),
                     sync: Digest::hash(b"sync"),

@@ -1,7 +1,7 @@
 //! The reading side of a lane: parses a sub-stream's chunks into frames.
 
 use {
-    super::frame::{CONTROL_BYTES, Frame, FrameError, PREFIX},
+    super::frame::{CONTROL_BYTES, Frame, FrameError, PREFIX_BYTES},
     crate::transport::links::RecvStream,
     bytes::{Buf, Bytes, BytesMut},
     core::time::Duration,
@@ -11,7 +11,7 @@ use {
 };
 
 /// Maximum chunks per read. Over QUIC, each is one packet's payload.
-const CHUNKS: usize = 64;
+const MAX_CHUNKS_PER_READ: usize = 64;
 /// Frames up to this size are copied, so that a long-lived frame does not pin the receive buffer.
 /// Larger frames share that buffer.
 const COPY_BYTES: usize = 16 << 10;
@@ -93,7 +93,7 @@ impl Reader {
                 return Ok(Read::Delayed);
             }
             // This allocates only on the first read. Later reads reuse the same vector.
-            self.chunks.resize(CHUNKS, Bytes::new());
+            self.chunks.resize(MAX_CHUNKS_PER_READ, Bytes::new());
             match self.recv.read_many_chunks(&mut self.chunks).await? {
                 Some(count) => {
                     for chunk in &mut self.chunks[..count] {
@@ -126,7 +126,7 @@ impl Parser {
     /// Parses all complete frames. Returns `false` if the next frame is too large to accept
     /// until the peer has proven that it holds a group key.
     fn parse(&mut self, frames: &mut Vec<Frame>, proven: bool) -> Result<bool, FrameError> {
-        while let Some((head, _)) = self.buffer.split_first_chunk::<PREFIX>() {
+        while let Some((head, _)) = self.buffer.split_first_chunk::<PREFIX_BYTES>() {
             let len = u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize;
             let max = if Frame::is_payload(head[4]) {
                 PAYLOAD_BYTES

@@ -1,7 +1,7 @@
 //! The writing side of a lane: a bounded queue, and the task that empties it in large writes.
 
 use {
-    super::frame::{Frame, PREFIX},
+    super::frame::{Frame, PREFIX_BYTES},
     crate::{groups::link::Link, transport::links::SendStream},
     bytes::{Bytes, BytesMut},
     core::{
@@ -23,7 +23,7 @@ const COPY_BYTES: usize = 16 << 10;
 /// Size at which the buffer of coalesced frames is queued as a chunk and a new one is started.
 const SEAL_BYTES: usize = 64 << 10;
 /// Deferred frames wait until this long after their lane's previous write.
-const DEFERRAL: Duration = Duration::from_millis(4);
+const MAX_DEFERRAL: Duration = Duration::from_millis(4);
 
 /// The frame was not queued because the peer reads too slowly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Queue {
         let before = self.open.len();
         let copied = [frame.len(), tail.len()].into_iter();
         self.open
-            .reserve(PREFIX + copied.filter(|len| *len <= COPY_BYTES).sum::<usize>());
+            .reserve(PREFIX_BYTES + copied.filter(|len| *len <= COPY_BYTES).sum::<usize>());
         let payload = frame.encode_into(&mut self.open, tail.len());
         self.bytes += self.open.len() - before;
         for payload in payload.into_iter().chain([tail]) {
@@ -156,7 +156,7 @@ impl Flushes {
         let (mut lanes, mut next) = (self.0.lock(), None);
         lanes.retain(|lane| {
             let mut queue = lane.queue.lock();
-            let due = queue.flushed_at + DEFERRAL;
+            let due = queue.flushed_at + MAX_DEFERRAL;
             if queue.is_deferred && now < due {
                 next = Some(next.map_or(due, |next| due.min(next)));
                 return true;
@@ -325,7 +325,7 @@ impl Writer {
     }
 }
 
-const _: () = assert!(PREFIX < COPY_BYTES, "a prefix is always copied");
+const _: () = assert!(PREFIX_BYTES < COPY_BYTES, "a prefix is always copied");
 
 #[cfg(test)]
 mod tests {
@@ -373,9 +373,9 @@ mod tests {
         assert_eq!(flushes.flush(now), None, "the lane was idle");
         for _ in 0..3 {
             send(true);
-            assert_eq!(flushes.flush(now), Some(now + DEFERRAL));
+            assert_eq!(flushes.flush(now), Some(now + MAX_DEFERRAL));
         }
-        now += DEFERRAL;
+        now += MAX_DEFERRAL;
         assert_eq!(flushes.flush(now), None, "the frames were due");
         for urgent in 0..3 {
             (0..3).for_each(|index| send(index != urgent));

@@ -53,7 +53,7 @@ impl Overview {
             .as_ref()
             .is_some_and(|kept| kept.peer_policy.lock().replace(peer_policy) != Some(peer_policy))
         {
-            self.act(Action::ReviewTerms);
+            self.act(Action::ReviewPeerPolicy);
         }
     }
 

@@ -148,7 +148,7 @@ impl<M: StateMachine> Replica<M> {
             if !commands.is_empty() || matches!(end, End::Unreadable { .. }) {
                 self.check_gapless(entries)?;
             }
-            self.keep(&commands)?;
+            self.store_commands(&commands)?;
             self.run_and_compare(commands)?;
             match end {
                 End::Reached => break,
@@ -245,7 +245,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Appends commands to the application's command store. After a restart, the store may already
     /// have commands at these indices: equal ones are kept, and differing ones are replaced.
-    fn keep(&mut self, commands: &[Committed<M::Command>]) -> Result<(), Halted> {
+    fn store_commands(&mut self, commands: &[Committed<M::Command>]) -> Result<(), Halted> {
         if !self.keeps_commands {
             return Ok(());
         }

@@ -30,8 +30,8 @@ impl MemoryLog {
                 self.entries = VecDeque::new();
             }
             Write::Compact(upto) => {
-                let cut = upto.distance(self.base) as usize;
-                self.entries.drain(..cut.min(self.entries.len()));
+                let removed = upto.distance(self.base) as usize;
+                self.entries.drain(..removed.min(self.entries.len()));
                 self.entries.shrink_to(2 * self.entries.len());
                 self.base = self.base.max(upto);
             }

@@ -40,7 +40,7 @@ pub(crate) struct Carrying {
 
 impl Member {
     /// Rewrites a collection's outgoing message if a merge requires it. Returns whether to send it.
-    pub(crate) fn prepare(&mut self, message: &mut Message, io: &Io) -> bool {
+    pub(crate) fn rewrite_for_merge(&mut self, message: &mut Message, io: &Io) -> bool {
         match &mut message.body {
             Body::Resubmit(batch) if !batch.commands.is_empty() => {
                 let carrier = self.machine.carrier();

@@ -86,7 +86,7 @@ pub(crate) struct Compaction {
     growth_reported: bool,
     /// The entries up to here must go, without the usual tail, because they may have deleted values
     /// or a machine's earlier version.
-    unwanted: LogIndex,
+    purge_upto: LogIndex,
     offered: Option<Instant>,
     /// The snapshot that the consensus core has asked the driver to fetch from another member.
     wanted: Option<Box<SnapshotMeta>>,
@@ -222,13 +222,13 @@ impl Member {
         }
     }
 
-    pub(crate) fn compact_whole(&mut self, upto: LogIndex) {
+    pub(crate) fn compact_whole_log(&mut self, upto: LogIndex) {
         let compaction = &mut self.log.compaction;
         if compaction.base < upto
             && upto <= self.log.applied
             && matches!(compaction.stage, Stage::Idle)
         {
-            (compaction.unwanted, compaction.stage) = (upto, Stage::Asked);
+            (compaction.purge_upto, compaction.stage) = (upto, Stage::Asked);
             self.machine.check_compaction(self.log.epoch);
         }
     }
@@ -278,7 +278,7 @@ impl Member {
             return;
         };
         let meta = Box::new(meta);
-        if self.log.compaction.base < self.log.compaction.unwanted {
+        if self.log.compaction.base < self.log.compaction.purge_upto {
             let upto = meta.last.index;
             return if self.is_on_disk() {
                 self.save(Stored::Own { meta, safe }, io);
@@ -286,20 +286,20 @@ impl Member {
                 self.snapshot_taken(*meta, upto, io);
             };
         }
-        let cut = self
+        let point = self
             .log
             .compaction
             .marks
             .compact_point((meta.last.index, meta.commands), safe.into());
-        let Some(cut) = cut else {
+        let Some(point) = point else {
             return;
         };
         if !self.is_on_disk() {
-            self.snapshot_taken(*meta, cut.index, io);
+            self.snapshot_taken(*meta, point.index, io);
         } else if self.log.compaction.cannot_save {
             // The state cannot be saved, so keep the whole log on disk to replay after a restart.
             // Only prune the application's command store and other data kept per command.
-            self.machine.compact(cut.commands.into());
+            self.machine.compact(point.commands.into());
             self.note_growth();
         } else {
             self.save(Stored::Own { meta, safe }, io);
@@ -312,12 +312,12 @@ impl Member {
         self.handle(Input::SnapshotTaken { meta, upto }, io);
         self.log.compaction.snapshot = self.log.compaction.snapshot.max(commands);
         self.shared.metrics.snapshots_taken.increment(1);
-        let cut = self.core.status().base;
-        if cut > base {
-            self.log.compaction.base = cut;
-            let commands = self.log.compaction.marks.commands_at(cut);
+        let point = self.core.status().base;
+        if point > base {
+            self.log.compaction.base = point;
+            let commands = self.log.compaction.marks.commands_at(point);
             self.machine.compact(commands.into());
-            self.log.compaction.marks.forget(cut);
+            self.log.compaction.marks.forget(point);
         } else {
             self.log.compaction.marks.ask_soon();
         }
@@ -452,18 +452,20 @@ impl Member {
     fn note_installed(&mut self, snapshot: Stored, io: &mut Io) {
         match snapshot {
             Stored::Received { meta } => self.resume_from(&meta, io),
-            Stored::Own { meta, .. } if self.log.compaction.base < self.log.compaction.unwanted => {
+            Stored::Own { meta, .. }
+                if self.log.compaction.base < self.log.compaction.purge_upto =>
+            {
                 let upto = meta.last.index;
                 self.snapshot_taken(*meta, upto, io);
             }
             Stored::Own { meta, safe } => {
                 let covered = (meta.last.index, meta.commands);
-                let cut = self
+                let point = self
                     .log
                     .compaction
                     .marks
                     .compact_point(covered, safe.into());
-                let upto = cut.map_or(LogIndex::ZERO, |cut| cut.index);
+                let upto = point.map_or(LogIndex::ZERO, |point| point.index);
                 self.snapshot_taken(*meta, upto, io);
             }
         }

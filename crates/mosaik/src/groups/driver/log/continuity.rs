@@ -70,7 +70,7 @@ impl Member {
     }
 
     /// Returns the stall to show. Servers whose majority is connected are only late, and recovering would fork their group.
-    fn judged_stall(&self) -> Option<Stall> {
+    fn stall_to_report(&self) -> Option<Stall> {
         let mut stall = self.log.stall.clone().filter(|_| !self.is_denied())?;
         let Some(kept) = &self.shared.kept else {
             return Some(stall);
@@ -91,10 +91,10 @@ impl Member {
 
     /// Reports a stall again if a late server has lost its connection, or the reverse.
     pub(crate) fn review_stall(&mut self, io: &Io) {
-        let judged = self
-            .judged_stall()
+        let current = self
+            .stall_to_report()
             .filter(|stall| stall.is_kept && self.log.low_space.is_none());
-        if judged.is_some() && judged != self.shared.status.lock().stall {
+        if current.is_some() && current != self.shared.status.lock().stall {
             self.report_stall(io);
         }
     }
@@ -107,7 +107,7 @@ impl Member {
             .as_ref()
             .is_some_and(|warden| !warden.is_unlocked());
         if let Some(stall) = self
-            .judged_stall()
+            .stall_to_report()
             .filter(|_| self.log.low_space.is_none() && !is_joining)
         {
             tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
@@ -130,7 +130,7 @@ impl Member {
     pub(crate) fn publish_stall(&mut self, io: &Io) {
         let group = *self.config.group_id();
         let stall = match self.log.low_space {
-            None => self.judged_stall(),
+            None => self.stall_to_report(),
             Some(low) => Some(Stall {
                 group,
                 network: *io.links.network_id(),

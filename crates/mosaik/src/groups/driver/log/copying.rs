@@ -3,7 +3,7 @@
 //! Heartbeats and recent entries pass, and so does whatever a voter or a client's replica needs. To the consensus core, this is a slow disk or link.
 
 use {
-    super::throttle::Place,
+    super::throttle::QueuePosition,
     crate::{
         groups::{
             driver::{
@@ -31,7 +31,7 @@ const MIN_PART_BYTES: usize = 4 << 10;
 const MAX_PART_DELAY: Duration = Duration::from_secs(2);
 const MAX_PARTS: usize = 64;
 /// A learner gets its vote shortly before it has caught up. The reads of that time do not wait, but are charged.
-const TAIL: Duration = Duration::from_secs(1);
+const CHARGE_WINDOW: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Copying {
@@ -43,7 +43,7 @@ pub(crate) struct Copying {
     /// The number of running reads that were charged in advance.
     prepaid: usize,
     charged_until: Instant,
-    place: Option<Place>,
+    position: Option<QueuePosition>,
 }
 
 impl Copying {
@@ -78,7 +78,12 @@ impl Member {
         }
     }
 
-    pub(crate) fn fetch_in_turn(&mut self, range: (LogIndex, LogIndex), max_bytes: usize, io: &Io) {
+    pub(crate) fn fetch_throttled(
+        &mut self,
+        range: (LogIndex, LogIndex),
+        max_bytes: usize,
+        io: &Io,
+    ) {
         if self.is_throttled() && self.core.fetches_for_learners(range.0) {
             self.log.copying.reads.insert(range.0, range.1);
         } else {
@@ -86,7 +91,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn send_in_turn(&mut self, message: Message, now: Instant) {
+    pub(crate) fn send_throttled(&mut self, message: Message, now: Instant) {
         if matches!(message.body, Body::Snapshot(_)) && self.is_copying_to(&message.to.peer) {
             self.log
                 .copying
@@ -97,7 +102,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn send_sync_in_turn(&mut self, peer: PeerId, message: Bytes, io: &mut Io) {
+    pub(crate) fn send_sync_throttled(&mut self, peer: PeerId, message: Bytes, io: &mut Io) {
         if self.log.copying.parts.iter().any(|(to, ..)| *to == peer)
             || message.len() >= MIN_PART_BYTES && self.is_copying_to(&peer_key(&peer))
         {
@@ -127,7 +132,7 @@ impl Member {
 
     /// Releases what must not wait any longer, and queues the group for the rest.
     pub(crate) fn review_copying(&mut self, io: &mut Io) {
-        if self.log.copying.is_empty() && self.log.copying.place.is_none() {
+        if self.log.copying.is_empty() && self.log.copying.position.is_none() {
             return;
         }
         while self.log.copying.parts.len() > MAX_PARTS
@@ -136,7 +141,7 @@ impl Member {
             self.copy_next(io);
         }
         for range in core::mem::take(&mut self.log.copying.reads) {
-            self.fetch_in_turn(range, READ_BYTES, io);
+            self.fetch_throttled(range, READ_BYTES, io);
         }
         if !self.core.is_leader() {
             self.log.copying.offers.clear();
@@ -145,13 +150,13 @@ impl Member {
         let live = status.membership.voters().iter();
         let live =
             live.filter(|voter| **voter == status.me || self.is_connected_voter(&voter.peer));
-        let place = Place {
+        let position = QueuePosition {
             can_lose_a_voter: live.count() > status.membership.quorum(),
             is_new: self.log.copying.parts.is_empty(),
             slot: self.slot,
         };
-        let place = (!self.log.copying.is_empty()).then_some(place);
-        io.throttle.queue(&mut self.log.copying.place, place);
+        let position = (!self.log.copying.is_empty()).then_some(position);
+        io.throttle.queue(&mut self.log.copying.position, position);
     }
 
     pub(crate) fn copy_next(&mut self, io: &mut Io) {
@@ -161,7 +166,7 @@ impl Member {
             self.send_sync(peer, message, io);
         } else if let Some(range) = copying.reads.pop_first() {
             copying.prepaid += 1;
-            copying.charged_until = io.now + TAIL;
+            copying.charged_until = io.now + CHARGE_WINDOW;
             io.throttle.charge(READ_BYTES);
             self.fetch(range, READ_BYTES, io);
         } else if let Some((_, offer)) = copying.offers.pop_first() {

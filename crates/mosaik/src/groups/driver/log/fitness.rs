@@ -9,15 +9,15 @@ use {
 
 /// The delays between a leader's attempts to hand over. They grow because the other voters may be
 /// no better, and each attempt delays commands.
-const DELAY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+const HANDOVER_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// How long spreading gives a server no groups after it was unfit, and after it had to hand over (ADR 61).
-const AFTER_UNFIT: Duration = Duration::from_secs(30);
-const AFTER_HANDOVER: Duration = Duration::from_mins(10);
+const UNFIT_COOLDOWN: Duration = Duration::from_secs(30);
+const HANDOVER_COOLDOWN: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Fitness {
     /// An entry that was committed without this member's disk, and by when the disk must have it.
-    owed: Option<(LogIndex, Instant)>,
+    lagging_entry: Option<(LogIndex, Instant)>,
     attempts: u32,
     retry_at: Instant,
     due: Option<Instant>,
@@ -32,9 +32,9 @@ impl Fitness {
         durable: LogIndex,
         deadline: Instant,
     ) -> Option<Instant> {
-        self.owed
+        self.lagging_entry
             .take_if(|(index, _)| *index <= durable || commit <= durable);
-        (commit > durable).then(|| self.owed.get_or_insert((commit, deadline)).1)
+        (commit > durable).then(|| self.lagging_entry.get_or_insert((commit, deadline)).1)
     }
 }
 
@@ -53,7 +53,7 @@ impl Member {
         }
         if unfit_from.is_some_and(|from| from <= now) {
             self.shared
-                .with_leading(|leading| leading.note_unfit(AFTER_UNFIT));
+                .with_leading(|leading| leading.note_unfit(UNFIT_COOLDOWN));
         }
         let leads = status.role == RoleName::Leader && self.leaving.is_none();
         fitness.due = unfit_from
@@ -74,7 +74,7 @@ impl Member {
         self.review_fitness(&status, now);
         let fitness = &mut self.log.fitness;
         fitness.due.filter(|due| *due <= now)?;
-        fitness.retry_at = now + DELAY.after(fitness.attempts);
+        fitness.retry_at = now + HANDOVER_BACKOFF.after(fitness.attempts);
         fitness.due = Some(fitness.retry_at);
         let (voters, stuck) = (status.membership.voters().iter(), self.core.stuck_voters());
         let others = voters
@@ -82,7 +82,7 @@ impl Member {
         let to = *others.cycle().nth(fitness.attempts as usize % 1_024)?;
         fitness.attempts = fitness.attempts.saturating_add(1);
         self.shared
-            .with_leading(|leading| leading.note_unfit(AFTER_HANDOVER));
+            .with_leading(|leading| leading.note_unfit(HANDOVER_COOLDOWN));
         Some(Input::Transfer(Some(to)))
     }
 }

@@ -20,7 +20,7 @@ const MAX_WAITING: usize = 512;
 
 /// A group's place in the queue. The fields are in the order of their weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct QueuePosition {
     pub(super) can_lose_a_voter: bool,
     /// Snapshots that are under way go before new work, so that few are in memory at a time.
     pub(super) is_new: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Place {
 
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
-    waiting: BTreeSet<Place>,
+    waiting: BTreeSet<QueuePosition>,
     /// The bytes that may be sent now. Can be negative.
     balance: f64,
     refilled: Instant,
@@ -38,9 +38,13 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// Moves a group from `place` to `next`, and stores that in `place`.
-    pub(super) fn queue(&mut self, place: &mut Option<Place>, next: Option<Place>) {
-        if let Some(old) = core::mem::replace(place, next) {
+    /// Moves a group from `position` to `next`, and stores that in `position`.
+    pub(super) fn queue(
+        &mut self,
+        position: &mut Option<QueuePosition>,
+        next: Option<QueuePosition>,
+    ) {
+        if let Some(old) = core::mem::replace(position, next) {
             self.waiting.remove(&old);
         }
         self.waiting.extend(next);
@@ -101,12 +105,12 @@ mod tests {
     fn second(groups: Slot, committed_per_ms: Option<usize>) -> Vec<Slot> {
         let (mut throttle, mut sent) = (Throttle::default(), Vec::new());
         for slot in 0..groups {
-            let place = Place {
+            let position = QueuePosition {
                 can_lose_a_voter: slot % 2 == 0,
                 is_new: true,
                 slot,
             };
-            throttle.queue(&mut None, Some(place));
+            throttle.queue(&mut None, Some(position));
         }
         for now in (0..1_000).map(Instant::from_millis) {
             if let Some(bytes) = committed_per_ms {

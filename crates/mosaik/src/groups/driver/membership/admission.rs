@@ -46,7 +46,7 @@ impl Admission {
     }
 
     /// Returns a peer's rights or why it is denied. Returns `None` if the validators must run
-    /// first, see [`Admission::asked`].
+    /// first, see [`Admission::validate`].
     pub(crate) fn of(&self, peer: &PeerInfo) -> Option<Result<Rights, Denial>> {
         let writes = self.writers.known(peer);
         let until = match self.members.known(peer)? {
@@ -58,14 +58,14 @@ impl Admission {
     }
 
     /// Waits until the peer's tickets have been validated.
-    pub(crate) async fn asked(&self, peer: &PeerInfo) {
+    pub(crate) async fn validate(&self, peer: &PeerInfo) {
         let (members, writers) = (self.members.admit(peer), self.writers.admit(peer));
         // Discard the results: the policies cache them, and `Admission::of` reads them from there.
         drop(tokio::join!(members, writers));
     }
 
-    /// Like [`Admission::asked`], but also waits a few seconds for a challenge to be answered.
-    pub(crate) async fn answered(&self, peer: &PeerInfo, limits: &Limits) {
+    /// Like [`Admission::validate`], but also waits a few seconds for a challenge to be answered.
+    pub(crate) async fn validate_after_challenge(&self, peer: &PeerInfo, limits: &Limits) {
         let members = self.members.admit_when_decided(peer, limits);
         drop(tokio::join!(members, self.writers.admit(peer)));
     }

@@ -61,7 +61,7 @@ pub(crate) struct Bond {
     /// When the tickets of a bonded peer are checked again, in real time.
     expiry: Option<Instant>,
     /// Whether the last attempt failed and `timer` is waiting out the retry delay.
-    waits: bool,
+    is_backing_off: bool,
     failures: u32,
     /// The peer's rights at the last ticket check.
     rights: Option<Rights>,
@@ -83,7 +83,7 @@ impl Bond {
             up: None,
             timer: None,
             expiry: None,
-            waits: false,
+            is_backing_off: false,
             failures: 0,
             rights: None,
             side: None,
@@ -179,7 +179,7 @@ impl Member {
         if let Some(mut bond) = self.membership.bonds.remove(&key) {
             io.timers
                 .set(Timer::Bond(self.slot, key), &mut bond.timer, None);
-            io.peers.part(&bond.peer, self.slot, &mut io.timers);
+            io.peers.leave(&bond.peer, self.slot, &mut io.timers);
             self.review_refusals(io);
         }
     }
@@ -289,7 +289,8 @@ impl Member {
             return;
         };
         bond.evidence.is_proven = false;
-        let is_new = std::mem::replace(&mut bond.evidence.answered, hello.nonce) != hello.nonce;
+        let is_new =
+            std::mem::replace(&mut bond.evidence.refused_nonce, hello.nonce) != hello.nonce;
         if is_new && hello.heard == 0 && bond.up.is_none() {
             self.send_hello(key, io);
         }
@@ -337,7 +338,7 @@ impl Member {
             }
             // A refusal would make the peer report that it has no ticket.
             Some(Err(why)) if why == Denial::PENDING => HelloDecision::NeedsValidation(info),
-            Some(Ok(rights)) => match self.judge_side(&info, hello.side) {
+            Some(Ok(rights)) => match self.validate_side(&info, hello.side) {
                 Verdict::Bond => HelloDecision::Accepted(rights),
                 Verdict::Later => HelloDecision::Refused(close::UnknownPeer.into()),
                 Verdict::Never => HelloDecision::Refused(reasons::GroupNotFound.into()),
@@ -355,11 +356,11 @@ impl Member {
     /// Starts validating the peer's tickets. Its hello, if any, is handled again afterwards.
     fn start_validation(&mut self, info: PeerInfo, hello: Option<Hello>, io: &Io) {
         let peer = *info.id();
-        let asked = self.membership.asked.entry(peer_key(&peer));
-        let is_asked = matches!(asked, Entry::Occupied(_));
-        let waits = asked.or_default();
+        let validating = self.membership.validating.entry(peer_key(&peer));
+        let is_running = matches!(validating, Entry::Occupied(_));
+        let waits = validating.or_default();
         *waits = hello.or(*waits);
-        if is_asked {
+        if is_running {
             return;
         }
         let (admission, inbox) = (self.membership.admission.clone(), Arc::clone(&io.inbox));
@@ -369,17 +370,17 @@ impl Member {
             // An existing bond must end at once, so only a hello waits for a pending challenge.
             match hello {
                 Some(hello) => {
-                    admission.answered(&info, &limits).await;
+                    admission.validate_after_challenge(&info, &limits).await;
                     let verdict = admission.of(&info);
                     if may_fetch
                         && verdict.is_none_or(|verdict| may_lack_tickets(&info, &verdict, &hello))
                         && let Some(newer) = discovery.refresh(peer).await
                         && newer.update_version() != info.update_version()
                     {
-                        admission.answered(&newer, &limits).await;
+                        admission.validate_after_challenge(&newer, &limits).await;
                     }
                 }
-                None => admission.asked(&info).await,
+                None => admission.validate(&info).await,
             }
             let nonce = hello.map_or(0, |hello| hello.nonce);
             inbox.notify(Command::Validated { peer, slot, nonce });
@@ -388,7 +389,7 @@ impl Member {
 
     pub(crate) fn on_validated(&mut self, peer: PeerId, nonce: u64, io: &mut Io) {
         let key = peer_key(&peer);
-        match self.membership.asked.remove(&key).flatten() {
+        match self.membership.validating.remove(&key).flatten() {
             // The proof of the group key is tied to a connection, which may have changed during
             // validation. Check the proof again; if it is stale, the peer will send a new hello.
             Some(hello) if self.has_proven(peer, &hello, io) => {
@@ -488,7 +489,7 @@ impl Member {
         });
         bond.failures = 0;
         bond.evidence.refuses_us = None;
-        bond.waits = false;
+        bond.is_backing_off = false;
         let delay = self.membership.admission.revalidate_after(&rights);
         let (timer, at) = (
             Timer::Bond(self.slot, key),
@@ -526,7 +527,7 @@ impl Member {
             .membership
             .bonds
             .get(&key)
-            .is_some_and(|bond| !bond.waits)
+            .is_some_and(|bond| !bond.is_backing_off)
         {
             self.send_hello(key, io);
         }
@@ -622,7 +623,7 @@ impl Member {
             return;
         };
         bond.handshake.reset();
-        bond.waits = true;
+        bond.is_backing_off = true;
         bond.failures += 1;
         let at = io.now + backoff(bond.failures);
         io.timers
@@ -634,7 +635,7 @@ impl Member {
             return;
         };
         bond.timer = None;
-        bond.waits = false;
+        bond.is_backing_off = false;
         let peer = bond.peer;
         if bond.handshake.has_sent_hello() {
             let reason = reasons::Timeout::REASON.into();
@@ -660,7 +661,7 @@ impl Member {
         let Some(up) = &bond.up else {
             // If this node has rejected the peer's tickets, retry the handshake without waiting for
             // the backoff, because the peer may have a valid ticket now.
-            if bond.evidence.answered != 0 {
+            if bond.evidence.refused_nonce != 0 {
                 self.send_hello(key, io);
             }
             return;

@@ -3,7 +3,7 @@
 use {
     crate::{
         groups::driver::{
-            backlog::News,
+            backlog::PeerEvent,
             inbox::Slot,
             io::{Io, peer_key},
             member::Member,
@@ -122,7 +122,7 @@ impl Driver {
             }
         }
         for (slot, listed) in changed {
-            self.tell(slot, News::Listed(listed));
+            self.deliver_or_defer(slot, PeerEvent::Listed(listed));
         }
     }
 }

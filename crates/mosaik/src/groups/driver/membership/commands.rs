@@ -24,7 +24,7 @@ use {
 };
 
 /// The first byte of a [`Frame::Sync`] with a shape.
-pub(super) const SHAPE: u8 = 2;
+pub(super) const SHAPE_TAG: u8 = 2;
 
 /// Sends the shape of a program's commands. Returns `false` if the lane is full, so that the handshake must be repeated.
 pub(super) fn announce(config: &GroupConfig, lane: &LaneSender, slot: Slot) -> bool {
@@ -32,7 +32,9 @@ pub(super) fn announce(config: &GroupConfig, lane: &LaneSender, slot: Slot) -> b
         return true;
     }
     let wire = (config.commands)().map(|shape| shape.to_exact_wire());
-    let message = [&[SHAPE], &wire.unwrap_or_default()[..]].concat().into();
+    let message = [&[SHAPE_TAG], &wire.unwrap_or_default()[..]]
+        .concat()
+        .into();
     lane.send(Frame::Sync { slot, message }).is_ok()
 }
 

@@ -22,9 +22,9 @@ use {
 };
 
 /// Reaching a node that is running normally takes less than this.
-const GRACE: Duration = Duration::from_secs(4);
+const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// For how many bootstrap delays calls wait for a seed or a lock's founder, which may start a little later.
-const DELAYS_FOR_OTHERS: u32 = 5;
+const BOOTSTRAP_DELAYS_TO_WAIT: u32 = 5;
 
 /// A bar, in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Member {
             Bar::Refused => {
                 (self.membership.is_refused || self.membership.has_conflict).then_some((*bar, None))
             }
-            _ => Some((*bar, Some(self.look_for(*bar, subject, io)?))),
+            _ => Some((*bar, Some(self.check_bar(*bar, subject, io)?))),
         });
         let (bar, reason) = found.unzip();
         let horizon =
@@ -116,11 +116,11 @@ impl Member {
         }
     }
 
-    fn look_for(&self, bar: Bar, subject: Subject, io: &mut Io) -> Option<Reason> {
+    fn check_bar(&self, bar: Bar, subject: Subject, io: &mut Io) -> Option<Reason> {
         let group = *self.config.group_id();
         match bar {
             Bar::Refused => None,
-            Bar::Namesake => self.find_namesake(io),
+            Bar::Namesake => self.find_name_conflict(io),
             Bar::Incompatible => Some(Reservation::Incompatible(io.discovery.incompatible_peer()?).into()),
             Bar::NoFounder => io.discovery.reaches_other_machines().then(no_founder),
             // A member without a vote only ever waits.
@@ -201,13 +201,15 @@ impl Member {
     }
 
     /// Returns whether the member has waited for so long that calls should fail.
-    fn is_lasting(&self, bar: Bar, io: &Io) -> bool {
+    fn is_past_grace_period(&self, bar: Bar, io: &Io) -> bool {
         let delay = self.config.consensus().bootstrap_delay;
         let grace = match bar {
             // The program may be about to open the other group.
             Bar::Namesake => delay,
-            Bar::NoFounder | Bar::SilentSeeds => delay.saturating_mul(DELAYS_FOR_OTHERS).max(GRACE),
-            _ => GRACE,
+            Bar::NoFounder | Bar::SilentSeeds => delay
+                .saturating_mul(BOOTSTRAP_DELAYS_TO_WAIT)
+                .max(GRACE_PERIOD),
+            _ => GRACE_PERIOD,
         };
         // Beside a running holder, the group's own reports are more exact.
         let is_beside_holder = match bar {
@@ -222,7 +224,7 @@ impl Member {
         // A server reports why its cluster has not formed, along with its other reasons.
         let is_cluster = matches!(subject, Subject::Cluster | Subject::NewCluster);
         let lasting = found.as_ref().filter(|(bar, _)| {
-            self.is_lasting(*bar, io) && (!is_cluster || *bar == Bar::Incompatible)
+            self.is_past_grace_period(*bar, io) && (!is_cluster || *bar == Bar::Incompatible)
         });
         let problem = lasting.map(|(_, reason)| {
             report!(Problem {

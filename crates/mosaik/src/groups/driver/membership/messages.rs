@@ -171,7 +171,7 @@ impl Member {
     }
 
     pub(crate) fn on_sync(&mut self, peer: PeerId, message: Bytes, io: &mut Io) {
-        if let Some(shape) = message.strip_prefix(&[super::commands::SHAPE]) {
+        if let Some(shape) = message.strip_prefix(&[super::commands::SHAPE_TAG]) {
             self.on_commands(peer, shape, io);
         } else if self.membership.up(&peer_key(&peer)).is_some() {
             self.machine.receive(peer, message);

@@ -25,7 +25,7 @@ use {
     bond::{Bond, Up},
     catalog::Listed,
     mosaik_protocol::consensus::{Core, PeerKey},
-    name_conflicts::Namesake,
+    name_conflicts::NameConflict,
     probe::Probing,
     std::collections::{BTreeMap, BTreeSet},
 };
@@ -42,7 +42,7 @@ pub(super) struct Membership {
     /// The other nodes on this machine that hold the group's state, with their process ids.
     local_holders: Vec<(PeerId, u32)>,
     /// Peers waiting for the application to validate them, with any `Hello` they sent meanwhile.
-    asked: BTreeMap<PeerKey, Option<Hello>>,
+    validating: BTreeMap<PeerKey, Option<Hello>>,
     /// Peers that discovery shows in the group.
     listed: Listed,
     /// The peers in `listed` with which this member tries to stay connected.
@@ -51,14 +51,18 @@ pub(super) struct Membership {
     observes: bool,
     probing: Probing,
     /// The ids that compatible value types give the collection.
-    alternatives: Vec<Namesake>,
+    alternatives: Vec<NameConflict>,
     barred: founding::Barred,
     /// Whether a problem says that a peer has other commands.
     has_conflict: bool,
 }
 
 impl Membership {
-    pub(super) fn new(admission: Admission, observes: bool, alternatives: Vec<Namesake>) -> Self {
+    pub(super) fn new(
+        admission: Admission,
+        observes: bool,
+        alternatives: Vec<NameConflict>,
+    ) -> Self {
         Self {
             bonds: BTreeMap::new(),
             admission,
@@ -66,7 +70,7 @@ impl Membership {
             is_dormant: false,
             holding: None,
             local_holders: Vec::new(),
-            asked: BTreeMap::new(),
+            validating: BTreeMap::new(),
             listed: Listed::default(),
             wanted: BTreeSet::new(),
             observes,

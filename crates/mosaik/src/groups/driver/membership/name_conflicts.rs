@@ -21,11 +21,11 @@ use {
 };
 
 /// A group, and how it differs from this one.
-pub(crate) type Namesake = (GroupId, String);
+pub(crate) type NameConflict = (GroupId, String);
 
 impl Join {
     /// Returns the collection's alternatives, unless it is under servers, which compare all collections of a name.
-    pub(in crate::groups::driver) fn alternatives(&self) -> Vec<Namesake> {
+    pub(in crate::groups::driver) fn alternatives(&self) -> Vec<NameConflict> {
         match self.shared.kept {
             Some(_) => Vec::new(),
             None => self.config.alternatives(),
@@ -37,7 +37,7 @@ impl Join {
         &self,
         store: &mut DiskStore,
         (records, unopened): (&Records, Option<&Unopened>),
-        alternatives: Vec<Namesake>,
+        alternatives: Vec<NameConflict>,
     ) -> Result<(), Halted> {
         let failed = |error: StoreError| Halted::Storage(error.to_string().into());
         let (own, naming, mut found) = (*self.config.group_id(), &self.config.naming, Vec::new());
@@ -74,7 +74,7 @@ impl Join {
 }
 
 impl Member {
-    pub(super) fn find_namesake(&self, io: &Io) -> Option<Reason> {
+    pub(super) fn find_name_conflict(&self, io: &Io) -> Option<Reason> {
         let (stored, alternatives) = (
             self.shared.namesakes.lock().clone(),
             &self.membership.alternatives,
@@ -95,7 +95,7 @@ impl Member {
         });
         let stored = stored
             .iter()
-            .map(|namesake| (namesake, "the data directory".to_owned()));
+            .map(|conflict| (conflict, "the data directory".to_owned()));
         let ((id, difference), holder) = stored
             .chain(advertised)
             .find(|((id, _), _)| is_hosted || !own.groups().contains(id))?;

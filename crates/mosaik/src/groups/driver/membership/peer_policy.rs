@@ -47,7 +47,7 @@ impl Member {
         }
     }
 
-    pub(super) fn judge_side(&self, peer: &PeerEntry, theirs: Option<Side>) -> Verdict {
+    pub(super) fn validate_side(&self, peer: &PeerEntry, theirs: Option<Side>) -> Verdict {
         if let Some(refusal @ (Verdict::Later | Verdict::Never)) = self
             .shared
             .grants()
@@ -61,7 +61,7 @@ impl Member {
         self.verdict(theirs, false)
     }
 
-    pub(crate) fn review_terms(&mut self, io: &mut Io) {
+    pub(crate) fn review_peer_policy(&mut self, io: &mut Io) {
         self.review_dormancy(io);
         if self.shared.grants().is_some() {
             self.publish_stall(io);
@@ -85,7 +85,7 @@ impl Member {
                 if self.shared.grants().is_some() {
                     self.check_ticket(key, io);
                 }
-                self.take_held(key, allowed, io);
+                self.release_held_commands(key, allowed, io);
             } else {
                 self.close_bond(key, GroupNotFound::REASON.code, io);
             }
@@ -185,7 +185,7 @@ impl Member {
     }
 
     /// Passes the held commands on that are `allowed`, and discards the others.
-    pub(crate) fn take_held(&mut self, key: PeerKey, allowed: Intent, io: &mut Io) {
+    pub(crate) fn release_held_commands(&mut self, key: PeerKey, allowed: Intent, io: &mut Io) {
         let up = self
             .membership
             .bonds

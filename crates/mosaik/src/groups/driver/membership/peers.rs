@@ -221,7 +221,7 @@ impl Peers {
     }
 
     /// Records that a group no longer uses `peer`. Closes the lane to it if no other group does.
-    pub(crate) fn part(&mut self, peer: &PeerId, slot: Slot, timers: &mut Timers) {
+    pub(crate) fn leave(&mut self, peer: &PeerId, slot: Slot, timers: &mut Timers) {
         let Some(entry) = self.table.get_mut(peer) else {
             return;
         };

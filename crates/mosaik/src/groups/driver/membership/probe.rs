@@ -70,11 +70,11 @@ impl Member {
         Frame::Probe(Probe {
             answer,
             proof: proof(self.config.key(), link, local),
-            facets: self.facets(),
+            config_digests: self.config_digests(),
         })
     }
 
-    fn facets(&self) -> ConfigDigests {
+    fn config_digests(&self) -> ConfigDigests {
         ConfigDigests {
             consensus: self.config.consensus().digest(),
             machine: *self.config.machine_signature(),
@@ -91,7 +91,7 @@ impl Member {
         machine: Option<&str>,
         probes: &Probes,
     ) {
-        let ours = self.facets();
+        let ours = self.config_digests();
         let differs: Vec<_> = [
             (ours.consensus != theirs.consensus, Mismatch::Consensus),
             (ours.machine != theirs.machine, Mismatch::StateMachine),
@@ -199,7 +199,7 @@ impl Driver {
         let info = self.io.discovery.entry(&peer);
         let machine = info
             .as_ref()
-            .and_then(|info| info.stream_name(&probe.facets.machine));
+            .and_then(|info| info.stream_name(&probe.config_digests.machine));
         let holders: Vec<Slot> = self
             .members
             .iter()
@@ -216,7 +216,7 @@ impl Driver {
             if let Some(member) = self.members.get_mut(&slot) {
                 member.on_mismatch(
                     peer,
-                    &probe.facets,
+                    &probe.config_digests,
                     machine,
                     self.io.discovery.links().probes(),
                 );

@@ -28,7 +28,7 @@ pub(crate) struct Evidence {
     pub(crate) is_rejected: bool,
     /// The nonce of the peer's last hello that this node refused because of invalid tickets, or
     /// 0 if there is none. If a hello repeats this nonce, this node sends no hello in reply.
-    pub(crate) answered: u64,
+    pub(crate) refused_nonce: u64,
     /// Why this node and the peer would misread each other's commands.
     pub(crate) conflict: Option<String>,
 }

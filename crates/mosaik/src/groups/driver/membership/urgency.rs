@@ -11,7 +11,7 @@ use {
 };
 
 /// How long a follower counts as waiting for commits after it has forwarded a command.
-const FORWARDING: Duration = Duration::from_secs(1);
+const FORWARDING_WINDOW: Duration = Duration::from_secs(1);
 /// In a busy group, the command has long been committed after this many acknowledgements. Without this
 /// bound, a machine's vote on each second's digest would keep every follower waiting.
 const FORWARDING_ACKS: u8 = 32;
@@ -38,7 +38,7 @@ impl Urgency {
     }
 
     fn note_forward(&mut self, now: Instant) {
-        self.forwarding_until = now + FORWARDING;
+        self.forwarding_until = now + FORWARDING_WINDOW;
         self.forwarding_acks = FORWARDING_ACKS;
     }
 
@@ -113,7 +113,7 @@ fn a_rare_forward_makes_only_the_next_commits_urgent() {
     let (mut urgency, now) = (Urgency::default(), Instant::from_millis(1));
     for _ in 0..2 {
         urgency.note_forward(now);
-        assert!(!urgency.awaits_commit(now + FORWARDING));
+        assert!(!urgency.awaits_commit(now + FORWARDING_WINDOW));
         for index in 1..100 {
             assert_eq!(urgency.awaits_commit(now), index <= FORWARDING_ACKS);
             let matched = LogIndex(index.into());

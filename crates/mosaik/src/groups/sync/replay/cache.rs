@@ -166,8 +166,9 @@ impl SnapshotCache {
         if self.held.len() < MAX_SNAPSHOTS {
             return true;
         }
-        let left = |snapshot: &SavedState| now.duration_since(snapshot.last_used) >= MIN_IDLE_TIME;
-        let found = self.held.iter().position(left);
+        let is_idle =
+            |snapshot: &SavedState| now.duration_since(snapshot.last_used) >= MIN_IDLE_TIME;
+        let found = self.held.iter().position(is_idle);
         found.map(|found| self.held.remove(found)).is_some()
     }
 

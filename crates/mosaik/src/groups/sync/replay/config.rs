@@ -48,7 +48,7 @@ pub struct LogReplaySync<M: StateMachine> {
     state_timeout: Option<Duration>,
     state_kept: Duration,
     on_session: Option<Arc<dyn Fn() + Send + Sync>>,
-    pub(super) left: Arc<LeftoverParts>,
+    pub(super) leftovers: Arc<LeftoverParts>,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -109,7 +109,7 @@ impl<M: StateMachine> Default for LogReplaySync<M> {
             state_timeout: None,
             state_kept: Duration::from_secs(30),
             on_session: None,
-            left: Arc::default(),
+            leftovers: Arc::default(),
             machine: PhantomData,
         }
     }
@@ -128,7 +128,7 @@ impl<M: StateMachine> StateSync for LogReplaySync<M> {
     }
 
     fn create_provider(&self, _: &dyn SyncContext<Self>) -> LogReplayProvider<M> {
-        LogReplayProvider::new(Arc::clone(&self.left), self.state_kept)
+        LogReplayProvider::new(Arc::clone(&self.leftovers), self.state_kept)
     }
 
     fn create_session(

@@ -45,9 +45,9 @@ pub(super) struct LeftoverParts(Mutex<Option<(Instant, HashMap<UniqueId, Bytes>)
 impl LeftoverParts {
     /// Drops expired parts and returns the next expiry.
     pub(super) fn expire(&self) -> Option<Instant> {
-        let mut left = self.0.lock();
-        left.take_if(|(since, _)| since.elapsed() >= LEFTOVER_TTL);
-        left.as_ref().map(|(since, _)| *since + LEFTOVER_TTL)
+        let mut leftovers = self.0.lock();
+        leftovers.take_if(|(since, _)| since.elapsed() >= LEFTOVER_TTL);
+        leftovers.as_ref().map(|(since, _)| *since + LEFTOVER_TTL)
     }
 }
 
@@ -191,27 +191,27 @@ pub(super) struct Fetch {
     /// Whether the download may use several members at once. That is cheap only if members save
     /// snapshots in the background.
     is_shared: bool,
-    left: Arc<LeftoverParts>,
+    leftovers: Arc<LeftoverParts>,
 }
 
 impl Drop for Fetch {
     fn drop(&mut self) {
         if !self.received.is_empty() {
             let received = core::mem::take(&mut self.received);
-            *self.left.0.lock() = Some((Instant::now(), received));
+            *self.leftovers.0.lock() = Some((Instant::now(), received));
         }
     }
 }
 
 impl Fetch {
-    pub(super) fn new(min_index: Index, timeouts: Timeouts, left: Arc<LeftoverParts>) -> Self {
-        let received = left.0.lock().take().map(|(_, received)| received);
+    pub(super) fn new(min_index: Index, timeouts: Timeouts, leftovers: Arc<LeftoverParts>) -> Self {
+        let received = leftovers.0.lock().take().map(|(_, received)| received);
         Self {
             min_index,
             timeouts,
             stage: Stage::Idle,
             received: received.unwrap_or_default(),
-            left,
+            leftovers,
             tried: BTreeSet::new(),
             tried_at: None,
             unreadable: BTreeSet::new(),

@@ -12,9 +12,9 @@ use {
     },
 };
 
-const IN_FLIGHT: usize = 2;
+const MAX_IN_FLIGHT_PER_PEER: usize = 2;
 /// How many ranges may be requested ahead of the next one to apply.
-const WINDOW: u64 = 16;
+const MAX_RANGES_AHEAD: u64 = 16;
 
 #[derive(Debug)]
 struct Source {
@@ -135,14 +135,14 @@ impl Plan {
         requests
     }
 
-    /// Returns the next range to request, unless it is too far ahead of `applied` (see `WINDOW`).
+    /// Returns the next range to request, unless it is too far ahead of `applied` (see `MAX_RANGES_AHEAD`).
     fn next_range(&self, applied: Index) -> Option<(Index, Index)> {
         let again = self.again.iter().map(|(first, last)| (*first, *last));
         let fresh = (self.unasked <= self.last).then(|| {
             let last = self.unasked + (self.batch - 1);
             (self.unasked, last.min(self.last))
         });
-        let window = applied + WINDOW.saturating_mul(self.batch);
+        let window = applied + MAX_RANGES_AHEAD.saturating_mul(self.batch);
         again
             .chain(fresh)
             .filter(|(first, _)| *first <= window)
@@ -227,7 +227,7 @@ impl Plan {
 
 impl Source {
     fn takes(&self, first: Index) -> bool {
-        self.in_flight < IN_FLIGHT && self.held.contains(&first)
+        self.in_flight < MAX_IN_FLIGHT_PER_PEER && self.held.contains(&first)
     }
 }
 

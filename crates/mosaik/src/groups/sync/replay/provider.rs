@@ -37,19 +37,19 @@ pub struct LogReplayProvider<M: StateMachine> {
     /// Members waiting for a snapshot, each with the lowest snapshot index that it accepts.
     waiting: BTreeMap<PeerId, Index>,
     /// Snapshot parts that this member downloaded in sync sessions that did not finish.
-    left: Arc<LeftoverParts>,
+    leftovers: Arc<LeftoverParts>,
     /// Fires when it is time to free a cached snapshot or an unfinished snapshot download.
     expiry: Option<Pin<Box<Sleep>>>,
     machine: PhantomData<fn() -> M>,
 }
 
 impl<M: StateMachine> LogReplayProvider<M> {
-    pub(super) fn new(left: Arc<LeftoverParts>, ttl: Duration) -> Self {
+    pub(super) fn new(leftovers: Arc<LeftoverParts>, ttl: Duration) -> Self {
         Self {
             can_save: OnceCell::new(),
             snapshots: SnapshotCache::new(ttl),
             waiting: BTreeMap::new(),
-            left,
+            leftovers,
             expiry: None,
             machine: PhantomData,
         }
@@ -78,7 +78,7 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
             self.snapshots
                 .expire()
                 .into_iter()
-                .chain(self.left.expire())
+                .chain(self.leftovers.expire())
                 .min()
         };
         while let Some(at) = next() {

@@ -79,7 +79,11 @@ impl<M: StateMachine> LogReplaySession<M> {
         // Fetching the state from several members at once is cheap only if they support `freeze`.
         // All members run the same type of state machine, so checking the local one is enough.
         let can_share = cx.state_machine().freeze().is_some();
-        let state = Fetch::new(target.index(), config.timeouts(), Arc::clone(&config.left));
+        let state = Fetch::new(
+            target.index(),
+            config.timeouts(),
+            Arc::clone(&config.leftovers),
+        );
         let mut this = Self {
             plan: Plan::new(&wanted, batch, config.fetch_timeout),
             target,
@@ -217,7 +221,7 @@ impl<M: StateMachine> LogReplaySession<M> {
 
     /// Advances the snapshot download. Returns whether a snapshot was restored.
     fn fetch_state(&mut self, driver: Driver<'_, M>, now: Instant) -> bool {
-        let peers = in_order_of_asking(driver.bonds().peers(), driver.local_id(), driver.leader());
+        let peers = sort_by_preference(driver.bonds().peers(), driver.local_id(), driver.leader());
         for (peer, wanted) in self.state.requests(&peers, now) {
             let request = match wanted {
                 Wanted::State => Message::<M>::StateRequest(self.target.index()),
@@ -426,7 +430,7 @@ impl<M: StateMachine> StateSyncSession for LogReplaySession<M> {
 
 /// Saving a snapshot can pause the member that serves it, so the leader comes last. The peer whose id
 /// follows ours comes first, so that different nodes ask different members.
-fn in_order_of_asking(mut peers: Vec<PeerId>, local: PeerId, leader: PeerId) -> Vec<PeerId> {
+fn sort_by_preference(mut peers: Vec<PeerId>, local: PeerId, leader: PeerId) -> Vec<PeerId> {
     peers.sort_by_key(|peer| (*peer == leader, *peer < local, *peer));
     peers
 }

@@ -11,7 +11,7 @@ pub(super) const MIN_PARTS: usize = 8;
 const MAX_PARTS: usize = 48;
 /// The window grows by the parts that arrived within this many of the fastest replies. A reply that
 /// waits for a lost packet takes two or three times as long.
-const REPLIES: u32 = 4;
+const RECENT_ROUND_TRIPS: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Window {
@@ -32,7 +32,7 @@ impl Window {
     }
 
     pub(super) fn parts(&self, now: Instant) -> usize {
-        let period = self.fastest_reply.unwrap_or_default() * REPLIES;
+        let period = self.fastest_reply.unwrap_or_default() * RECENT_ROUND_TRIPS;
         let is_recent = |at: &&Instant| now.duration_since(**at) < period;
         MIN_PARTS + self.arrivals.iter().filter(is_recent).count()
     }
