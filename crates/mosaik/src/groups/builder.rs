@@ -197,19 +197,20 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
-    /// Exempts the group from this node's [role](crate::keepers::Role): its writers found it and vote,
-    /// and the promises of keepers do not apply. Set this on all members that have a role.
+    /// Exempts the group from this node's [role](crate::keepers::Role): its writers found it and
+    /// vote, and the promises of keepers do not apply. Set this on all members that have a role.
     pub fn without_keepers(self) -> Self {
         self.with_hosting_mode(HostingMode::Exempt)
     }
 
-    /// Runs the group with other timings than those in its id.
+    /// Runs the group with `timings`, while its id still derives from the consensus settings.
     pub(crate) const fn with_timings(mut self, timings: ConsensusConfig) -> Self {
         self.timings = Some(timings);
         self
     }
 
-    /// Compares the commands of members and of the stored log by this shape, instead of the machine's.
+    /// Replaces the machine's command shape. Members compare their shapes with each other's, and
+    /// with that of the stored log.
     pub(crate) const fn with_commands(mut self, shape: ShapeOf) -> Self {
         self.commands = Some(shape);
         self
@@ -229,7 +230,7 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
-    /// Has the servers list the group as a machine, unless the group is exempt from them.
+    /// Makes the servers list the group as a machine, unless the group is exempt from them.
     pub(crate) fn with_machine_description(self, description: Vec<u8>) -> Self {
         match self.hosting_mode {
             HostingMode::Exempt => self,
@@ -249,7 +250,7 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
-    /// Has the group end at once for this reason, if there is one.
+    /// Makes the group end at once if `refusal` gives a reason.
     pub(crate) const fn with_refusal(mut self, refusal: Option<&'static str>) -> Self {
         self.refusal = refusal;
         self

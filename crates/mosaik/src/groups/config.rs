@@ -20,7 +20,7 @@ use {
     std::sync::Arc,
 };
 
-/// The kind of the groups that are no collection or topic.
+/// The kind of a group that is neither a collection nor a topic.
 const PROGRAM_KIND: &str = "group";
 
 /// Settings that apply to all groups of a node.
@@ -93,7 +93,7 @@ pub enum Durability {
 #[derive(Clone)]
 pub struct GroupConfig {
     key: GroupKey,
-    /// The secret that is folded into `key`, and the key without it.
+    /// The secret that is folded into `key`. `plain_key` is the key without it.
     secret: GroupSecret,
     plain_key: GroupKey,
     id: GroupId,
@@ -188,7 +188,7 @@ impl GroupConfig {
         &self.kind
     }
 
-    /// Stands for the group's kind and name, whatever its types and settings.
+    /// Returns a digest of the group's kind and name, which ignores its types and settings.
     pub(crate) fn name_key(&self) -> Digest {
         let of_program = || self.key.fingerprint().derive(&*self.name);
         self.naming.key.unwrap_or_else(of_program)
@@ -199,7 +199,8 @@ impl GroupConfig {
         *self.kind == *PROGRAM_KIND && !matches!(self.hosting_mode, HostingMode::Registry(_))
     }
 
-    /// Returns the ids that compatible value types give this collection, each with the difference.
+    /// Returns the ids that this collection would have with compatible value types, each with a
+    /// description of the difference.
     pub(crate) fn alternatives(&self) -> Vec<(GroupId, String)> {
         let kinds = self.naming.alternatives.iter();
         kinds

@@ -68,8 +68,8 @@ pub struct ConsensusConfig {
     /// How long new members look for an existing group before bootstrapping one. Default: 3 s.
     pub bootstrap_delay: Duration,
     /// How long a command waits for its outcome before it fails with
-    /// [`CommandError::Unknown`](super::CommandError::Unknown). Large commands on a slow link extend this,
-    /// and `query_timeout`, by up to 30 s. Default: 2 s.
+    /// [`CommandError::Unknown`](super::CommandError::Unknown). Large commands on a slow link
+    /// extend this, and `query_timeout`, by up to 30 s. Default: 2 s.
     pub forward_timeout: Duration,
     /// How long a strong query may wait for its answer. Default: 2 s.
     pub query_timeout: Duration,
@@ -209,7 +209,8 @@ impl ConsensusConfig {
         Digest::hash(&bytes)
     }
 
-    /// Resets the settings that are not part of a group's id. Slow heartbeats keep the election timeout that they need.
+    /// Resets the settings that are not part of a group's id. Keeps the election timeout if the
+    /// default is too short for the heartbeats.
     pub(crate) fn shared_part(&self) -> Self {
         let shared = Self {
             heartbeat_interval: self.heartbeat_interval,

@@ -56,7 +56,7 @@ pub trait ApplyContext {
         &[]
     }
 
-    /// Returns the place for the current command's result, if a call on this member waits for it.
+    /// Returns the slot for the current command's result, if a call on this member waits for it.
     #[doc(hidden)]
     fn result_slot(&self) -> Option<&ResultSlot> {
         None

@@ -78,20 +78,24 @@ pub enum Halted {
     /// Any other reason.
     #[error("{0}")]
     Other(Arc<str>),
-    /// This member's state differs from the majority's. The member still votes and stores the log, but executes no
-    /// commands and answers no queries until its state agrees again or has been replaced.
+    /// This member's state differs from the majority's. The member still votes and stores the log,
+    /// but executes no commands and answers no queries until its state agrees again or has been
+    /// replaced.
     #[error("this replica's state differs from the majority's; `mosaik inspect` has the remedy")]
     Diverged,
-    /// The state machine's command type has changed so that stored commands would run as others. The data is untouched.
+    /// The state machine's command type has changed so that stored commands would run as others.
+    /// The data is untouched.
     #[error(
         "the stored commands would be misread, because the command type has changed: {0}. Undo that change, and append a \
          new variant instead. If this is the type that wrote the log, delete the file `machines` in the data directory"
     )]
     OtherCommands(Arc<str>),
-    /// A member of a [machine](crate::machines) cannot give the commands the meaning that they have on the others.
+    /// A member of a [machine](crate::machines) cannot give the commands the meaning that they have
+    /// on the others.
     #[error("{0}")]
     Machine(mosaik_machines::Stopped),
-    /// A later release has raised the data's feature level. The data is untouched, and opens once this node is upgraded.
+    /// A later release has raised the data's feature level. The data is untouched, and opens once
+    /// this node is upgraded.
     #[error("{}", LacksLevel { needed: *.needed, supported: *.supported })]
     FeatureLevel {
         /// The data's level.
@@ -288,12 +292,13 @@ impl<M: StateMachine> fmt::Debug for QueryError<M> {
 }
 
 impl Halted {
-    /// Returns a reason that a restart removes.
+    /// Returns a reason for halting whose remedy is a restart.
     pub(crate) fn until_restart(why: &str) -> Self {
         Self::Other(texts::until_restart(why).into())
     }
 
-    /// Returns whether a restart is the remedy. After a panic of the state machine, it would only repeat the panic.
+    /// Returns whether a restart is the remedy. After a panic of the state machine, it would only
+    /// repeat the panic.
     pub(crate) fn needs_restart(&self) -> bool {
         match self {
             Self::Storage(_) | Self::CannotStartOver => true,

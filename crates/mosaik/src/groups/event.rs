@@ -91,7 +91,8 @@ pub enum Event {
         dropped: u64,
     },
     /// A merge could not carry over some writes to a collection, because they conflict with the
-    /// winning side. Members of both sides report this. See [`Displaced`](crate::collections::Displaced).
+    /// winning side. Members of both sides report this. See
+    /// [`Displaced`](crate::collections::Displaced).
     Displaced {
         /// The number of writes that were not carried over since the previous `Displaced` event.
         writes: u64,

@@ -105,7 +105,7 @@ impl Grants {
         }
     }
 
-    /// Returns whether the peer may send commands with these needs.
+    /// Returns whether the peer's grants cover all of these `needs`.
     pub(super) fn takes(&self, peer: &PeerEntry, needs: impl Iterator<Item = Need>) -> bool {
         let mut last = None;
         needs

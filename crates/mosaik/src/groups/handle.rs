@@ -100,7 +100,8 @@ impl<M: StateMachine> Group<M> {
 
     /// Returns whether this node leads the group, as far as it knows.
     pub fn is_leader(&self) -> bool {
-        // Compare bytes, because ids compare in constant time, and servers ask for each request.
+        // Compare bytes, because the constant-time comparison of ids is slower, and servers call
+        // this for each request.
         let leader = self.leader();
         leader.is_some_and(|leader| leader.as_bytes() == self.0.local.as_bytes())
     }
@@ -119,7 +120,8 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.is_keeper()
     }
 
-    /// Returns a function that tells why the keepers or this node refuse to create the group, if they do by then.
+    /// Returns a function that tells why the keepers or this node refuse to create the group, as of
+    /// the time of its call.
     pub(crate) fn refusal(&self) -> impl FnOnce() -> Option<String> + use<M> {
         let shared = Arc::clone(&self.0.shared);
         move || {
@@ -212,7 +214,8 @@ impl<M: StateMachine> Group<M> {
     ///
     /// The command is submitted when this function returns, not when the future is polled: commands
     /// are submitted in the order of the calls, and dropping the future does not cancel them. The
-    /// future resolves within `forward_timeout`, unless transferring or applying the command takes longer.
+    /// future resolves within `forward_timeout`, unless transferring or applying the command takes
+    /// longer.
     ///
     /// ```
     #[doc = crate::util::example!(group)]
@@ -317,8 +320,9 @@ impl<M: StateMachine> Group<M> {
     /// Hands leadership over to `peer`, or to the most suitable member. Does nothing if this node
     /// does not lead. [`When::leader_changed`] tells when there is a new leader.
     ///
-    /// After a call on a [server](crate::keepers), even one that does not lead, the servers no longer move this group's
-    /// leader to spread their load. That lasts until this node closes the group.
+    /// After a call on a [server](crate::keepers), even one that does not lead, the servers no
+    /// longer move this group's leader to spread their load. That lasts until this node closes the
+    /// group.
     pub fn transfer_leadership(&self, peer: Option<PeerId>) {
         // A topic calls this only to escape a bad disk.
         if self.0.shared.topics.get().is_none() {
@@ -344,10 +348,11 @@ impl<M: StateMachine> Group<M> {
         self.send_action(Action::Recover);
     }
 
-    /// Leaves the group for good: a member that keeps its log on disk does not resume its membership
-    /// at its next start. Resolves once the node has left.
+    /// Leaves the group for good: a member that keeps its log on disk does not resume its
+    /// membership at its next start. Resolves once the node has left.
     ///
-    /// A [keeper](crate::keepers::Role) only stops running the group, and keeps its vote and its data.
+    /// A [keeper](crate::keepers::Role) only stops running the group, and keeps its vote and its
+    /// data.
     pub async fn leave(&self) {
         let permanently = !self.is_keeper();
         self.send_action(Action::Leave { permanently });

@@ -28,19 +28,20 @@ use {
     tokio::{sync::Notify, time::Instant},
 };
 
-/// How a group is kept if its node has a role. Not part of the group's id.
+/// Who hosts a group if its node has a role. Not part of the group's id.
 #[derive(Clone, Default)]
 pub(crate) enum HostingMode {
-    /// By keepers whose programs join the group.
+    /// Keepers whose programs join the group.
     #[default]
     Embedded,
-    /// Also by servers, which open the collection from this description. It contains the key.
+    /// Like `Embedded`, and also servers, which open the collection from this description. The
+    /// description contains the key.
     Described(Bytes),
     /// Like `Embedded`, and the registry lists the group by this description of a machine.
     Machine(Bytes),
     /// The group is the registry of this many keepers.
     Registry(u32),
-    /// By the group's own writers, as without a role.
+    /// The group's own writers, as on a node without a role.
     Exempt,
 }
 
@@ -77,7 +78,7 @@ pub(crate) trait HeldTopics: Send + Sync {
     /// Returns whether the group is a shared log, rather than one topic's own.
     fn is_shared(&self) -> bool;
 
-    /// Locks the group's status.
+    /// Describes each topic. Locks the group's status.
     fn summaries(&self, group: &Shared) -> Vec<TopicSummary>;
 
     /// Returns the ids of the topics whose files the group uses.
@@ -104,7 +105,7 @@ pub(crate) trait HeldTopics: Send + Sync {
     fn sweep_files(&self) -> io::Result<()>;
 }
 
-/// The most peers whose requests wait in one group. Others repeat theirs.
+/// The most peers whose requests can wait in one group. Further peers must repeat theirs.
 const MAX_REQUESTS: usize = 64;
 
 /// The state of a group under keepers.
@@ -120,7 +121,7 @@ pub(crate) struct RoleState {
     pub(crate) claim: Mutex<Option<u64>>,
     /// When a client next asks the keepers about the group.
     pub(crate) ask_at: Mutex<Instant>,
-    /// Since when each kind of problem has lasted, so that passing ones are not reported.
+    /// When each kind of problem began, so that brief ones are not reported.
     pub(crate) troubled: Mutex<HashMap<&'static str, Instant>>,
     /// `None` until the role's task has seen the group. Until then, the group bonds with no peer.
     pub(crate) peer_policy: Mutex<Option<PeerPolicy>>,
@@ -130,7 +131,8 @@ pub(crate) struct RoleState {
     pub(crate) is_dropped: AtomicBool,
     /// On a client, whether the keepers have had the group while this member was running.
     pub(crate) was_listed: AtomicBool,
-    /// On a server, whether this member's copy has been complete. Until then, it may be moving here.
+    /// On a server, whether this member's copy has been complete. Until then, it may be moving
+    /// here.
     pub(crate) has_arrived: AtomicBool,
     signals: Arc<Signals>,
 }
@@ -203,7 +205,7 @@ impl Shared {
         self.peer_policy().is_some_and(|policy| policy.is_dormant)
     }
 
-    /// Returns the servers that the core has been told are to vote.
+    /// Returns the servers that should vote, as last passed to the core.
     pub(crate) fn listed_keepers(&self) -> Vec<mosaik_primitives::Digest> {
         let keepers = self
             .kept
@@ -257,7 +259,8 @@ impl Shared {
             .is_some_and(|kept| voters.iter().all(|voter| kept.lists(voter)))
     }
 
-    /// Returns whether this node, `local`, is a client without a vote from before it took its role.
+    /// Returns whether this node, `local`, is a client and has no vote. A client may still have one
+    /// from before it took its role.
     pub(super) fn is_non_voting_client(&self, local: &PeerId) -> bool {
         self.kept.as_ref().is_some_and(|kept| kept.is_client)
             && self

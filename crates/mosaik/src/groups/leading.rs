@@ -1,10 +1,11 @@
-//! [`Leading`]: the other reasons for which a group's leader moves or stays, which spreading must not fight (ADR 61).
+//! [`Leading`]: the reasons other than load spreading why a group's leader moves or stays.
+//! Spreading must not work against them (ADR 61).
 
 use {super::Shared, core::time::Duration, tokio::time::Instant};
 
-/// Longer than a backup keeps asking to lead.
+/// How long a request to lead prevents spreading. Longer than a backup keeps asking to lead.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(5);
-/// Longer than the election of a handover takes.
+/// An upper bound on the duration of a handover's election.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Default)]
@@ -26,13 +27,15 @@ impl Leading {
         self.unfit_until = self.unfit_until.max(Some(Instant::now() + lasting));
     }
 
-    /// Returns whether a member that asks to lead may do so now. Two handovers at once could split the vote.
+    /// Returns whether a member that asks to lead may do so now. Two handovers at once could split
+    /// the vote.
     pub(super) fn take_request(&mut self) -> bool {
         self.requested_at = Some(Instant::now());
         !self.is_handing_over
     }
 
-    /// Returns whether spreading may move the leader. If so, requests fail until [`Self::end_handover`].
+    /// Returns whether spreading may move the leader. If so, requests fail until
+    /// [`Self::end_handover`].
     pub(crate) fn begin_handover(&mut self) -> bool {
         let is_requested = self
             .requested_at
@@ -53,13 +56,15 @@ impl Shared {
         }
     }
 
-    /// Returns whether a handover explains that this member is offline. That must not make all servers unready at once.
+    /// Returns whether a handover explains why this member is offline. A handover must not make all
+    /// servers unready at once.
     pub(crate) fn is_changing_leader(&self) -> bool {
         let began = self.with_leading(|leading| leading.election_at);
         began.is_some_and(|at| at.elapsed() < ELECTION_TIME)
     }
 
-    /// A group without keepers is never spread, and so remembers nothing.
+    /// Runs `work` on the group's [`Leading`]. A group without keepers is never spread, so it gets
+    /// a temporary default.
     pub(crate) fn with_leading<T>(&self, work: impl FnOnce(&mut Leading) -> T) -> T {
         match &self.kept {
             Some(kept) => work(&mut kept.leading.lock()),

@@ -74,7 +74,8 @@ impl From<LeadershipPreference> for Preference {
 }
 
 /// The application state that a group replicates. Most programs should implement
-/// [`machines::Machine`](crate::machines::Machine) instead, which adds versions, clients and outputs.
+/// [`machines::Machine`](crate::machines::Machine) instead, which adds versions, clients and
+/// outputs.
 ///
 /// Every member applies the same commands in the same order, so [`StateMachine::apply`] must be
 /// deterministic: it must not depend on the clock, on randomness, on the results of I/O, or on the
@@ -249,7 +250,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called whenever the group's task has done its queued work. An error stops the group on this node.
+    /// Called whenever the group's task has done its queued work. An error stops the group on this
+    /// node.
     #[doc(hidden)]
     fn review(&mut self) -> Result<(), Halted> {
         Ok(())

@@ -66,7 +66,8 @@ pub enum ManageError {
     /// The node is a [keeper](crate::keepers::Role), which cannot leave a single group.
     #[error("a keeper votes in all groups: use `mosaik keeper replace` or `mosaik keeper retire`")]
     Keeper,
-    /// This node lacks a grant or valid [credentials](crate::credentials). The text has the reason and the remedy.
+    /// This node lacks a grant or valid [credentials](crate::credentials). The text has the reason
+    /// and the remedy.
     #[error("{0}")]
     Denied(String),
 }

@@ -1,4 +1,4 @@
-//! What the layers below collections know of their names: earlier groups with the same name, and the
+//! The names that the layers below collections need: earlier groups with the same name, and the
 //! tags and functions that their nodes publish.
 
 use {crate::util::GroupId, mosaik_primitives::Digest};
@@ -41,7 +41,7 @@ pub(crate) use mosaik_state::cluster::registry::TOPIC_PREFIX;
 #[derive(Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Naming {
-    /// Stands for a collection's name and kind, but not its types or settings.
+    /// A digest of a collection's name and kind, without its types or settings.
     pub(crate) key: Option<Digest>,
     /// Whether the group is a lock that this node would vote in, but may not found across machines.
     pub(crate) lacks_founder: bool,
@@ -49,25 +49,28 @@ pub(crate) struct Naming {
     pub(crate) is_new_cluster: bool,
     /// The `key`, if the node's data directory records it.
     pub(crate) name: Option<Digest>,
-    /// What the servers' registry would call the collection, unless that is exempt from them.
+    /// The collection's key in the servers' registry, unless the collection is exempt from servers.
     pub(crate) on_servers: Option<Digest>,
-    /// Guesses earlier descriptions from the current one, for data that was stored without its name.
+    /// Guesses earlier descriptions from the current one, for data that was stored without its
+    /// name.
     pub(crate) earlier_kinds: Option<fn(&str) -> Vec<String>>,
     /// The descriptions that the collection has for compatible versions of its value type.
     pub(crate) alternatives: Vec<String>,
-    /// Whether a server or a migration has opened the group. These expect others of the same name.
+    /// Whether a server or a migration has opened the group. Both expect other groups of the same
+    /// name.
     pub(crate) is_internal: bool,
-    /// Whether the group stays out of the node's discovery entry, because its members are those of the keepers' registry.
+    /// Whether the group stays out of the node's discovery entry, because its members are those of
+    /// the keepers' registry.
     pub(crate) is_unlisted: bool,
-    /// The fingerprint of the value type with which this node's program writes the collection, or 0.
+    /// The fingerprint of the value type with which this node's program writes, or 0 for none.
     /// Members announce it to each other, so that none stores a value that another cannot read.
     pub(crate) value_type: u32,
     /// The groups that the program is to migrate from.
     pub(crate) predecessors: Vec<GroupId>,
 }
 
-/// Returns the tag that a node publishes while its replica of `group` is sealed, awaits a migration, or
-/// is superseded by a namesake.
+/// Returns the tag that a node publishes while its replica of `group` is sealed, awaits a
+/// migration, or is superseded by another group of the same name.
 pub(crate) fn closed_tag(group: &GroupId) -> Digest {
     group.derive("closed")
 }

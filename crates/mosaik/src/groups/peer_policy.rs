@@ -69,8 +69,8 @@ impl PeerPolicy {
         }
     }
 
-    /// Decides on a bond in the registry. Only a pin restricts those, because a blank keeper learns
-    /// its cluster there, and two registries must meet to report a fork.
+    /// Decides on a bond in the registry. Only a pinned cluster restricts these bonds, because a
+    /// blank keeper learns its cluster through them, and two registries must meet to report a fork.
     pub(super) fn bond_verdict_in_registry(&self, theirs: Option<Side>) -> Verdict {
         match (self.pinned, theirs.and_then(|side| side.stamp)) {
             (Some(pinned), Some(theirs)) if theirs.cluster != pinned => Verdict::Never,

@@ -1,6 +1,8 @@
-//! [`Records`]: a file in the data directory with the name and the commands' shapes of each of the program's groups.
+//! [`Records`]: a file in the data directory that records the name and the command shapes of each
+//! of the program's groups.
 //!
-//! The log has neither, so a changed program could replay it as other commands, or start an empty group beside it.
+//! The log records neither. Without this file, a changed program could misread the log's commands,
+//! or start an empty group beside it.
 
 use {
     super::{GroupConfig, Halted, has_history},
@@ -23,13 +25,13 @@ const MAX_VERSIONS: usize = 32;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Record {
-    /// Stands for the group's name and its key's fingerprint.
+    /// A digest of the group's name and its key's fingerprint.
     name: Digest,
     /// The hashes of the shapes with which this member has run, the earliest first.
     versions: Vec<Digest>,
 }
 
-/// The file has the hash of this encoded content, and then the content.
+/// The file's content. On disk, its encoding is preceded by the hash of that encoding.
 #[derive(Default, Serialize, Deserialize)]
 struct Content {
     groups: BTreeMap<GroupId, Record>,
@@ -85,7 +87,8 @@ impl Content {
     }
 }
 
-/// Returns one file with the records of some groups from each of several files. An empty one has none.
+/// Merges several files into one, keeping the records of the groups listed with each file. Empty
+/// files are skipped.
 pub(crate) fn merge<'a>(
     files: impl Iterator<Item = (&'a [u8], BTreeSet<GroupId>)>,
 ) -> io::Result<Vec<u8>> {
@@ -106,8 +109,8 @@ pub(crate) fn merge<'a>(
 pub(super) struct Records(Mutex<()>);
 
 impl Records {
-    /// Checks that the program reads the group's stored commands as they were meant, and records its shape. Returns the
-    /// other groups that have a history, and the same name and key. Blocks.
+    /// Checks that the program reads the group's stored commands as they were meant, and records
+    /// its shape. Returns the other groups that have a history, and the same name and key. Blocks.
     pub(super) fn open(
         &self,
         store: &mut DiskStore,
@@ -151,7 +154,8 @@ impl Records {
                 content.shapes.insert(hash, wire);
             }
         }
-        // A group must also open on a full disk, and the next start tries again.
+        // Only warn on failure, because a group must also open on a full disk. The next start tries
+        // again.
         if content.groups.insert(id, record.clone()) != Some(record)
             && let Err(error) = content.write(&path, store, &id)
         {

@@ -97,7 +97,8 @@ fn core_config<M: StateMachine>(
     core
 }
 
-/// All collections have one type of state machine, and differ in the types of their views.
+/// Returns the view's type, which tells collections apart: they all have the same type of state
+/// machine.
 fn view_type(view: Option<&View>) -> Option<TypeId> {
     view.map(|view| (&**view as &dyn Any).type_id())
 }
@@ -231,7 +232,8 @@ impl Overview {
         self.led_term().filter(|now| *now == before)
     }
 
-    /// Waits until this member has every acknowledged command. Returns `false` if there is no majority.
+    /// Waits until this member has every acknowledged command. Returns `false` if there is no
+    /// majority.
     pub(crate) async fn catch_up(&self) -> bool {
         let (confirm, confirmed) = oneshot::channel::<()>();
         let read = Command::Read {
@@ -278,7 +280,8 @@ impl Groups {
         let data_dir = store.as_ref().map(|store| store.inner().directory());
         let token_floor = data_dir.and_then(TokenFloor::open).map(Arc::new);
         let disk = store.as_ref().map(|store| store.inner().clone());
-        // A zone's register decides what may be founded. A store that cannot be read is reported when a group opens.
+        // In a zone, the register decides what may be founded, so no notes are needed. An
+        // unreadable store is reported when a group opens.
         let stored = disk
             .clone()
             .filter(|_| warden.is_none())
@@ -344,7 +347,8 @@ impl Groups {
         self.0.joins.subscribe()
     }
 
-    /// Returns the groups that the application has handles to, including halted ones, but no dormant ones.
+    /// Returns the groups that the application has handles to, including halted ones, but no
+    /// dormant ones.
     pub(crate) fn overview(&self) -> Vec<Overview> {
         self.overview_of(&Scope::All)
     }
@@ -416,7 +420,8 @@ impl Groups {
         matches!(found.await, Ok(true))
     }
 
-    /// Records which collections `group` has replaced, so that their data does not count as stranded.
+    /// Records which collections `group` has replaced, so that their data does not count as
+    /// stranded.
     pub(crate) fn set_predecessors(&self, group: &Shared, predecessors: &[GroupId]) {
         if core::mem::replace(&mut *group.predecessors.lock(), predecessors.to_vec())
             != predecessors
@@ -537,7 +542,8 @@ impl Groups {
         let group = Arc::new(self.start_group(config, machine, factory, storage, (view, refusal)));
         if !refused {
             let known: Arc<dyn Any + Send + Sync> = Arc::clone(&group) as _;
-            // On a large node, only some of the joins pay for a pass over all groups.
+            // Remove the groups without handles. That takes a pass over all groups, so on a large
+            // node only some joins do it.
             if (group.slot as usize).is_multiple_of(joined.len() / 64 + 1) {
                 joined.retain(|_, joined| joined.group.strong_count() > 0);
             }

@@ -1,8 +1,8 @@
 //! Groups that have a secret in addition to a key that others may know, as collections do.
 //!
 //! A wrong or missing secret opens another group, which starts empty. So that this is noticed, a
-//! secret changes only the first half of a group's id. The ids that peers publish and that the store
-//! holds then show which groups differ in nothing else.
+//! secret changes only the first half of a group's id. The ids that peers publish and that the
+//! store holds then show which groups differ in nothing else.
 
 use {
     super::{
@@ -52,7 +52,7 @@ pub(crate) fn differ_in_secret(one: &GroupId, other: &GroupId) -> bool {
     one != other && common_half(one) == common_half(other)
 }
 
-/// Spawns the task that reports the groups which a voter or the store has with another secret.
+/// Spawns the task that reports a group if a voter or the store has it with another secret.
 pub(super) fn start(groups: Groups, discovery: Discovery, store: Option<DiskStore>) {
     let tasks = discovery.tasks().clone();
     // Closing the node must wait for the read, which keeps the data directory locked.
@@ -90,7 +90,8 @@ async fn watch(groups: Groups, discovery: Discovery, stored: BTreeSet<GroupId>) 
     }
 }
 
-/// `unused` are those of the `stored` groups that the program has not opened since it started.
+/// Reports the `joined` groups that also exist with another secret. `unused` are the `stored`
+/// groups that the program has not opened since it started.
 fn review(
     joined: &[Overview],
     discovery: &Discovery,
@@ -147,7 +148,8 @@ fn review(
         } else {
             "a secret, and this node has none"
         };
-        // Anyone can open a name, which must not make an established collection count as broken.
+        // Anyone can open a name with another secret. That must not make an established collection
+        // count as broken.
         let is_established = stored.contains(id) || group.shared.status.lock().members.len() > 1;
         group.shared.raise(report!(Problem {
             is_error: !(has_secret && is_established),

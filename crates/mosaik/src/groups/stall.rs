@@ -39,8 +39,9 @@ pub struct Stall {
     /// Set if this node's disk is full: how much space must be freed. Until then this node refuses
     /// commands but answers queries, and other members may continue without it.
     pub needed_bytes: Option<u64>,
-    /// Whether this node fails its own [network-wide ticket requirement](crate::network::NetworkBuilder::require_ticket).
-    /// The missing members may then be running, and refusing this node.
+    /// Whether this node fails its own [network-wide ticket
+    /// requirement](crate::network::NetworkBuilder::require_ticket). The missing members may then
+    /// be running, and refusing this node.
     pub lacks_ticket: bool,
     /// Why credentials or releases keep this node apart from the missing voters, with the remedy.
     pub(crate) refusal: Option<Box<str>>,

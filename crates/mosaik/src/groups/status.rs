@@ -124,7 +124,7 @@ pub struct GroupStatus {
     pub(crate) is_joint: bool,
     /// Index of the log entry that set this membership.
     pub(crate) membership_index: u64,
-    /// The last log entries that are committed, and that this member has stored.
+    /// The last committed log entry. `durable_index` is the last one that this member has stored.
     pub(crate) commit_index: u64,
     pub(crate) durable_index: u64,
     /// The last log entry that has been compacted away.

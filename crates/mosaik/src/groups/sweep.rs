@@ -19,12 +19,12 @@ use {
     tokio::time::Instant,
 };
 
-/// A task that falls behind by more changes looks at all groups.
+/// The most changes that are retained. A task that falls further behind visits all groups.
 const MAX_CHANGES: usize = 16_384;
-/// With up to this many groups and topics, every round looks at all.
+/// With up to this many groups and topics, every round visits all of them.
 const FEW_GROUPS: usize = 16;
-/// Unchanged groups are visited `FEW_GROUPS` per step, or more if a whole cycle would otherwise take
-/// longer than `CYCLE_DURATION`.
+/// Unchanged groups are visited `FEW_GROUPS` per step, or more if a whole cycle would otherwise
+/// take longer than `CYCLE_DURATION`.
 const STEP_INTERVAL: Duration = Duration::from_millis(450);
 const CYCLE_DURATION: Duration = Duration::from_mins(2);
 
@@ -72,7 +72,7 @@ struct Log {
     groups: VecDeque<GroupId>,
     /// No sweep has read beyond this position.
     read: u64,
-    /// The number of topics in shared logs. They are no groups, but their changes are noted too.
+    /// The number of topics in shared logs. They are not groups, but their changes are noted too.
     shared_topics: usize,
 }
 
@@ -221,7 +221,7 @@ impl Sweep {
         })
     }
 
-    /// Adds the unchanged groups whose turn it is.
+    /// Adds the unchanged groups that are next in the rotation.
     fn widen<V>(&mut self, changed: Scope, joined: &BTreeMap<GroupId, V>, now: Instant) -> Scope {
         let (last, at) = self.visited.get_or_insert((GroupId::zero(), now));
         let Scope::Only(mut ids) = changed else {

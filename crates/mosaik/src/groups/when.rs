@@ -155,7 +155,8 @@ impl When {
     }
 
     /// Resolves when the group cannot continue because too many voters are missing, or this node's
-    /// disk is full. The [`Stall`] names the cause and the remedy. An ordinary election is not a stall.
+    /// disk is full. The [`Stall`] names the cause and the remedy. An ordinary election is not a
+    /// stall.
     pub fn stalled(&self) -> impl Future<Output = Stall> + Send + Sync + 'static + use<> {
         self.blocked(|blocked| blocked.stall.clone())
     }

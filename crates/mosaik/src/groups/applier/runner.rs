@@ -180,7 +180,8 @@ impl<M: StateMachine> Runner<M> {
                 ReadOutcome::Overloaded => QueryError::Overloaded(query),
                 _ => QueryError::Offline(query),
             }),
-            // Once halted, drop all other work. Dropping a save request wakes whoever waits for it.
+            // Once halted, drop all other work. Dropping a save request sends its result to the
+            // driver.
             _ if self.halted.is_some() => {}
             Work::Receive(peer, message) => {
                 let received = self.replica().receive(peer, &message);

@@ -1,7 +1,9 @@
-//! [`Backlog`]: spreads the loss or return of a peer over time, for the groups under keepers (ADR 52).
+//! [`Backlog`]: spreads the loss or return of a peer over time, for the groups under keepers
+//! (ADR 52).
 //!
-//! Thousands of groups that wake together miss each other's heartbeats and handshakes, repeat them, and never come to
-//! rest. So only a few learn of a change at a time. A request or a message for a group lets it learn at once.
+//! Thousands of groups that wake together miss each other's heartbeats and handshakes, repeat them,
+//! and never become quiet. So only a few groups receive a [`PeerEvent`] at a time. A request or a
+//! message for a group delivers its pending events at once.
 
 use {
     super::{
@@ -19,9 +21,10 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// How long a group counts as waking. This limits how many send heartbeats before they rest again.
+/// How long a group counts as waking. This limits how many groups send heartbeats before they go
+/// quiet again.
 const MIN_WAKING_TIME: Duration = Duration::from_millis(100);
-/// The same for a group that cannot reach a leader.
+/// How long a group counts as waking if it cannot reach a leader.
 const MAX_WAKING_TIME: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -31,7 +34,7 @@ pub(super) enum PeerEvent {
     Listed(Listed),
 }
 
-/// What one group has yet to learn.
+/// The events that one group has not received yet.
 #[derive(Default)]
 struct Pending {
     lost: BTreeSet<PeerKey>,
@@ -61,7 +64,7 @@ impl Member {
         })
     }
 
-    /// Returns whether news can wait, because no caller depends on this group at the moment.
+    /// Returns whether events can wait, because no caller depends on this group at the moment.
     fn is_idle(&self) -> bool {
         self.shared.kept.is_some()
             && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
@@ -95,7 +98,7 @@ impl Driver {
         }
     }
 
-    /// Passes all pending news to a group.
+    /// Delivers all pending events to a group.
     pub(super) fn wake(&mut self, slot: Slot) {
         let Some(pending) = self.backlog.pending.remove(&slot) else {
             return;
@@ -113,7 +116,7 @@ impl Driver {
         });
     }
 
-    /// Wakes as many groups as have settled.
+    /// Wakes further groups in place of those that have finished waking.
     pub(super) fn process_backlog(&mut self) {
         if !self.backlog.pending.is_empty() {
             self.backlog.waking.retain(|(slot, since)| {

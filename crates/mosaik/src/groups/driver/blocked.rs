@@ -11,7 +11,8 @@ use {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,
-    /// Why the keepers or this node refuse to create the group, once that has lasted.
+    /// Why the keepers or this node refuse to create the group. Set only once the refusal has
+    /// outlasted a grace period.
     pub(crate) not_kept: Option<String>,
     /// Why this node does not found the group. It may still join it.
     pub(crate) bar: Option<(Bar, Reason)>,
@@ -31,7 +32,8 @@ impl Blocked {
         (*bar == wanted).then_some(reason)
     }
 
-    /// Returns the member that refuses this node, unless it has yet to judge a new ticket.
+    /// Returns the member that refuses this node, unless that member has yet to validate a new
+    /// ticket.
     pub(crate) fn refuser(&self) -> Option<PeerId> {
         let tickets = self.refused_tickets.as_ref();
         let is_outdated = tickets.is_some_and(TicketVersion::is_outdated);

@@ -1,4 +1,4 @@
-//! Finds and words the problems of a group that may well be committing.
+//! Finds and describes the problems that a group can have while it still commits.
 
 use {
     super::{io::Io, member::Member},
@@ -94,7 +94,8 @@ impl Member {
         self.health.shown = found;
     }
 
-    /// Notes from which founding the state descends. Keepers and zones prevent a second one by themselves.
+    /// Records from which founding the state descends. Groups under keepers or in a zone need no
+    /// record, because those prevent a second founding.
     pub(super) fn review_origin(&mut self, status: &Status, io: &Io) {
         if self.shared.kept.is_some()
             || io.warden.is_some()
@@ -104,7 +105,8 @@ impl Member {
             return;
         }
         let founding = Digest::from_bytes(self.core.origin().0);
-        // A writer does not always continue from a reader's copy, so that copy bars nothing.
+        // An observer's copy must not prevent a founding, because a writer does not always continue
+        // from it.
         let noted = (founding, !self.membership.observes());
         if self.health.origin.replace(noted) == Some(noted) {
             return;

@@ -1,5 +1,6 @@
-//! Holds the driver still while its store is frozen, so that several servers can freeze theirs at one
-//! moment (ADR 72). A held driver appends, commits and acknowledges nothing.
+//! Pauses the driver while its store is frozen, so that several servers can freeze theirs at the
+//! same moment (ADR 72). During such a *hold*, the driver appends, commits and acknowledges
+//! nothing.
 
 use {
     super::{
@@ -25,14 +26,14 @@ pub(crate) struct HoldRequest {
 
 impl_debug! { HoldRequest { .. } }
 
-/// Keeps the driver still until it is released or dropped, or [`MAX_HOLD`] has passed.
+/// Pauses the driver until this is released or dropped, or [`MAX_HOLD`] has passed.
 pub(crate) struct Hold {
     release: oneshot::Sender<()>,
     frozen: oneshot::Receiver<Frozen>,
 }
 
 impl Hold {
-    /// Resolves once the driver is still. Returns `None` if the driver has ended.
+    /// Resolves once the driver has paused. Returns `None` if the driver has ended.
     pub(in crate::groups) async fn begin(inbox: &Inbox) -> Option<Self> {
         let (begun, has_begun) = oneshot::channel();
         let (release, released) = oneshot::channel();
@@ -46,8 +47,8 @@ impl Hold {
         Some(Self { release, frozen })
     }
 
-    /// Returns the store with exactly the entries from before the hold, if the hold has lasted until
-    /// this call.
+    /// Returns the store with exactly the entries from before the hold, if the hold has lasted
+    /// until this call.
     pub(crate) async fn release(self) -> Option<Frozen> {
         self.release.send(()).ok()?;
         self.frozen.await.ok()
@@ -55,7 +56,7 @@ impl Hold {
 }
 
 impl Driver {
-    /// Runs between two rounds. Returns the writes that have ended meanwhile.
+    /// Pauses between two rounds. Returns the writes that have finished meanwhile.
     pub(super) async fn hold(&mut self, request: HoldRequest) -> Vec<Done> {
         let HoldRequest {
             begun,

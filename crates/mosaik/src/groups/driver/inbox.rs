@@ -61,7 +61,7 @@ pub(crate) enum Reply {
     Applied {
         to: oneshot::Sender<Settled>,
         accepted: Option<(Term, Index)>,
-        /// The place for the first command's result, if the caller wants it.
+        /// The slot for the first command's result, if the caller wants it.
         result: Option<ResultSlot>,
     },
     /// Reply once a leader has appended the commands to its log.
@@ -115,9 +115,9 @@ pub(crate) enum Action {
     },
     /// Make this member, so far an observer, eligible to vote.
     Vote(LeadershipPreference),
-    /// Pass the latest knowledge of the keepers to the core.
+    /// Pass the latest list of keepers and founding rule to the core.
     Keep,
-    /// The group's `PeerPolicy` have changed.
+    /// The group's `PeerPolicy` has changed.
     ReviewPeerPolicy,
     Allow(PeerId, crate::groups::peer_policy::Intent),
     Forget,

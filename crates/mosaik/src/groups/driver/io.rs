@@ -134,8 +134,8 @@ impl Io {
         self.now = Instant::ZERO + self.origin.elapsed();
     }
 
-    /// Returns the wall-clock time that belongs to `now`. The current one would put a group's time
-    /// ahead by as long as the round has taken so far, and end leases and delays that much early.
+    /// Returns the wall-clock time that corresponds to `now`. The current time would put a group's
+    /// clock ahead by the round's duration so far, and end leases and delays that much early.
     pub(super) fn wall_time(&self) -> UnixMillis {
         wall_clock_at(self.origin + self.now.since(Instant::ZERO))
     }
@@ -159,8 +159,8 @@ impl Io {
 
     /// Counts the time since a round `began` as at most [`MAX_ROUND`] (ADR 52).
     ///
-    /// In real time, an overloaded node would miss its timeouts, and the retries and elections would keep it overloaded.
-    /// Consensus has no leases, so a slow clock only delays it.
+    /// In real time, an overloaded node would miss its timeouts, and the retries and elections
+    /// would keep it overloaded. Consensus has no leases, so a slow clock only delays it.
     pub(super) fn discount_overload(&mut self, began: Instant) {
         let excess = self.clock()().since(began).saturating_sub(MAX_ROUND);
         self.origin += excess;
@@ -197,7 +197,8 @@ impl Io {
         });
     }
 
-    /// Starts the round's writes. The lanes come first, because a follower has to receive and store.
+    /// Starts the round's writes. The lanes come before the disk, because a follower must both
+    /// receive and store an entry.
     pub(super) fn flush(&mut self) {
         let due = self.peers.flush(self.now);
         self.timers.set(Timer::Flush, &mut self.flush_timer, due);

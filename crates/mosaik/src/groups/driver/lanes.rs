@@ -326,7 +326,8 @@ impl Driver {
         Ok(member.map(|member| (&mut **member, &mut self.io)))
     }
 
-    /// Tells the groups that wait for the peer that a frame holds up a lane to or from it.
+    /// Reports that a slow frame delays a lane to or from `peer`. Only the groups that wait for the
+    /// peer are told.
     fn on_delayed(&mut self, peer: PeerId) {
         let key = peer_key(&peer);
         for slot in self.io.peers.slots_to_delay(&peer, self.io.now) {

@@ -41,7 +41,8 @@ pub(super) struct Leaving {
 }
 
 impl Member {
-    /// Starts to leave the group. A member stored on disk keeps its data unless `permanently` is set.
+    /// Starts to leave the group. A member stored on disk keeps its data unless `permanently` is
+    /// set.
     pub(super) fn leave(&mut self, permanently: bool, io: &mut Io) {
         if self.leaving.is_some() {
             return;

@@ -80,8 +80,9 @@ impl Member {
             }
         }
         if join.core.guarded {
-            // The host chooses both the clock and the disk, and could make a member that has lost its
-            // log return under its old name. The step leaves room for the core's own renewals.
+            // The host controls both the clock and the disk, and could make a member that has lost
+            // its log return with its old incarnation. So count instead, in steps that leave
+            // numbers free for the core's own renewals.
             io.incarnation += 1 << 34;
             join.core.incarnation = io.incarnation;
         }
@@ -93,7 +94,8 @@ impl Member {
             _ => Core::new,
         };
         let mut config = join.core.clone();
-        // Servers with credentials ignore a client that asks to vote, as one with an old log would.
+        // Servers with credentials ignore a client that asks to vote. A client with an old log
+        // would ask, so make it an observer.
         if join
             .shared
             .grants()
@@ -152,7 +154,8 @@ impl Member {
 
     pub(super) fn handle(&mut self, input: Input, io: &mut Io) {
         self.touched = true;
-        // Leases depend on the timestamps of commands, which must not fall behind with the driver's clock.
+        // The driver's clock falls behind under overload. Timestamps of commands must not, because
+        // leases depend on them.
         if self.discounted != io.discounted && has_commands(&input) {
             self.discounted = io.discounted;
             self.handle(Input::Clock(io.wall_time()), io);

@@ -8,9 +8,9 @@
 //! The driver does not know the types of commands and queries. The applier, the task that
 //! runs a group's state machine, handles those.
 //!
-//! A group's `Member` has one part for each job: `membership` (its peers), `proposing` (the program's
-//! calls), `log` (storing and applying), `publishing` (its status) and `leaving`. The fields of a part
-//! are private to its module.
+//! A group's `Member` has one part for each job: `membership` (its peers), `proposing` (the
+//! program's calls), `log` (storing and applying), `publishing` (its status) and `leaving`. The
+//! fields of a part are private to its module.
 
 mod backlog;
 pub(super) mod blocked;

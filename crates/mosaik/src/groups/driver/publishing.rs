@@ -22,7 +22,8 @@ pub(super) struct Published {
     /// This member's incarnation number when [`is_role_settled`] last returned `true`. The
     /// member goes online only if that is still its incarnation.
     settled: Option<u64>,
-    /// How many voter failures the group tolerated, if voters that are only late do not count as failed.
+    /// How many voter failures the group tolerated, if voters that are only late do not count as
+    /// failed.
     tolerated: Option<u32>,
 }
 
@@ -104,7 +105,7 @@ impl Member {
             return;
         };
         let (group, voters) = (self.config.group_id(), status.membership.voters().len());
-        // A keeper that is down is reported once, for the registry.
+        // Under keepers, only the registry warns, so that a keeper that is down is reported once.
         let should_warn = self.shared.kept.is_none()
             || matches!(self.config.hosting_mode, HostingMode::Registry(_));
         if should_warn && before.is_some_and(|before| losses < before) {
@@ -124,7 +125,8 @@ impl Member {
         }
     }
 
-    /// Corrects the core's figure, which drops whenever a busy voter answers one heartbeat late.
+    /// Returns how many voters may fail, counting late but connected voters as working. The core's
+    /// figure, `spare`, drops whenever a busy voter answers one heartbeat late.
     fn with_late_voters(&self, spare: u32, status: &Status) -> u32 {
         let (voters, quorum) = (status.membership.voters(), status.membership.quorum());
         if spare as usize + quorum >= voters.len() {

@@ -220,7 +220,8 @@ impl Driver {
                 tokio::task::yield_now().await;
             }
             inbox.take(&mut commands);
-            // A command that has just arrived must not get an earlier time, or its delay would end early.
+            // Update the time. A command that has just arrived must not get an earlier one, or its
+            // delay would end early.
             self.discount_overload(began);
             self.io.update_now();
             busy = commands.len() >= YIELD_THRESHOLD;
@@ -245,7 +246,8 @@ impl Driver {
 
     fn on_command(&mut self, command: Command) {
         match command {
-            // The peer policies of all groups change when the registry loses its leader.
+            // Do not wake the group: when the registry loses its leader, the peer policies of all
+            // groups change at once.
             Command::Action {
                 action: Action::ReviewPeerPolicy,
                 ..
@@ -577,7 +579,7 @@ impl Driver {
                 Timer::Probe(slot) => self.on_probe_timer(slot),
                 Timer::Pacing(slot) => self.with(slot, Member::on_pacing_timer),
                 Timer::Lane(peer) => self.io.peers.on_timer(peer),
-                // Each round ends with these duties.
+                // These only wake the driver, which does their work at the end of each round.
                 Timer::Flush | Timer::Backlog | Timer::Throttle => {}
                 Timer::Space => self.on_space_timer(),
             }

@@ -184,9 +184,10 @@ pub(crate) struct Shared {
     pub(crate) is_outvoted: core::sync::atomic::AtomicBool,
     /// When this member last gave up its side of a fork, and began to join the other.
     pub(crate) merged_at: Mutex<Option<Instant>>,
-    /// The collections whose content has moved into this one, or is to.
+    /// The collections whose content has moved or will move into this one.
     pub(crate) predecessors: Mutex<Vec<GroupId>>,
-    /// The stored groups beside which this one must not be founded, each with a description.
+    /// The stored groups whose names conflict with this one's, each with the difference. They
+    /// prevent its founding.
     pub(crate) namesakes: Mutex<Vec<(GroupId, String)>>,
     pub(crate) changes: Option<crate::groups::sweep::OwnChanges>,
     /// Set if the group is under keepers.
@@ -236,7 +237,7 @@ impl Shared {
         self.note_change();
     }
 
-    /// Has the node's periodic duties look at the group.
+    /// Makes the node's periodic tasks visit the group in their next round.
     pub(crate) fn note_change(&self) {
         if let Some(changes) = &self.changes {
             changes.note();

@@ -9,7 +9,7 @@ use {
 pub(super) enum Timer {
     /// The next tick of a group's consensus state machine.
     Core(Slot),
-    /// A bond's retry or handshake timeout. Among the expiries, the next check of its tickets.
+    /// A bond's retry or handshake timeout. In `Io::expiries`, the next check of its tickets.
     Bond(Slot, PeerKey),
     /// The time limit for this node to leave a group gracefully.
     Leave(Slot),
@@ -21,7 +21,7 @@ pub(super) enum Timer {
     Lane(PeerId),
     /// When a lane's deferred frames are due.
     Flush,
-    /// When more groups may learn of a change.
+    /// When more groups may receive their pending events.
     Backlog,
     /// When more may be sent to servers that are copying.
     Throttle,

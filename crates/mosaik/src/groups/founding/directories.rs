@@ -1,6 +1,7 @@
-//! The notes in which each durable node tells this machine what its data directory holds.
+//! Notes that tell the other nodes on this machine what a durable node's data directory holds.
 //!
-//! No running node knows of a stopped one. So the notes outlast the process, and count for as long as its data exists.
+//! Running nodes cannot discover a stopped one. So its notes outlast its process, and count for as
+//! long as its data exists.
 //!
 //! ```text
 //! data/NETWORK.HASH/path        the directory's path; locked while a node uses the directory
@@ -8,7 +9,8 @@
 //! data/NETWORK.HASH/NAME/GROUP  the founding from which a group without servers descends
 //! ```
 //!
-//! A `NAME` stands for a kind and a name, whatever the types and settings. All functions here block.
+//! A `NAME` stands for a kind and a name, whatever the types and settings. All functions here
+//! block.
 
 use {
     super::{children, note_name, real_path, roots, roots_for},
@@ -58,7 +60,7 @@ pub(crate) fn of(network: &NetworkId) -> Vec<Note> {
     all().filter(|note| note.network == *network).collect()
 }
 
-/// A directory that cannot be read may have data.
+/// Returns whether a directory has any files. One that cannot be read counts as having some.
 pub(super) fn has_data(directory: &Path) -> bool {
     match fs::read_dir(directory) {
         Ok(files) => files.flatten().any(|file| file.file_name() != "lost+found"),
@@ -143,7 +145,8 @@ impl OwnNotes {
                     remove_entry(&file)?;
                 }
             }
-            // Replacing the file leaves behind the locks of any process that is only looking.
+            // Replace the file, so that the lock of a process that is only checking the old one
+            // cannot block ours.
             let staged = folder.join("path.new");
             fs::write(&staged, directory.as_os_str().as_encoded_bytes())?;
             let lock = File::open(&staged)?;
@@ -183,7 +186,8 @@ impl OwnNotes {
         self.write(|folder| folder.join(CLUSTER), &[]);
     }
 
-    /// Notes that a blank directory has become that of a node that is no server.
+    /// Removes the note that this was a server's directory, if it was blank at the start. Called on
+    /// a node that is not a server.
     pub(crate) fn forget_lost_cluster(&self) {
         for folder in self.folders.iter().filter(|_| self.was_blank) {
             logged(unless_missing(fs::remove_file(folder.join(CLUSTER))));
@@ -219,7 +223,8 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Returns a problem if one of the `notes` has the group from another founding, as when this one was on another machine.
+    /// Returns a problem if one of the `notes` has this group from another founding. That can
+    /// happen if this copy was founded on another machine.
     pub(crate) fn problem(&self, notes: &[Note], subject: &Subject) -> Option<Problem> {
         let is_other = |note: &&Note| {
             let founding = fs::read(entry(&note.folder, &self.name, &self.group));

@@ -1,8 +1,10 @@
-//! What this machine knows of data that may exist, so that no node founds a second copy.
+//! Records of the data that may exist on this machine or its servers, so that no node founds a
+//! second copy.
 //!
-//! [`mosaik_protocol::founding`] has the rule, and `driver/membership/founding.rs` applies it to each member. Here are its
-//! sources: the other data `directories` on this machine, the `servers` that it knows of, and the `names` and
-//! `settings` in the node's own directory. The notes guard against mistakes, and are no part of consensus.
+//! [`mosaik_protocol::founding`] has the rule, and `driver/membership/founding.rs` applies it to
+//! each member. This module has the rule's sources: the other data `directories` on this machine,
+//! the known `servers`, and the `names` and `settings` in the node's own directory. These notes
+//! guard against mistakes, and are not part of consensus.
 
 pub(crate) mod directories;
 pub(crate) mod names;
@@ -41,7 +43,8 @@ fn roots(name: &str) -> impl Iterator<Item = PathBuf> {
     runtime_roots(name).chain(lasting)
 }
 
-/// Like [`roots`], for the notes on a data `directory`, which would be useless inside it.
+/// Like [`roots`], for writing notes on a data `directory`. Skips a state directory inside it,
+/// where the notes would be useless.
 fn roots_for(name: &str, directory: &Path) -> Vec<PathBuf> {
     let state = StateDirectory::find().filter(|state| !state.path().starts_with(directory));
     let lasting = state.and_then(|state| match state.create() {
@@ -54,18 +57,19 @@ fn roots_for(name: &str, directory: &Path) -> Vec<PathBuf> {
     runtime_roots(name).chain(lasting).collect()
 }
 
-/// Returns the same path, whichever one leads to the directory.
+/// Returns the directory's canonical path, or the given one if that fails.
 fn real_path(directory: &Path) -> PathBuf {
     fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned())
 }
 
-/// Names a data directory in the notes.
+/// Returns the hash that identifies a data directory in the notes.
 fn note_name(directory: &Path) -> String {
     let hash = Digest::hash(real_path(directory).as_os_str().as_encoded_bytes());
     hash.short().to_string()
 }
 
-/// Implements `mosaik keeper forget` for the networks that `selects` accepts. Returns whether any had notes.
+/// Implements `mosaik keeper forget` for the networks that `selects` accepts. Returns whether any
+/// had notes.
 pub fn forget_notes(selects: &dyn Fn(NetworkId) -> bool) -> io::Result<bool> {
     let of_servers = servers::all_networks();
     let stopped = directories::all().filter(|note| !note.is_in_use());

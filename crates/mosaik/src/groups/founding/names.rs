@@ -1,7 +1,7 @@
 //! [`Names`]: a file in the data directory that says which collections the stored groups are.
 //!
-//! The store has only ids, from which types and validators cannot be recovered. The file only serves to
-//! find stranded data, so a node works without it.
+//! The store has only ids, from which types and validators cannot be recovered. The file only
+//! serves to find stranded data, so a node works without it.
 
 use {
     crate::{
@@ -60,7 +60,8 @@ impl Names {
             let Some(name) = config.naming.name else {
                 continue;
             };
-            // A program that no longer has its migration learns of it only once it has read its log.
+            // Keep the recorded predecessors. A program whose migration has been removed learns of
+            // them only once it has read its log.
             if let Some(known) = self
                 .notes
                 .get(config.group_id())
@@ -86,7 +87,8 @@ impl Names {
         replace_file(&self.path, &self.notes.encode().map_err(io::Error::other)?)
     }
 
-    /// Returns whether one of the two groups migrates from the other. The migration reports on them.
+    /// Returns whether one of the two groups migrates from the other. The migration reports on
+    /// them.
     pub(crate) fn are_related(&self, one: &GroupId, other: &GroupId) -> bool {
         let follows = |new, old| {
             self.notes
@@ -103,7 +105,8 @@ impl Names {
             .any(|note| note.predecessors.contains(group))
     }
 
-    /// Returns those of the `unused` groups that have the name of `config`, each with the difference.
+    /// Returns those of the `unused` groups that have the name of `config`, each with the
+    /// difference.
     pub(crate) fn namesakes(
         &self,
         config: &GroupConfig,

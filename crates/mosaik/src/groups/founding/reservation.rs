@@ -1,4 +1,5 @@
-//! [`Reservation`]: why somebody else may have a name, in the words that every interface shows.
+//! [`Reservation`]: why a name may already be in use elsewhere, in the words that every interface
+//! shows.
 
 use {
     super::{directories, servers::KnownServers},
@@ -20,7 +21,8 @@ pub enum Reservation {
     Kept(NetworkId),
     /// Running servers refuse this node, so it cannot learn what they keep.
     Refused,
-    /// A seed, a process on this machine or a node that was in the local network first has another release or network key, so this node cannot learn what that node holds.
+    /// A peer has another release or network key, so this node cannot learn what it holds. The peer
+    /// is a seed, a process on this machine, or a node that was in the local network first.
     Incompatible(IncompatiblePeer),
     /// Another data directory on this machine holds the name.
     Stored {
@@ -97,8 +99,9 @@ impl fmt::Display for Reservation {
     }
 }
 
-/// Returns why a node without a role, or beside an incompatible peer any node, must not create the collection with this name,
-/// description and group. Of the data directories, only those of stopped nodes count. Blocks.
+/// Returns why this node must not create the collection with this name, description and group. An
+/// incompatible peer bars any node, and the other reasons apply to a node without a role. Only the
+/// data directories of stopped nodes count. Blocks.
 pub fn reservation(
     discovery: &Discovery,
     store: Digest,

@@ -1,7 +1,8 @@
 //! [`KnownServers`]: what this machine knows of a network's servers, also while they are stopped.
 //!
-//! Servers and their clients note in the runtime directories what the servers keep, so that a node without a role
-//! creates no private copy of it. A *key* stands for a collection's kind and name, or is a group's id.
+//! Servers and their clients note in the runtime directories what the servers keep, so that a node
+//! without a role creates no private copy of it. A *key* stands for a collection's kind and name,
+//! or is a group's id.
 //!
 //! ```text
 //! servers/NETWORK/CLUSTER/keys/KEY          an empty file
@@ -92,7 +93,7 @@ fn folders(
 
 /// Returns whether the cluster had servers on this machine, and all their data is gone.
 fn is_erased(cluster: &Path) -> bool {
-    // Another network's node removes the note on a directory when it takes that over.
+    // A node of another network removes the note on a directory when it takes the directory over.
     let is_noted = |note: &Path| {
         let network = NetworkId::from_hex(cluster.parent()?.file_name()?.to_str()?)?;
         let name = directories::folder_name(&network, note.file_name()?.to_str()?);
@@ -118,7 +119,8 @@ fn is_erased(cluster: &Path) -> bool {
     notes.peek().is_some() && notes.all(is_gone)
 }
 
-/// Changes the notes on a running cluster in each of the network's `folders`. A node works without them.
+/// Changes the notes on a running cluster in each of the network's `folders`. A node works without
+/// them.
 fn edit(
     folders: impl Iterator<Item = PathBuf>,
     cluster: u64,
@@ -146,7 +148,8 @@ pub(crate) fn note_use(discovery: &Discovery, cluster: u64, group: Digest, name:
         folders(discovery, runtime_roots(FOLDER)),
         cluster,
         |cluster| {
-            // A server on this machine knows better whether the collection has taken its name, and removes outdated keys.
+            // If a server runs on this machine, note only the group's id. That server knows better
+            // whether the collection has taken its name, and removes outdated keys.
             let has_server = cluster.join(DIRECTORIES).exists();
             let file = |key: Digest| cluster.join(KEYS).join(key.to_string());
             let named = file(name.unwrap_or(group));
@@ -187,7 +190,8 @@ pub(crate) fn note_server(discovery: &Discovery, cluster: u64, directory: &Path,
                     outdated.push(file.path());
                 }
             }
-            // A name may replace its group's id, and one of them must be there at all times.
+            // Write before removing: a name may replace its group's id, and one of the two must
+            // exist at all times.
             missing
                 .iter()
                 .try_for_each(|key| fs::write(folder.join(key), []))?;
@@ -198,7 +202,8 @@ pub(crate) fn note_server(discovery: &Discovery, cluster: u64, directory: &Path,
     );
 }
 
-/// Removes the notes on erased clusters, and on those whose last directory now has the data of `own`.
+/// Removes the notes on erased clusters, and on those whose last directory now has the data of
+/// `own`.
 fn sweep(own: &Path, note: &Path) -> io::Result<()> {
     let siblings = own.parent().into_iter().flat_map(children);
     for other in siblings.filter(|other| other != own && other.join(note).exists()) {

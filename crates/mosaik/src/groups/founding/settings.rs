@@ -1,7 +1,8 @@
-//! Finds the groups that the node's own data directory holds with other types or settings than the program now uses.
+//! Finds the groups that the node's own data directory holds with other types or settings than the
+//! program now uses.
 //!
-//! The store records only ids, so this module tries other consensus settings until the resulting id matches a
-//! stored one. [`Names`] finds the collections whose types or validators have changed.
+//! The store records only ids, so this module tries other consensus settings until the resulting id
+//! matches a stored one. [`Names`] finds the collections whose types or validators have changed.
 
 use {
     super::names::Names,
@@ -138,7 +139,8 @@ impl Unopened {
         self.groups.lock().contains(group)
     }
 
-    /// Returns those that have content under the name of `config`, each with the difference. Blocks.
+    /// Returns the unopened groups that have content under the name of `config`, each with the
+    /// difference. Blocks.
     pub(crate) fn namesakes(
         &self,
         store: &mut DiskStore,

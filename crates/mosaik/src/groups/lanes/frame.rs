@@ -109,7 +109,8 @@ pub(crate) enum Frame {
     Lead {
         slot: u32,
     },
-    /// The sender is still reading a frame of the receiver, and so has not seen the later ones.
+    /// The sender is still reading one of the receiver's frames, and so has not seen the later
+    /// ones.
     Delayed,
     /// A frame of this unknown kind, without its body.
     Unknown(u8),
@@ -206,7 +207,8 @@ impl Frame {
         (bytes.freeze(), payload)
     }
 
-    /// Appends all but the payload, and returns that. A core message continues with `tail_bytes`.
+    /// Appends the frame without its payload, and returns the payload. `tail_bytes` is the size of
+    /// the part of a core message that the caller appends after it.
     pub(super) fn encode_into(self, bytes: &mut BytesMut, tail_bytes: usize) -> Option<Bytes> {
         match self {
             Self::Core { slot, message } => {

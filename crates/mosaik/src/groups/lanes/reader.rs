@@ -19,7 +19,7 @@ const COPY_BYTES: usize = 16 << 10;
 const KEPT_BYTES: usize = 64 << 10;
 /// Maximum payload frame size until the peer has proven that it holds a group key.
 const UNPROVEN_BYTES: usize = 4 << 10;
-/// The most room that is made for a frame before it has arrived.
+/// The most capacity that is reserved for a frame before it has arrived.
 const RESERVED_BYTES: usize = 512 << 10;
 /// How often a frame that takes long to arrive is reported.
 pub(crate) const DELAY_INTERVAL: Duration = Duration::from_millis(25);
@@ -48,7 +48,7 @@ impl ReaderError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Frames,
-    /// More of a frame has arrived, which has been incomplete for a while.
+    /// A frame has been incomplete for a while, but more of it has arrived.
     Delayed,
     /// The next frame is too large to accept until the peer proves that it holds a group key.
     NeedsProof,

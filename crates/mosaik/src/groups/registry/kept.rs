@@ -1,4 +1,4 @@
-//! What the task that plays a node's role does to its groups.
+//! The operations on groups for the task that plays the node's role.
 
 use {
     super::{Groups, Overview},
@@ -57,7 +57,7 @@ impl Overview {
         }
     }
 
-    /// Takes the commands of `peer` that have waited for the server's decision on `intent`.
+    /// Accepts the commands of `peer` that have waited for the server's decision on `intent`.
     pub(crate) fn allow(&self, peer: PeerId, intent: Intent) {
         self.act(Action::Allow(peer, intent));
     }
@@ -77,7 +77,7 @@ impl Overview {
         self.act(Action::Forget);
     }
 
-    /// Ends this member without a word to the others, which are ending too.
+    /// Ends this member without notifying the others, which are ending too.
     pub(crate) async fn erase(&self) {
         if let Some(kept) = &self.shared.kept {
             kept.is_dropped.store(true, Ordering::Release);
@@ -87,7 +87,8 @@ impl Overview {
         drop(self.shared.ended.subscribe().wait_for(|ended| *ended).await);
     }
 
-    /// Replaces the commands that are committed now by a snapshot. Does not return if the state cannot be saved.
+    /// Replaces the commands that are committed now by a snapshot. Does not return if the state
+    /// cannot be saved.
     pub(crate) async fn compact(&self) {
         let upto = self.shared.status.lock().commit_index;
         while self.shared.status.lock().base_index < upto
@@ -101,7 +102,7 @@ impl Overview {
 }
 
 impl Groups {
-    /// Holds all groups still. Returns `None` if the node is closing.
+    /// Pauses all groups. Returns `None` if the node is closing.
     pub(crate) async fn hold(&self) -> Option<Hold> {
         Hold::begin(&self.0.inbox).await
     }

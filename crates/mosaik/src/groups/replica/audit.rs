@@ -66,7 +66,8 @@ impl Audit {
         let last_ms = commands.last()?.time.0;
         let before_ms = core::mem::replace(&mut self.seen_ms, last_ms);
         let passes = |period: u64| last_ms / period > before_ms / period;
-        // Most batches end at the shortest possible period, before any lock is taken.
+        // Most batches do not even pass the shortest possible period, so check that before taking
+        // any lock.
         if !passes(period_ms(0, 0, 0, 1)) || self.running.is_some() {
             return None;
         }

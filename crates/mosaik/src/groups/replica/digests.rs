@@ -35,7 +35,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     /// The lineage. An audit mixes in the command's term and time, so that it does not mistake a
-    /// conflicting log, which consensus reports and replaces, for a wrong state.
+    /// conflicting log for a wrong state. Consensus reports and replaces such a log.
     history: Digest,
     pub(super) index: Index,
 }

@@ -138,7 +138,8 @@ impl Divergence {
         });
     }
 
-    /// The text is the same on all members that know the same, so that views show it once.
+    /// Builds the problem. Members with the same knowledge produce the same text, so that views
+    /// show it once.
     fn problem(&self, peers: impl IntoIterator<Item = PeerId>, is_decided: bool) -> Problem {
         let peers = peers
             .into_iter()

@@ -381,9 +381,9 @@ impl<M: StateMachine> Replica<M> {
 
 /// Decodes a command.
 ///
-/// `07a21ce` encoded commands without field names, which some command types
-/// need, so no member can decode those commands. `is_read_back` means that the proposer
-/// checked that the command decodes, in which case a failure is specific to this member.
+/// The release `07a21ce` encoded commands without field names, which some command types need, so no
+/// member can decode those commands. `is_read_back` means that the proposer checked that the
+/// command decodes, in which case a failure is specific to this member.
 fn decode<M: StateMachine>(bytes: &Bytes, is_read_back: bool) -> Read<M::Command> {
     // Catch panics in the user's decoder, so that the preceding commands are still applied.
     let decode = || mosaik_primitives::sharing::from_buffer(bytes, || M::decode_command(bytes));

@@ -45,8 +45,8 @@ pub(super) struct Parts<M: StateMachine> {
     pub(super) outlet: Outlet,
 }
 
-/// The first byte of a message between replicas. The driver takes those that start with 2, and
-/// any other kind is ignored.
+/// The first byte of a message between replicas. The driver itself handles kind 2, a command shape.
+/// Unknown kinds are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {

@@ -195,7 +195,8 @@ impl Disk {
         }
     }
 
-    /// Waits until every queued batch has completed, and adds the results to `done`. Can be cancelled.
+    /// Waits until every queued batch has completed, and adds the results to `done`. Can be
+    /// cancelled.
     pub(crate) async fn drain(&mut self, now: impl Fn() -> Instant, done: &mut Vec<Done>) {
         self.flush();
         while !(self.waiting.is_empty() && self.queued.is_empty() && self.refused.is_empty()) {
@@ -315,10 +316,12 @@ pub(crate) fn open(
     })
 }
 
-/// Marks the entries as committed that the saved state includes, which ends at `saved()`.
+/// Marks the entries that the saved state includes as committed. `saved` returns where that state
+/// ends.
 ///
-/// The machine keeps applying commands until it saves, so the state can be ahead of both the snapshot's
-/// metadata and the stored commit index. The core would otherwise feel free to replace those entries.
+/// The machine keeps applying commands until it saves, so the state can be ahead of both the
+/// snapshot's metadata and the stored commit index. Unless those entries count as committed, the
+/// core may replace them.
 fn commit_saved_commands(restored: &mut Restored, saved: impl FnOnce() -> Option<Cursor>) {
     let (Some(hard), Some(meta)) = (&mut restored.hard_state, &restored.snapshot) else {
         return;
@@ -336,7 +339,8 @@ fn commit_saved_commands(restored: &mut Restored, saved: impl FnOnce() -> Option
         }
         if let Ok(EntryBody::Commands(batch)) = entry.decode() {
             commands += u64::from(batch.count);
-            // A state from another member can be ahead of the log. Only an entry of the same term is part of it.
+            // A state from another member can be ahead of the log. Only an entry of the same term
+            // is part of it.
             if entry.term.0 == u64::from(saved.term()) {
                 hard.commit = hard.commit.max(entry.index);
             }

@@ -128,7 +128,8 @@ impl Member {
     ) {
         self.log.carrying.current = None;
         if let Some(carrier) = self.machine.carrier() {
-            // A member without a vote carries nothing over, and its voters may die before they do.
+            // An observer resubmits nothing. Its writes depend on its side's voters, which may die
+            // before they resubmit them.
             let depends_on_others = self.membership.observes() && self.requests.has_written;
             carrier.note_lost_merge(dropped > 0 || depends_on_others);
         }

@@ -32,8 +32,8 @@ use {
 const MAX_RETAINED_ENTRIES: u64 = 262_144;
 /// Like `MAX_RETAINED_ENTRIES`, but limits the size of the log in bytes.
 const MAX_RETAINED_BYTES: u64 = 64 << 20;
-/// A durable member lets its log grow to this multiple of its state's size before it saves the state
-/// again. Saving then adds only a fraction to the bytes that the log itself writes.
+/// A durable member lets its log grow to this multiple of its state's size before it saves the
+/// state again. Saving then adds only a fraction to the bytes that the log itself writes.
 const LOG_PER_STATE: u64 = 4;
 /// Limits [`LOG_PER_STATE`], and with it the log that a restart must replay for a small state.
 const MAX_DEFERRED_LOG_BYTES: u64 = 64 << 20;
@@ -84,8 +84,8 @@ pub(crate) struct Compaction {
     /// Set once the state machine turns out not to support `save`.
     cannot_save: bool,
     growth_reported: bool,
-    /// The entries up to here must go, without the usual tail, because they may have deleted values
-    /// or a machine's earlier version.
+    /// The log must be compacted up to here without keeping the usual tail, because these entries
+    /// may contain deleted values or a machine's earlier version.
     purge_upto: LogIndex,
     offered: Option<Instant>,
     /// The snapshot that the consensus core has asked the driver to fetch from another member.

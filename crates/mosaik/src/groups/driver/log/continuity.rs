@@ -21,7 +21,8 @@ use {
     std::{path::PathBuf, sync::Arc},
 };
 
-/// Returns why running members stay apart from this node, with the remedy. A recovery would then fork the group.
+/// Returns why credentials or releases separate running members from this node, with the remedy. A
+/// recovery would then fork the group.
 fn refusal(stall: &consensus::Stall, io: &Io) -> Option<String> {
     let missing = || stall.missing.iter().filter_map(peer_id);
     let holder = stall
@@ -69,7 +70,8 @@ impl Member {
         self.report_stall(io);
     }
 
-    /// Returns the stall to show. Servers whose majority is connected are only late, and recovering would fork their group.
+    /// Returns the stall to report. Under keepers, no voter is reported as missing while a majority
+    /// is connected: those voters are only late, and a recovery would fork the group.
     fn stall_to_report(&self) -> Option<Stall> {
         let mut stall = self.log.stall.clone().filter(|_| !self.is_denied())?;
         let Some(kept) = &self.shared.kept else {
@@ -89,7 +91,7 @@ impl Member {
         Some(stall)
     }
 
-    /// Reports a stall again if a late server has lost its connection, or the reverse.
+    /// Reports a stall again if a late server has disconnected, or a missing one has connected.
     pub(crate) fn review_stall(&mut self, io: &Io) {
         let current = self
             .stall_to_report()
@@ -101,7 +103,7 @@ impl Member {
 
     fn report_stall(&mut self, io: &Io) {
         let group = *self.config.group_id();
-        // A guest that has not joined its zone yet logs what it is waiting for by itself.
+        // A guest that has not joined its zone yet has its own log message for the wait.
         let is_joining = io
             .warden
             .as_ref()
@@ -115,7 +117,8 @@ impl Member {
         self.publish_stall(io);
     }
 
-    /// The voters only seem to be missing to a client that they refuse, which must not advise a recovery.
+    /// Returns whether the servers deny this client access. Their voters then only seem to be
+    /// missing, so the client must not advise a recovery.
     fn is_denied(&self) -> bool {
         self.shared
             .blocked

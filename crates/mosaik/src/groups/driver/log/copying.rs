@@ -1,6 +1,8 @@
-//! [`Copying`]: holds back the old entries and the snapshots that a server sends to a learner, until the node's `Throttle` allows them.
+//! [`Copying`]: holds back the old entries and the snapshots that a server sends to a learner,
+//! until the node's `Throttle` allows them.
 //!
-//! Heartbeats and recent entries pass, and so does whatever a voter or a client's replica needs. To the consensus core, this is a slow disk or link.
+//! Heartbeats and recent entries are not delayed, nor is anything that a voter or a client's
+//! replica needs. To the consensus core, the delay looks like a slow disk or link.
 
 use {
     super::throttle::QueuePosition,
@@ -21,16 +23,19 @@ use {
     std::collections::{BTreeMap, VecDeque},
 };
 
-/// The size of one read of the log. It is charged in advance, which limits the reads that run at once.
+/// The size of one read of the log. It is charged in advance, which limits the reads that run at
+/// once.
 const READ_BYTES: usize = 256 << 10;
-/// What the offer of a snapshot is charged, for the work of saving it.
+/// The bytes charged for offering a snapshot, which account for the work of saving it.
 const OFFER_BYTES: usize = 64 << 10;
 /// Smaller messages of a state sync wait only behind larger ones.
 const MIN_PART_BYTES: usize = 4 << 10;
-/// A part is sent regardless beyond these limits, because its receiver has a timeout and may lack flow control.
+/// Beyond this delay or [`MAX_PARTS`], a part is sent despite the throttle, because its receiver
+/// has a timeout and may lack flow control.
 const MAX_PART_DELAY: Duration = Duration::from_secs(2);
 const MAX_PARTS: usize = 64;
-/// A learner gets its vote shortly before it has caught up. The reads of that time do not wait, but are charged.
+/// How long after a throttled read other reads are still charged. A learner gets its vote shortly
+/// before it has caught up, and its reads then no longer wait.
 const CHARGE_WINDOW: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -62,7 +67,8 @@ impl Copying {
 }
 
 impl Member {
-    /// The registry is exempt, because a new server can do nothing without it.
+    /// Returns whether this is a server's member, whose copying is throttled. The registry is
+    /// exempt, because a new server can do nothing without it.
     fn is_throttled(&self) -> bool {
         self.shared.is_keeper() && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
     }
@@ -123,14 +129,16 @@ impl Member {
         } else if io.now >= copying.charged_until {
             return;
         }
-        // The core reads the preceding entry only for its term, and a large one by itself.
+        // Skip the first entry, which the core reads only for its term. A large one is read by
+        // itself, so a single entry is charged half.
         io.throttle.charge(match entries {
             [only] => only.body.len() / 2,
             _ => entries.iter().skip(1).map(|entry| entry.body.len()).sum(),
         });
     }
 
-    /// Releases what must not wait any longer, and queues the group for the rest.
+    /// Sends the data that must not wait any longer, and queues the group in the throttle for the
+    /// rest.
     pub(crate) fn review_copying(&mut self, io: &mut Io) {
         if self.log.copying.is_empty() && self.log.copying.position.is_none() {
             return;

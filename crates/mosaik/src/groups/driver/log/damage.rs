@@ -39,7 +39,8 @@ impl Member {
         }
     }
 
-    /// Reports the pending conflict for as long as the member runs. `kept` is the copy of its store.
+    /// Reports the pending conflict for as long as the member runs. `kept` is the copy of its
+    /// store.
     pub(crate) fn report_conflict(&mut self, kept: Option<&Path>) {
         if let Some((leader, index)) = self.health.conflict.take() {
             let kept = kept.map(Path::to_owned);

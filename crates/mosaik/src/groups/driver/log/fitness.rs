@@ -1,4 +1,5 @@
-//! [`Fitness`]: makes a leader hand over if its disk is full, slow or hung, or its state is wrong (ADR 46).
+//! [`Fitness`]: makes a leader hand over if its disk is full, slow or hung, or its state is wrong
+//! (ADR 46).
 
 use {
     crate::{groups::driver::member::Member, util::Backoff},
@@ -10,7 +11,8 @@ use {
 /// The delays between a leader's attempts to hand over. They grow because the other voters may be
 /// no better, and each attempt delays commands.
 const HANDOVER_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
-/// How long spreading gives a server no groups after it was unfit, and after it had to hand over (ADR 61).
+/// How long spreading assigns no groups to a server after it was unfit, and after it had to hand
+/// over (ADR 61).
 const UNFIT_COOLDOWN: Duration = Duration::from_secs(30);
 const HANDOVER_COOLDOWN: Duration = Duration::from_mins(10);
 

@@ -44,7 +44,7 @@ pub(super) struct Log {
     applied: LogIndex,
     /// How many times the state machine has been reset.
     epoch: u64,
-    /// Guards its own fields. The other parts ask it whether the core takes input.
+    /// Has private fields. The other parts ask it whether the core takes input.
     pub(super) compaction: Compaction,
     carrying: Carrying,
     pub(super) copying: Copying,

@@ -2,10 +2,10 @@
 //!
 //! The consensus core's writes are essential batches, which may use the store's reserve and never
 //! fail for lack of space. To make the reserve last, members refuse new commands, and leaders hand
-//! over to other voters. Elections, joins and strong reads continue, and so do the commands by which
-//! the registry lets other servers take over. If the reserve runs out too,
-//! the writes wait, and a follower cuts itself off so that its group counts it as missing. So does a
-//! follower that needs a snapshot, which would otherwise stay online with ever older data.
+//! over to other voters. Elections, joins and strong reads continue, and so do the commands by
+//! which the registry lets other servers take over. If the reserve runs out too, the writes wait,
+//! and a follower cuts itself off so that its group counts it as missing. So does a follower that
+//! needs a snapshot, which would otherwise stay online with ever older data.
 
 use {
     crate::groups::{
@@ -83,7 +83,7 @@ impl Member {
             && !matches!(self.core.status().role, RoleName::Leader | RoleName::Fresh)
     }
 
-    /// Returns whether this member takes no commands, for lack of space.
+    /// Returns whether this member refuses commands for lack of space.
     pub(crate) fn refuses_commands(&self) -> bool {
         let is_registry = matches!(self.config.hosting_mode, HostingMode::Registry(_));
         self.log

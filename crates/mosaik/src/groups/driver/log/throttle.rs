@@ -1,11 +1,12 @@
-//! [`Throttle`]: one budget for all that a server sends to servers that are copying its groups (ADR 61).
+//! [`Throttle`]: one budget for all that a server sends to servers that are copying its groups
+//! (ADR 61).
 
 use {
     crate::groups::driver::Slot, core::time::Duration, mosaik_primitives::time::Instant,
     std::collections::BTreeSet,
 };
 
-/// Bytes per second while the server commits commands, and while it does not.
+/// The rate in bytes per second while the server commits commands. `IDLE_RATE` applies otherwise.
 const BUSY_RATE: f64 = (8 << 20) as f64;
 const IDLE_RATE: f64 = (256 << 20) as f64;
 /// How long a server counts as busy after a command.
@@ -15,10 +16,11 @@ const COMMIT_FACTOR: usize = 2;
 const BURST_BYTES: f64 = (256 << 10) as f64;
 /// Limits the pause after one large entry.
 const MAX_DEBT_BYTES: f64 = (8 << 20) as f64;
-/// A waiting group sends heartbeats. With more of them, waiting would cost more than copying.
+/// The most groups that may wait. Each one sends heartbeats, so beyond this number waiting would
+/// cost more than copying.
 const MAX_WAITING: usize = 512;
 
-/// A group's place in the queue. The fields are in the order of their weight.
+/// A group's position in the queue. Positions are compared field by field, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueuePosition {
     pub(super) can_lose_a_voter: bool,
@@ -71,7 +73,7 @@ impl Throttle {
         }
     }
 
-    /// Adds what the time has earned, and forgets what was left unused.
+    /// Adds the budget for the elapsed time, and discards unused budget beyond the burst.
     pub(crate) fn refill(&mut self, now: Instant) {
         let elapsed = now.since(core::mem::replace(&mut self.refilled, now));
         let earned = (elapsed.as_secs_f64() * self.rate(now)).min(BURST_BYTES - self.balance);
@@ -83,7 +85,7 @@ impl Throttle {
         };
     }
 
-    /// Takes the group whose turn it is out of the queue.
+    /// Removes the first group from the queue, unless it must still wait.
     pub(crate) fn next(&mut self) -> Option<Slot> {
         if self.balance < 0.0 && self.waiting.len() <= MAX_WAITING {
             return None;
@@ -101,7 +103,8 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    /// Returns the groups that send their 256 KiB within a second. The odd ones are one failure from a stall.
+    /// Returns the groups that send their 256 KiB within a second. The odd ones are one failure
+    /// from a stall.
     fn second(groups: Slot, committed_per_ms: Option<usize>) -> Vec<Slot> {
         let (mut throttle, mut sent) = (Throttle::default(), Vec::new());
         for slot in 0..groups {

@@ -36,8 +36,8 @@ use {
     std::{collections::btree_map::Entry, sync::Arc},
 };
 
-/// A keeper that has yet to open a group will send a hello when it does. So its refusal counts as this many
-/// failures, which spares it the quick retries of thousands of groups.
+/// How many failures the refusal of a keeper counts as if it has not opened the group yet. This
+/// spares it the quick retries of thousands of groups. It sends a hello when it opens the group.
 const UNOPENED_FAILURES: u32 = 6;
 
 /// An established bond.
@@ -228,13 +228,14 @@ impl Member {
         self.answer_hello(peer, hello, !self.may_fetch(&peer), io);
     }
 
-    /// Returns whether a verdict may wait for the peer's current entry. That of a bonded peer may
-    /// not, or the peer could outlast its ticket by answering slowly.
+    /// Returns whether the decision on a peer may wait until its current entry is fetched. For a
+    /// bonded peer it may not, or the peer could outlast its ticket by answering slowly.
     fn may_fetch(&self, peer: &PeerId) -> bool {
         self.membership.up(&peer_key(peer)).is_none()
     }
 
-    /// Unless the known entry `is_final`, fetches the current one before it refuses the peer.
+    /// Accepts or refuses a hello. Unless the known entry `is_final`, fetches the peer's current
+    /// entry before refusing it.
     fn answer_hello(&mut self, peer: PeerId, hello: &Hello, is_final: bool, io: &mut Io) {
         let rights = match self.admit(peer, hello, is_final, io) {
             HelloDecision::Accepted(rights) => rights,

@@ -83,7 +83,8 @@ impl Driver {
             .iter()
             .map(|info| (*info.id(), info.update_version()));
         let grants = self.io.discovery.access().map(|access| access.version());
-        // A server's clients come and go, and must not each cost a pass over all groups.
+        // Skip the pass over all groups if no listing has changed, because a server's clients come
+        // and go often.
         if std::mem::replace(&mut self.seen.listing, (versions.collect(), grants))
             != self.seen.listing
         {

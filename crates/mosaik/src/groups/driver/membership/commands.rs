@@ -1,6 +1,7 @@
-//! Keeps members apart whose programs would misread each other's commands.
+//! Prevents bonds between members whose programs would misread each other's commands.
 //!
-//! The first message of a bond is the shape of the sender's commands, so the bond ends before any entry is taken.
+//! The first message of a bond is the shape of the sender's commands, so a conflict ends the bond
+//! before any entry is accepted.
 
 use {
     crate::{
@@ -26,7 +27,8 @@ use {
 /// The first byte of a [`Frame::Sync`] with a shape.
 pub(super) const SHAPE_TAG: u8 = 2;
 
-/// Sends the shape of a program's commands. Returns `false` if the lane is full, so that the handshake must be repeated.
+/// Sends the shape of a program's commands. Returns `false` if the lane is full, so that the
+/// handshake must be repeated.
 pub(super) fn announce(config: &GroupConfig, lane: &LaneSender, slot: Slot) -> bool {
     if !config.is_programs() {
         return true;
@@ -39,7 +41,8 @@ pub(super) fn announce(config: &GroupConfig, lane: &LaneSender, slot: Slot) -> b
 }
 
 impl Member {
-    /// Compares a peer's shape. This node may still be validating the hello that completes the bond.
+    /// Compares a peer's command shape with this member's. The shape may arrive while this node is
+    /// still validating the hello that completes the bond.
     pub(super) fn on_commands(&mut self, peer: PeerId, wire: &[u8], io: &mut Io) {
         let key = peer_key(&peer);
         let bond = self.membership.bonds.get_mut(&key);
@@ -56,7 +59,8 @@ impl Member {
         self.review_conflicts(io);
     }
 
-    /// Reports a peer with other commands, and keeps this member from founding a second copy beside it.
+    /// Reports a peer with conflicting commands, and keeps this member from founding a second copy
+    /// of that peer's group.
     pub(super) fn review_conflicts(&mut self, io: &mut Io) {
         let bonds = self.membership.bonds.values();
         let conflict = bonds

@@ -1,4 +1,5 @@
-//! Applies [the rule for founding](mosaik_protocol::founding) to a member, and tells users why it waits.
+//! Applies [the rule for founding](mosaik_protocol::founding) to a member, and tells users why it
+//! waits.
 
 use {
     crate::{
@@ -23,10 +24,11 @@ use {
 
 /// Reaching a node that is running normally takes less than this.
 const GRACE_PERIOD: Duration = Duration::from_secs(4);
-/// For how many bootstrap delays calls wait for a seed or a lock's founder, which may start a little later.
+/// For how many bootstrap delays calls wait for a seed or a lock's founder, which may start a
+/// little later.
 const BOOTSTRAP_DELAYS_TO_WAIT: u32 = 5;
 
-/// A bar, in words.
+/// The explanation of a [`Bar`] for users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
     pub(crate) kind: &'static str,
@@ -45,12 +47,13 @@ impl From<Reservation> for Reason {
 }
 
 pub(super) struct Barred {
-    /// What the core was last told. A member starts barred, because a single server would found at once.
+    /// The bar that the core was last given. A member starts barred, because a single server would
+    /// otherwise found the group at once.
     bar: Option<Bar>,
     since: Instant,
     shown: Option<Problem>,
     horizon: Horizon,
-    /// Whether the member has joined its group, and noted whether servers keep that.
+    /// Whether the member has checked, after joining its group, if servers keep that group.
     is_noted: bool,
 }
 
@@ -90,7 +93,7 @@ impl Member {
             &[Bar::Refused]
         };
         let found = bars.iter().find_map(|bar| match bar {
-            // These have reports of their own.
+            // Refusals and conflicting commands are reported separately.
             Bar::Refused => {
                 (self.membership.is_refused || self.membership.has_conflict).then_some((*bar, None))
             }
@@ -123,7 +126,7 @@ impl Member {
             Bar::Namesake => self.find_name_conflict(io),
             Bar::Incompatible => Some(Reservation::Incompatible(io.discovery.incompatible_peer()?).into()),
             Bar::NoFounder => io.discovery.reaches_other_machines().then(no_founder),
-            // A member without a vote only ever waits.
+            // An observer never founds a group, so the remaining bars do not apply.
             _ if self.membership.observes => None,
             Bar::KeptByServers => {
                 let keys = [self.config.naming.on_servers.unwrap_or(group), group];
@@ -145,9 +148,11 @@ impl Member {
             && matches!(self.config.hosting_mode, HostingMode::Exempt)
     }
 
-    /// Finds another data directory with this name. Of other ids, those count that the program neither opens nor migrates.
+    /// Finds another data directory that holds this name. A group with another id counts only if
+    /// the program neither opens nor migrates it.
     fn find_directory(&self, io: &mut Io) -> Option<Reservation> {
-        // Servers with credentials take no other node's copy, so waiting for one would let it block the name.
+        // Servers with credentials accept no other node's copy. If they waited for one, any node
+        // could block the name.
         if let Some(kept) = &self.shared.kept
             && (kept.keeping.lock().founding != Founding::Open
                 || kept
@@ -211,7 +216,7 @@ impl Member {
                 .max(GRACE_PERIOD),
             _ => GRACE_PERIOD,
         };
-        // Beside a running holder, the group's own reports are more exact.
+        // If a running peer holds the state, the group's own reports are more exact.
         let is_beside_holder = match bar {
             Bar::Refused | Bar::Namesake | Bar::Incompatible => false,
             Bar::KeptByServers => self.bonded_server().is_some(),
@@ -285,7 +290,8 @@ fn no_founder() -> Reason {
     }
 }
 
-/// Finds a server's directory on this machine that has data, or that was at this server's own path.
+/// Finds a server's directory on this machine that has data, or a note that this server's own, now
+/// blank, directory once had some.
 fn find_cluster(io: &mut Io) -> Option<Reason> {
     let own = io.notes.clone()?;
     let mut servers = io.directories().iter().filter(|note| note.is_servers());

@@ -32,9 +32,10 @@ pub(crate) struct Holders {
     holdings: Option<Holdings>,
     others: HashMap<GroupId, Vec<(PeerId, u32)>>,
     scan_at: Instant,
-    /// Whether a member that may bootstrap has asked. Only these need the slow search for removed lists.
+    /// Whether scans include the slow search for removed lists. Set once a member that may
+    /// bootstrap asks, because only those need it.
     is_thorough: bool,
-    /// What is known of servers, and until when that is reused.
+    /// The known servers, and when they must be read again.
     servers: Option<(KnownServers, Instant)>,
     directories: (Vec<Note>, Instant),
 }
@@ -116,7 +117,8 @@ impl Member {
             (io.holders.is_thorough, io.holders.scan_at) = (true, io.now);
         }
         let mut holders = io.holders_of(self.config.group_id());
-        // Servers with credentials take no other node's copy, so waiting for one would let it block the name.
+        // Servers with credentials accept no other node's copy. If they waited for one, any node
+        // could block the name.
         if let Some(kept) = &self.shared.kept
             && kept
                 .grants

@@ -127,7 +127,8 @@ impl Member {
         authority == Authority::Member
     }
 
-    /// Decides on a message with commands, if the node has credentials and the peer's other tickets let it write.
+    /// Returns whether the peer's grants allow the commands in `body`. Returns `None` unless there
+    /// are commands, this node has credentials, and the peer's other tickets let it write.
     fn is_granted(&self, peer: &PeerId, body: &Body) -> Option<bool> {
         let commands = match body {
             Body::Forward(forward) => &forward.commands,
@@ -158,7 +159,8 @@ impl Member {
         }
     }
 
-    /// The core ignores the request unless it leads and `peer` votes.
+    /// Handles a peer's request to lead. The core ignores it unless this member leads and `peer`
+    /// votes.
     pub(crate) fn on_lead(&mut self, peer: PeerId, io: &mut Io) {
         if self
             .membership

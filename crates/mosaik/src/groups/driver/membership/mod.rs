@@ -50,10 +50,10 @@ pub(super) struct Membership {
     /// Whether this member has only ever been an observer.
     observes: bool,
     probing: Probing,
-    /// The ids that compatible value types give the collection.
+    /// The ids that the collection would have with compatible value types.
     alternatives: Vec<NameConflict>,
     barred: founding::Barred,
-    /// Whether a problem says that a peer has other commands.
+    /// Whether a peer with conflicting commands is being reported as a problem.
     has_conflict: bool,
 }
 

@@ -1,7 +1,9 @@
-//! Keeps a member from founding an empty group while the content that its program expects has another id.
+//! Keeps a member from founding an empty group if the content that its program expects exists under
+//! another id.
 //!
-//! A collection's *alternatives* are the ids that compatible versions of its value type give it. Further namesakes
-//! are the stored groups with the same name, but other types or settings. A namesake that the program has opened does not count.
+//! There are two kinds of name conflict. A collection's *alternatives* are the ids that it would
+//! have with compatible versions of its value type. The others are stored groups with the same
+//! name, but other types or settings. A group that the program has opened is no conflict.
 
 use {
     super::founding::Reason,
@@ -20,11 +22,12 @@ use {
     mosaik_storage::{DiskStore, StoreError},
 };
 
-/// A group, and how it differs from this one.
+/// A group with the same name, and how it differs from this one.
 pub(crate) type NameConflict = (GroupId, String);
 
 impl Join {
-    /// Returns the collection's alternatives, unless it is under servers, which compare all collections of a name.
+    /// Returns the collection's alternatives. There are none under servers, which themselves
+    /// compare all collections of a name.
     pub(in crate::groups::driver) fn alternatives(&self) -> Vec<NameConflict> {
         match self.shared.kept {
             Some(_) => Vec::new(),
@@ -32,7 +35,8 @@ impl Join {
         }
     }
 
-    /// Finds the stored namesakes, and checks a program's commands. The `alternatives` must not be open. Blocks.
+    /// Finds name conflicts in the store, and checks that a program's commands match the stored
+    /// log. The `alternatives` must not be open. Blocks.
     pub(in crate::groups::driver) fn check_store(
         &self,
         store: &mut DiskStore,
@@ -83,7 +87,8 @@ impl Member {
             return None;
         }
         let (own, peers) = (io.discovery.me(), io.discovery.infos());
-        // A server opens all collections, so its keeper says which ones the program has left.
+        // A server opens all collections, so being open means nothing there. Its keeper says which
+        // ones the program has left.
         let is_hosted = self.shared.kept.is_some() && !self.config.is_programs();
         let advertised = alternatives.iter().filter_map(|alternative| {
             let voter = peers.iter().find(|peer| {

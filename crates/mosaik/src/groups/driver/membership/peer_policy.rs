@@ -14,12 +14,13 @@ use {
     mosaik_protocol::consensus::{Body, Message, PeerKey},
 };
 
-/// The size of the commands beyond which a group holds no further ones back. Their senders repeat them.
+/// The total size of the commands that a group holds back. Further ones are dropped, and their
+/// senders repeat them.
 const MAX_HELD_BYTES: usize = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct Screening {
-    /// Whether the peer has shown that it has no log of another founding.
+    /// Whether the peer has shown that its log, if any, is not from another founding.
     has_passed: bool,
     held: Vec<(Intent, Message, usize)>,
 }
@@ -31,7 +32,7 @@ impl Member {
             .is_some_and(|peer_policy| peer_policy.is_suspended)
     }
 
-    /// Returns whether it counts that the peer lists the group, or has its key.
+    /// Returns whether to believe a peer that advertises the group, or has its key.
     pub(super) fn heeds(&self, peer: &PeerEntry) -> bool {
         self.shared.grants().is_none_or(|grants| grants.heeds(peer))
     }
@@ -92,7 +93,8 @@ impl Member {
         }
     }
 
-    /// Returns whether the peer may hear from this member. With a dropped log, it would begin to merge.
+    /// Returns whether this member may send messages to the peer. A peer with the log of a dropped
+    /// generation would begin to merge on receiving one.
     pub(super) fn is_screened(&self, key: &PeerKey) -> bool {
         !self
             .shared
@@ -112,7 +114,7 @@ impl Member {
         bytes: usize,
         io: &mut Io,
     ) -> Option<Message> {
-        // A peer that is admitted now stays so when the policy changes.
+        // A peer that is admitted now stays admitted when the policy changes.
         if matches!(message.body, Body::Hello(_))
             && self.is_screened(&message.from.peer)
             && let Some(up) = self
@@ -184,7 +186,7 @@ impl Member {
         None
     }
 
-    /// Passes the held commands on that are `allowed`, and discards the others.
+    /// Passes the held commands that are `allowed` to the core, and discards the others.
     pub(crate) fn release_held_commands(&mut self, key: PeerKey, allowed: Intent, io: &mut Io) {
         let up = self
             .membership

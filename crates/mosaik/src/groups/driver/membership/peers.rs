@@ -80,7 +80,7 @@ pub(crate) struct Peer {
     probes: BTreeSet<(Slot, bool)>,
     /// The start of the rate-limit window, and the number of probes received in it.
     probed: (Instant, u32),
-    /// When the groups last heard that a frame holds up a lane.
+    /// When the groups were last told that a slow frame delays a lane.
     delayed_at: Instant,
 }
 
@@ -194,7 +194,8 @@ impl Peers {
             .map_or_default(|peer| peer.slots.iter().copied().collect())
     }
 
-    /// Like [`Self::slots`], but empty if the previous call was just now. A peer can report delays at any rate.
+    /// Like [`Self::slots`], but returns nothing if called again too soon, because a peer can
+    /// report delays at any rate.
     pub(crate) fn slots_to_delay(&mut self, peer: &PeerId, now: Instant) -> Vec<Slot> {
         match self.table.get_mut(peer) {
             Some(entry) if now.since(entry.delayed_at) >= DELAY_INTERVAL / 2 => {

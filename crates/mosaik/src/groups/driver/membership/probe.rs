@@ -50,7 +50,8 @@ impl Member {
     pub(crate) fn schedule_probe(&mut self, io: &mut Io) {
         let alone = self.membership.listed.peers.is_empty() && self.leaving.is_none();
         let wait = Backoff::new(INITIAL_DELAY, MAX_DELAY).after(self.membership.probing.rounds);
-        // Servers compare namesakes by content, and tell their clients. A single server is rightly alone.
+        // Servers compare groups of the same name by content, and tell their clients. A single
+        // server is expected to have no peers.
         let is_served = self.shared.kept.as_ref().is_some_and(|kept| {
             kept.is_client || self.config.naming.is_internal || self.config.naming.is_unlisted
         });
@@ -121,7 +122,7 @@ impl Member {
         {
             *self.shared.other_machine.lock() = Some(machine.to_owned());
         }
-        // A group that has other members works, whatever a newcomer opens.
+        // If the group has other members, it works, and the newcomer has the wrong type.
         let of_types = if self.membership.listed.peers.is_empty() {
             Cause::OurType
         } else {

@@ -40,7 +40,8 @@ impl Member {
             self.review_conflicts(io);
         }
         let needs_tickets = self.membership.admission.needs_tickets();
-        // The rule for keepers is part of no id, so the other keepers may have one that this node lacks.
+        // The registry is checked even without validators. The admission rule for keepers is not
+        // part of any id, so the other keepers may have a rule that this node lacks.
         if !needs_tickets && !matches!(self.config.hosting_mode, HostingMode::Registry(_)) {
             return;
         }
@@ -73,8 +74,8 @@ impl Member {
         // Tell the application only if no member admits this node. A single member that refuses it
         // may just be validating tickets with outdated keys.
         let is_shut_out = self.membership.is_alone();
-        // After a new ticket, calls wait for the members' next answer, unless this node could commit
-        // them on its own in the meantime.
+        // After a new ticket, calls wait for the members' next answer, unless this node could
+        // commit them on its own in the meantime.
         let tickets = tickets.filter(|_| !self.could_continue_alone());
         self.shared
             .set_refused(refuser.filter(|_| is_shut_out), tickets);

@@ -1,7 +1,9 @@
-//! Decides which of a leader's messages to other keepers may wait for their lane's next write (ADR 51).
+//! Decides which of a leader's messages to other keepers may wait for their lane's next write
+//! (ADR 51).
 //!
-//! A commit needs only the fastest majority, and a follower rarely needs to hear of it at once. Consensus tolerates
-//! any delay, so a wrong decision costs only the time that a lane defers a frame.
+//! A commit needs only the fastest majority, and a follower rarely needs to hear of it at once.
+//! Consensus tolerates any delay, so a wrong decision costs only the time that a lane defers a
+//! frame.
 
 use {
     crate::groups::driver::member::Member,
@@ -12,8 +14,9 @@ use {
 
 /// How long a follower counts as waiting for commits after it has forwarded a command.
 const FORWARDING_WINDOW: Duration = Duration::from_secs(1);
-/// In a busy group, the command has long been committed after this many acknowledgements. Without this
-/// bound, a machine's vote on each second's digest would keep every follower waiting.
+/// After this many acknowledgements, a follower no longer counts as waiting: in a busy group, its
+/// command has long been committed. Without this bound, a machine's vote on each second's digest
+/// would keep every follower waiting.
 const FORWARDING_ACKS: u8 = 32;
 
 /// What a leader has heard from one follower.
@@ -47,7 +50,8 @@ impl Urgency {
     }
 }
 
-/// Returns whether a majority of `keepers` has been faster than `peer`. `of` knows the connected followers.
+/// Returns whether a majority of `keepers` has been faster than `peer`. `of` looks up a connected
+/// follower.
 fn is_spare(peer: PeerKey, keepers: &[PeerKey], of: impl Fn(&PeerKey) -> Option<Urgency>) -> bool {
     let rank = |peer: &PeerKey| Some((of(peer)?.acked, *peer));
     let own = rank(&peer);

@@ -28,7 +28,7 @@ struct Waiting {
     since: Instant,
 }
 
-/// A committed proposal, the index of its command, and the place for that command's result.
+/// A committed proposal, the index of its command, and the slot for that command's result.
 type Awaiting = (ProposalId, consensus::Index, ResultSlot);
 
 /// Returns those of `committed` whose commands are in `entries`.
@@ -182,7 +182,8 @@ impl Member {
         match outcome {
             ReadOutcome::Ready(_) => {
                 match question.downcast::<tokio::sync::oneshot::Sender<()>>() {
-                    // `Overview::confirmed_term` needs no state machine, and may have been cancelled.
+                    // `Overview::confirmed_term` needs no state machine, and may have been
+                    // cancelled.
                     Ok(confirmed) => confirmed.send(()).unwrap_or_default(),
                     Err(question) => self.machine.answer(question),
                 }

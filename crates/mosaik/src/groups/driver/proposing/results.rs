@@ -14,7 +14,7 @@ use {
 /// The commands among some entries whose results are awaited, by index.
 pub(crate) type Awaited = BTreeMap<Index, ResultSlot>;
 
-/// The place for one command's result. Clones share it.
+/// The slot for one command's result. Clones share it.
 #[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct ResultSlot(Arc<Mutex<Filled>>);

@@ -135,7 +135,8 @@ impl Plan {
         requests
     }
 
-    /// Returns the next range to request, unless it is too far ahead of `applied` (see `MAX_RANGES_AHEAD`).
+    /// Returns the next range to request, unless it is too far ahead of `applied` (see
+    /// `MAX_RANGES_AHEAD`).
     fn next_range(&self, applied: Index) -> Option<(Index, Index)> {
         let again = self.again.iter().map(|(first, last)| (*first, *last));
         let fresh = (self.unasked <= self.last).then(|| {

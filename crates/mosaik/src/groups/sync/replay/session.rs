@@ -428,8 +428,9 @@ impl<M: StateMachine> StateSyncSession for LogReplaySession<M> {
     }
 }
 
-/// Saving a snapshot can pause the member that serves it, so the leader comes last. The peer whose id
-/// follows ours comes first, so that different nodes ask different members.
+/// Sorts the peers in the order in which they are asked for a snapshot. Saving one can pause a
+/// member, so the leader comes last. The peer whose id follows ours comes first, so that different
+/// nodes ask different members.
 fn sort_by_preference(mut peers: Vec<PeerId>, local: PeerId, leader: PeerId) -> Vec<PeerId> {
     peers.sort_by_key(|peer| (*peer == leader, *peer < local, *peer));
     peers

@@ -1,7 +1,7 @@
 //! [`Window`]: how many snapshot parts may be requested from one member at a time.
 //!
-//! A fixed number would either leave a long link idle, or fill the sender's queue on a slow one. The
-//! window therefore follows the rate at which parts arrive, and the time that a request takes.
+//! A fixed number would either leave a long link idle, or fill the sender's queue on a slow one.
+//! The window therefore follows the rate at which parts arrive, and the time that a request takes.
 
 use {core::time::Duration, std::collections::VecDeque, tokio::time::Instant};
 
@@ -9,8 +9,8 @@ use {core::time::Duration, std::collections::VecDeque, tokio::time::Instant};
 pub(super) const MIN_PARTS: usize = 8;
 /// The largest window (12 MiB). It is less than half of what the sender queues for one peer.
 const MAX_PARTS: usize = 48;
-/// The window grows by the parts that arrived within this many of the fastest replies. A reply that
-/// waits for a lost packet takes two or three times as long.
+/// The window grows by the parts that arrived recently: within this multiple of the fastest reply's
+/// duration. A reply that waits for a lost packet takes two or three times as long.
 const RECENT_ROUND_TRIPS: u32 = 4;
 
 #[derive(Debug, Default)]
