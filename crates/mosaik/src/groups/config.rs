@@ -20,8 +20,8 @@ use {
     std::sync::Arc,
 };
 
-/// The kind of the groups that are no collection or topic.
-const PROGRAMS: &str = "group";
+/// The kind of a group that is neither a collection nor a topic.
+const PROGRAM_KIND: &str = "group";
 
 /// Settings that apply to all groups of a node.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ pub enum Durability {
 #[derive(Clone)]
 pub struct GroupConfig {
     key: GroupKey,
-    /// The secret that is folded into `key`, and the key without it.
+    /// The secret that is folded into `key`. `plain_key` is the key without it.
     secret: GroupSecret,
     plain_key: GroupKey,
     id: GroupId,
@@ -150,7 +150,7 @@ impl GroupConfig {
             signatures,
             durability: Durability::Memory,
             name: stable_type_name::<M>().into(),
-            kind: PROGRAMS.into(),
+            kind: PROGRAM_KIND.into(),
             types: Default::default(),
             commands: M::Command::positional_shape,
             may_go_quiet: true,
@@ -188,7 +188,7 @@ impl GroupConfig {
         &self.kind
     }
 
-    /// Stands for the group's kind and name, whatever its types and settings.
+    /// Returns a digest of the group's kind and name, which ignores its types and settings.
     pub(crate) fn name_key(&self) -> Digest {
         let of_program = || self.key.fingerprint().derive(&*self.name);
         self.naming.key.unwrap_or_else(of_program)
@@ -196,10 +196,11 @@ impl GroupConfig {
 
     /// Returns whether the group runs a program's own state machine.
     pub(crate) fn is_programs(&self) -> bool {
-        *self.kind == *PROGRAMS && !matches!(self.hosting_mode, HostingMode::Registry(_))
+        *self.kind == *PROGRAM_KIND && !matches!(self.hosting_mode, HostingMode::Registry(_))
     }
 
-    /// Returns the ids that compatible value types give this collection, each with the difference.
+    /// Returns the ids that this collection would have with compatible value types, each with a
+    /// description of the difference.
     pub(crate) fn alternatives(&self) -> Vec<(GroupId, String)> {
         let kinds = self.naming.alternatives.iter();
         kinds

@@ -1,8 +1,8 @@
 //! Groups that have a secret in addition to a key that others may know, as collections do.
 //!
 //! A wrong or missing secret opens another group, which starts empty. So that this is noticed, a
-//! secret changes only the first half of a group's id. The ids that peers publish and that the store
-//! holds then show which groups differ in nothing else.
+//! secret changes only the first half of a group's id. The ids that peers publish and that the
+//! store holds then show which groups differ in nothing else.
 
 use {
     super::{
@@ -23,9 +23,9 @@ use {
     std::collections::{BTreeSet, HashMap},
 };
 
-const HALF: usize = 16;
+const HALF_ID_BYTES: usize = 16;
 /// The shortest interval between two searches of the catalog.
-const INTERVAL: Duration = Duration::from_millis(500);
+const MIN_SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Default)]
 pub(crate) enum GroupSecret {
@@ -39,12 +39,12 @@ pub(crate) enum GroupSecret {
 /// Returns the id of a group with a secret, from the ids that its key gives with and without it.
 pub(super) fn combine(with: &GroupId, without: &GroupId) -> GroupId {
     let mut bytes = *with.as_bytes();
-    bytes[HALF..].copy_from_slice(common_half(without));
+    bytes[HALF_ID_BYTES..].copy_from_slice(common_half(without));
     GroupId::from_bytes(bytes)
 }
 
 fn common_half(id: &GroupId) -> &[u8] {
-    &id.as_bytes()[HALF..]
+    &id.as_bytes()[HALF_ID_BYTES..]
 }
 
 /// Returns whether two groups differ in their secret and in nothing else.
@@ -52,7 +52,7 @@ pub(crate) fn differ_in_secret(one: &GroupId, other: &GroupId) -> bool {
     one != other && common_half(one) == common_half(other)
 }
 
-/// Spawns the task that reports the groups which a voter or the store has with another secret.
+/// Spawns the task that reports a group if a voter or the store has it with another secret.
 pub(super) fn start(groups: Groups, discovery: Discovery, store: Option<DiskStore>) {
     let tasks = discovery.tasks().clone();
     // Closing the node must wait for the read, which keeps the data directory locked.
@@ -81,7 +81,7 @@ async fn watch(groups: Groups, discovery: Discovery, stored: BTreeSet<GroupId>) 
     let (mut catalog, mut unused) = (discovery.catalog_watch(), stored.clone());
     loop {
         review(&groups.overview(), &discovery, &stored, &mut unused);
-        tokio::time::sleep(INTERVAL.max(25 * groups.pause_after_pass())).await;
+        tokio::time::sleep(MIN_SEARCH_INTERVAL.max(25 * groups.pause_after_pass())).await;
         tokio::select! {
             Ok(()) = joins.changed() => {}
             Ok(()) = catalog.changed() => {}
@@ -90,7 +90,8 @@ async fn watch(groups: Groups, discovery: Discovery, stored: BTreeSet<GroupId>) 
     }
 }
 
-/// `unused` are those of the `stored` groups that the program has not opened since it started.
+/// Reports the `joined` groups that also exist with another secret. `unused` are the `stored`
+/// groups that the program has not opened since it started.
 fn review(
     joined: &[Overview],
     discovery: &Discovery,
@@ -127,10 +128,10 @@ fn review(
         let id = group.config.group_id();
         let has_secret = group.config.has_secret();
         let is_trusted = |peer: &PeerId| {
-            group.shared.grants().is_none_or(|it| {
+            group.shared.grants().is_none_or(|grants| {
                 discovery
                     .entry(peer)
-                    .is_some_and(|peer| it.access.trusts(&peer))
+                    .is_some_and(|peer| grants.access.trusts(&peer))
             })
         };
         let voter = voters[common_half(id)].filter(is_trusted);
@@ -147,7 +148,8 @@ fn review(
         } else {
             "a secret, and this node has none"
         };
-        // Anyone can open a name, which must not make an established collection count as broken.
+        // Anyone can open a name with another secret. That must not make an established collection
+        // count as broken.
         let is_established = stored.contains(id) || group.shared.status.lock().members.len() > 1;
         group.shared.raise(report!(Problem {
             is_error: !(has_secret && is_established),

@@ -1,7 +1,9 @@
-//! [`Backlog`]: spreads the loss or return of a peer over time, for the groups under keepers (ADR 52).
+//! [`Backlog`]: spreads the loss or return of a peer over time, for the groups under keepers
+//! (ADR 52).
 //!
-//! Thousands of groups that wake together miss each other's heartbeats and handshakes, repeat them, and never come to
-//! rest. So only a few learn of a change at a time. A request or a message for a group lets it learn at once.
+//! Thousands of groups that wake together miss each other's heartbeats and handshakes, repeat them,
+//! and never become quiet. So only a few groups receive a [`PeerEvent`] at a time. A request or a
+//! message for a group delivers its pending events at once.
 
 use {
     super::{
@@ -19,19 +21,20 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// How long a group counts as waking. This limits how many send heartbeats before they rest again.
-const MIN_WAKING: Duration = Duration::from_millis(100);
-/// The same for a group that cannot reach a leader.
-const MAX_WAKING: Duration = Duration::from_millis(250);
+/// How long a group counts as waking. This limits how many groups send heartbeats before they go
+/// quiet again.
+const MIN_WAKING_TIME: Duration = Duration::from_millis(100);
+/// How long a group counts as waking if it cannot reach a leader.
+const MAX_WAKING_TIME: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) enum News {
+pub(super) enum PeerEvent {
     LanesLost(PeerKey),
     LaneOpened(PeerKey),
     Listed(Listed),
 }
 
-/// What one group has yet to learn.
+/// The events that one group has not received yet.
 #[derive(Default)]
 struct Pending {
     lost: BTreeSet<PeerKey>,
@@ -56,10 +59,12 @@ impl Backlog {
 impl Member {
     fn reaches_leader(&self, io: &Io) -> bool {
         let leader = self.shared.leadership.borrow().leader;
-        leader.is_some_and(|it| it == io.local() || self.membership.up(&peer_key(&it)).is_some())
+        leader.is_some_and(|leader| {
+            leader == io.local() || self.membership.up(&peer_key(&leader)).is_some()
+        })
     }
 
-    /// Returns whether news can wait, because no caller depends on this group at the moment.
+    /// Returns whether events can wait, because no caller depends on this group at the moment.
     fn is_idle(&self) -> bool {
         self.shared.kept.is_some()
             && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
@@ -71,29 +76,29 @@ impl Member {
 
     fn is_waking(&self, since: Instant, io: &Io) -> bool {
         let time = io.now.since(since);
-        time < MIN_WAKING
-            || time < MAX_WAKING && !self.reaches_leader(io)
+        time < MIN_WAKING_TIME
+            || time < MAX_WAKING_TIME && !self.reaches_leader(io)
             || self.membership.awaits_hello()
     }
 }
 
 impl Driver {
-    pub(super) fn tell(&mut self, slot: Slot, news: News) {
+    pub(super) fn deliver_or_defer(&mut self, slot: Slot, event: PeerEvent) {
         let Some(member) = self.members.get(&slot) else {
             return;
         };
         let pending = self.backlog.pending.entry(slot).or_default();
-        match news {
-            News::LanesLost(peer) => drop(pending.lost.insert(peer)),
-            News::LaneOpened(peer) => drop(pending.opened.insert(peer)),
-            News::Listed(listed) => pending.listed = Some(listed),
+        match event {
+            PeerEvent::LanesLost(peer) => drop(pending.lost.insert(peer)),
+            PeerEvent::LaneOpened(peer) => drop(pending.opened.insert(peer)),
+            PeerEvent::Listed(listed) => pending.listed = Some(listed),
         }
         if self.members.len() <= WAKING || !member.is_idle() {
             self.wake(slot);
         }
     }
 
-    /// Passes all pending news to a group.
+    /// Delivers all pending events to a group.
     pub(super) fn wake(&mut self, slot: Slot) {
         let Some(pending) = self.backlog.pending.remove(&slot) else {
             return;
@@ -111,12 +116,12 @@ impl Driver {
         });
     }
 
-    /// Wakes as many groups as have settled.
-    pub(super) fn work_off_backlog(&mut self) {
+    /// Wakes further groups in place of those that have finished waking.
+    pub(super) fn process_backlog(&mut self) {
         if !self.backlog.pending.is_empty() {
             self.backlog.waking.retain(|(slot, since)| {
                 let member = self.members.get(slot);
-                member.is_some_and(|it| it.is_waking(*since, &self.io))
+                member.is_some_and(|member| member.is_waking(*since, &self.io))
             });
         }
         while self.backlog.waking.len() < WAKING

@@ -68,7 +68,7 @@ pub(super) struct Io {
     /// The incarnation with which the last guarded member started.
     pub(super) incarnation: u64,
     /// The groups whose request for a permit the warden has yet to answer.
-    pub(super) asking: HashSet<Digest>,
+    pub(super) pending_permits: HashSet<Digest>,
     /// Whether the network has begun to close.
     pub(super) is_closing: bool,
 }
@@ -109,7 +109,7 @@ impl Io {
             notes: None,
             warden: None,
             incarnation: 0,
-            asking: HashSet::new(),
+            pending_permits: HashSet::new(),
             is_closing: false,
         }
     }
@@ -134,8 +134,8 @@ impl Io {
         self.now = Instant::ZERO + self.origin.elapsed();
     }
 
-    /// Returns the wall-clock time that belongs to `now`. The current one would put a group's time
-    /// ahead by as long as the round has taken so far, and end leases and delays that much early.
+    /// Returns the wall-clock time that corresponds to `now`. The current time would put a group's
+    /// clock ahead by the round's duration so far, and end leases and delays that much early.
     pub(super) fn wall_time(&self) -> UnixMillis {
         wall_clock_at(self.origin + self.now.since(Instant::ZERO))
     }
@@ -159,8 +159,8 @@ impl Io {
 
     /// Counts the time since a round `began` as at most [`MAX_ROUND`] (ADR 52).
     ///
-    /// In real time, an overloaded node would miss its timeouts, and the retries and elections would keep it overloaded.
-    /// Consensus has no leases, so a slow clock only delays it.
+    /// In real time, an overloaded node would miss its timeouts, and the retries and elections
+    /// would keep it overloaded. Consensus has no leases, so a slow clock only delays it.
     pub(super) fn discount_overload(&mut self, began: Instant) {
         let excess = self.clock()().since(began).saturating_sub(MAX_ROUND);
         self.origin += excess;
@@ -197,7 +197,8 @@ impl Io {
         });
     }
 
-    /// Starts the round's writes. The lanes come first, because a follower has to receive and store.
+    /// Starts the round's writes. The lanes come before the disk, because a follower must both
+    /// receive and store an entry.
     pub(super) fn flush(&mut self) {
         let due = self.peers.flush(self.now);
         self.timers.set(Timer::Flush, &mut self.flush_timer, due);

@@ -55,7 +55,7 @@ pub(super) struct Member {
     pub(super) leaving: Option<Leaving>,
     pub(super) health: Health,
     /// If set, the member is dropped at the end of the round.
-    pub(super) over: Option<EndReason>,
+    pub(super) end_reason: Option<EndReason>,
 }
 
 #[derive(Clone, Debug)]
@@ -80,8 +80,9 @@ impl Member {
             }
         }
         if join.core.guarded {
-            // The host chooses both the clock and the disk, and could make a member that has lost its
-            // log return under its old name. The step leaves room for the core's own renewals.
+            // The host controls both the clock and the disk, and could make a member that has lost
+            // its log return with its old incarnation. So count instead, in steps that leave
+            // numbers free for the core's own renewals.
             io.incarnation += 1 << 34;
             join.core.incarnation = io.incarnation;
         }
@@ -93,8 +94,14 @@ impl Member {
             _ => Core::new,
         };
         let mut config = join.core.clone();
-        // Servers with credentials ignore a client that asks to vote, as one with an old log would.
-        if join.shared.grants().is_some_and(|it| it.access.enforces()) && !join.shared.is_keeper() {
+        // Servers with credentials ignore a client that asks to vote. A client with an old log
+        // would ask, so make it an observer.
+        if join
+            .shared
+            .grants()
+            .is_some_and(|grants| grants.access.enforces())
+            && !join.shared.is_keeper()
+        {
             config.preference = consensus::Preference::Observer;
         }
         let preference = config.preference;
@@ -131,7 +138,7 @@ impl Member {
             discounted: io.discounted,
             leaving: None,
             health: Health::default(),
-            over: None,
+            end_reason: None,
         };
         member.shared.metrics.active.increment(1.0);
         member.note_preference(preference);
@@ -147,7 +154,8 @@ impl Member {
 
     pub(super) fn handle(&mut self, input: Input, io: &mut Io) {
         self.touched = true;
-        // Leases depend on the timestamps of commands, which must not fall behind with the driver's clock.
+        // The driver's clock falls behind under overload. Timestamps of commands must not, because
+        // leases depend on them.
         if self.discounted != io.discounted && has_commands(&input) {
             self.discounted = io.discounted;
             self.handle(Input::Clock(io.wall_time()), io);
@@ -183,16 +191,16 @@ impl Member {
                     .shared
                     .kept
                     .as_ref()
-                    .map(|it| it.keeping.lock().clone())
+                    .map(|kept| kept.keeping.lock().clone())
                 {
                     self.handle(Input::Keeping(keeping), io);
                 }
             }
-            Action::ReviewTerms => self.review_terms(io),
-            Action::Allow(peer, intent) => self.take_held(peer_key(&peer), intent, io),
+            Action::ReviewPeerPolicy => self.review_peer_policy(io),
+            Action::Allow(peer, intent) => self.release_held_commands(peer_key(&peer), intent, io),
             Action::Forget => self.handle(Input::Forget, io),
             Action::Erase => self.erase(),
-            Action::Compact(upto) => self.compact_whole(consensus::LogIndex(upto)),
+            Action::Compact(upto) => self.compact_whole_log(consensus::LogIndex(upto)),
             Action::Vote(_) if self.core.must_observe() => {}
             Action::Vote(preference) => {
                 self.note_preference(preference.into());
@@ -236,7 +244,7 @@ impl Member {
     /// writes to the core and publishes status changes. Returns `false` if the group has ended.
     pub(super) fn finish_round(&mut self, io: &mut Io) -> bool {
         if self.log.compaction.is_frozen() {
-            return self.over.is_none();
+            return self.end_reason.is_none();
         }
         self.review_founding(io);
         self.update_clock(io);
@@ -277,7 +285,7 @@ impl Member {
         ];
         let next = next.into_iter().flatten().min();
         self.set_timer(next, io);
-        self.over.is_none()
+        self.end_reason.is_none()
     }
 
     pub(super) fn set_timer(&mut self, at: Option<Instant>, io: &mut Io) {
@@ -300,7 +308,7 @@ impl Member {
 
     pub(super) fn halt(&mut self, why: Halted) {
         tracing::error!(group = ?self.config.group_id(), %why, "group has stopped on this node");
-        self.over = Some(EndReason::Halted(why));
+        self.end_reason = Some(EndReason::Halted(why));
     }
 }
 

@@ -220,17 +220,18 @@ impl Driver {
                 tokio::task::yield_now().await;
             }
             inbox.take(&mut commands);
-            // A command that has just arrived must not get an earlier time, or its delay would end early.
+            // Update the time. A command that has just arrived must not get an earlier one, or its
+            // delay would end early.
             self.discount_overload(began);
             self.io.update_now();
             busy = commands.len() >= YIELD_THRESHOLD;
             for command in commands.drain(..) {
                 self.on_command(command);
             }
-            self.fire();
-            self.work_off_backlog();
+            self.fire_timers();
+            self.process_backlog();
             self.finish_round();
-            self.copy_in_turn();
+            self.release_throttled();
             self.watch_space();
             self.io.flush();
             self.discount_overload(began);
@@ -245,9 +246,10 @@ impl Driver {
 
     fn on_command(&mut self, command: Command) {
         match command {
-            // The peer policies of all groups change when the registry loses its leader.
+            // Do not wake the group: when the registry loses its leader, the peer policies of all
+            // groups change at once.
             Command::Action {
-                action: Action::ReviewTerms,
+                action: Action::ReviewPeerPolicy,
                 ..
             } => {}
             Command::Propose(Propose { slot, .. })
@@ -299,7 +301,7 @@ impl Driver {
                 peer,
                 message,
             } => self.with(slot, |member, io| {
-                member.send_sync_in_turn(peer, message, io);
+                member.send_sync_throttled(peer, message, io);
             }),
             Command::Synced {
                 slot,
@@ -466,7 +468,7 @@ impl Driver {
                 action:
                     Action::Leave { .. }
                     | Action::Keep
-                    | Action::ReviewTerms
+                    | Action::ReviewPeerPolicy
                     | Action::Forget
                     | Action::Erase,
                 ..
@@ -563,7 +565,7 @@ impl Driver {
         self.closing = Closing::Leaving(done);
     }
 
-    fn fire(&mut self) {
+    fn fire_timers(&mut self) {
         while let Some(Timer::Bond(slot, key)) = self.io.expiries.pop(self.io.real_now()) {
             self.with(slot, |member, io| member.on_expiry(key, io));
         }
@@ -577,14 +579,14 @@ impl Driver {
                 Timer::Probe(slot) => self.on_probe_timer(slot),
                 Timer::Pacing(slot) => self.with(slot, Member::on_pacing_timer),
                 Timer::Lane(peer) => self.io.peers.on_timer(peer),
-                // Each round ends with these duties.
+                // These only wake the driver, which does their work at the end of each round.
                 Timer::Flush | Timer::Backlog | Timer::Throttle => {}
                 Timer::Space => self.on_space_timer(),
             }
         }
     }
 
-    fn copy_in_turn(&mut self) {
+    fn release_throttled(&mut self) {
         self.io.throttle.refill(self.io.now);
         while let Some(slot) = self.io.throttle.next() {
             self.with(slot, Member::copy_next);
@@ -610,13 +612,13 @@ impl Driver {
             if runs {
                 continue;
             }
-            let over = member.over.clone().unwrap_or(EndReason::Left);
+            let end_reason = member.end_reason.clone().unwrap_or(EndReason::Left);
             let Some(member) = self.members.remove(&slot) else {
                 continue;
             };
             self.gated.remove(&slot);
             let id = *member.config.group_id();
-            member.end(&over, &mut self.io);
+            member.end(&end_reason, &mut self.io);
             self.free(&id);
         }
         if self.members.is_empty()

@@ -6,12 +6,11 @@
 use {
     super::{
         super::{
-            config::GroupConfig, context::Committed, error::Halted, event::Event, index::Index,
-            machine::StateMachine, sync::SyncContext,
+            carrier::Carrier, config::GroupConfig, context::Committed, error::Halted, event::Event,
+            index::Index, machine::StateMachine, sync::SyncContext,
         },
         Replica,
         audit::Audit,
-        carrier::Carrier,
         divergence::Divergence,
         guarded,
         parts::Kind,
@@ -36,7 +35,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     /// The lineage. An audit mixes in the command's term and time, so that it does not mistake a
-    /// conflicting log, which consensus reports and replaces, for a wrong state.
+    /// conflicting log for a wrong state. Consensus reports and replaces such a log.
     history: Digest,
     pub(super) index: Index,
 }
@@ -59,7 +58,7 @@ impl Recent {
     }
 
     fn find(&self, at: Checkpoint) -> Option<Statement> {
-        self.0.iter().rfind(|it| it.at == at).copied()
+        self.0.iter().rfind(|statement| statement.at == at).copied()
     }
 }
 
@@ -143,7 +142,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     pub(super) fn poll_audit(&mut self, cx: &mut Context<'_>) {
-        if let Some(own) = self.digests.audit.as_mut().and_then(|it| it.poll(cx)) {
+        if let Some(own) = self.digests.audit.as_mut().and_then(|audit| audit.poll(cx)) {
             self.broadcast(own);
         }
         while self.digests.divergence.any_differs() {
@@ -168,7 +167,9 @@ impl<M: StateMachine> Replica<M> {
             if let Some(ahead) = self.digests.ahead.get_mut(&peer)
                 && let Some(theirs) = ahead.find(own.at)
             {
-                ahead.0.retain(|it| it.at.index > own.at.index);
+                ahead
+                    .0
+                    .retain(|statement| statement.at.index > own.at.index);
                 self.compare(peer, own, theirs);
             }
         }

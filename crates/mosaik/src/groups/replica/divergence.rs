@@ -56,7 +56,10 @@ impl Divergence {
     }
 
     pub(super) fn note(&mut self, peer: PeerId, theirs: Statement, differs: bool) {
-        let since = self.peers.get(&peer).and_then(|it| it.differs_since);
+        let since = self
+            .peers
+            .get(&peer)
+            .and_then(|compared| compared.differs_since);
         let differs_since = differs.then(|| since.unwrap_or(theirs.at.index));
         self.peers.insert(
             peer,
@@ -68,7 +71,9 @@ impl Divergence {
     }
 
     pub(super) fn any_differs(&self) -> bool {
-        self.peers.values().any(|it| it.differs_since.is_some())
+        self.peers
+            .values()
+            .any(|compared| compared.differs_since.is_some())
     }
 
     /// Forgets the peers for which `keep` returns `false`.
@@ -133,7 +138,8 @@ impl Divergence {
         });
     }
 
-    /// The text is the same on all members that know the same, so that views show it once.
+    /// Builds the problem. Members with the same knowledge produce the same text, so that views
+    /// show it once.
     fn problem(&self, peers: impl IntoIterator<Item = PeerId>, is_decided: bool) -> Problem {
         let peers = peers
             .into_iter()

@@ -5,7 +5,6 @@
 //! makes these calls, and its work queue, are in the `applier` module.
 
 mod audit;
-pub(super) mod carrier;
 mod catching_up;
 mod digests;
 mod divergence;
@@ -149,7 +148,7 @@ impl<M: StateMachine> Replica<M> {
             if !commands.is_empty() || matches!(end, End::Unreadable { .. }) {
                 self.check_gapless(entries)?;
             }
-            self.keep(&commands)?;
+            self.store_commands(&commands)?;
             self.run_and_compare(commands)?;
             match end {
                 End::Reached => break,
@@ -246,7 +245,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Appends commands to the application's command store. After a restart, the store may already
     /// have commands at these indices: equal ones are kept, and differing ones are replaced.
-    fn keep(&mut self, commands: &[Committed<M::Command>]) -> Result<(), Halted> {
+    fn store_commands(&mut self, commands: &[Committed<M::Command>]) -> Result<(), Halted> {
         if !self.keeps_commands {
             return Ok(());
         }
@@ -382,9 +381,9 @@ impl<M: StateMachine> Replica<M> {
 
 /// Decodes a command.
 ///
-/// `07a21ce` encoded commands without field names, which some command types
-/// need, so no member can decode those commands. `is_read_back` means that the proposer
-/// checked that the command decodes, in which case a failure is specific to this member.
+/// The release `07a21ce` encoded commands without field names, which some command types need, so no
+/// member can decode those commands. `is_read_back` means that the proposer checked that the
+/// command decodes, in which case a failure is specific to this member.
 fn decode<M: StateMachine>(bytes: &Bytes, is_read_back: bool) -> Read<M::Command> {
     // Catch panics in the user's decoder, so that the preceding commands are still applied.
     let decode = || mosaik_primitives::sharing::from_buffer(bytes, || M::decode_command(bytes));

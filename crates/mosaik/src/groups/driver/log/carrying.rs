@@ -8,8 +8,8 @@
 
 use {
     crate::groups::{
+        carrier::{Carrier, Handover},
         driver::{io::Io, member::Member},
-        replica::carrier::{Carrier, Handover},
         store::{self, Store},
     },
     bytes::Bytes,
@@ -40,7 +40,7 @@ pub(crate) struct Carrying {
 
 impl Member {
     /// Rewrites a collection's outgoing message if a merge requires it. Returns whether to send it.
-    pub(crate) fn prepare(&mut self, message: &mut Message, io: &Io) -> bool {
+    pub(crate) fn rewrite_for_merge(&mut self, message: &mut Message, io: &Io) -> bool {
         match &mut message.body {
             Body::Resubmit(batch) if !batch.commands.is_empty() => {
                 let carrier = self.machine.carrier();
@@ -128,7 +128,8 @@ impl Member {
     ) {
         self.log.carrying.current = None;
         if let Some(carrier) = self.machine.carrier() {
-            // A member without a vote carries nothing over, and its voters may die before they do.
+            // An observer resubmits nothing. Its writes depend on its side's voters, which may die
+            // before they resubmit them.
             let depends_on_others = self.membership.observes() && self.requests.has_written;
             carrier.note_lost_merge(dropped > 0 || depends_on_others);
         }

@@ -21,7 +21,8 @@ use {
     std::{path::PathBuf, sync::Arc},
 };
 
-/// Returns why running members stay apart from this node, with the remedy. A recovery would then fork the group.
+/// Returns why credentials or releases separate running members from this node, with the remedy. A
+/// recovery would then fork the group.
 fn refusal(stall: &consensus::Stall, io: &Io) -> Option<String> {
     let missing = || stall.missing.iter().filter_map(peer_id);
     let holder = stall
@@ -52,12 +53,12 @@ impl Member {
                 .and_then(|holder| self.membership.process_of(holder)),
             needed_bytes: None,
             lacks_ticket: io.discovery.lacks_ticket()
-                || io.discovery.attempts().iter().any(|it| {
-                    it.obstacle == Some(Obstacle::TicketRefusedThere)
+                || io.discovery.attempts().iter().any(|attempt| {
+                    attempt.obstacle == Some(Obstacle::TicketRefusedThere)
                         && stall
                             .missing
                             .iter()
-                            .any(|voter| peer_id(voter) == Some(it.address.id))
+                            .any(|voter| peer_id(voter) == Some(attempt.address.id))
                 }),
             refusal: refusal(stall, io).map(Into::into),
             is_guarded: io.warden.is_some(),
@@ -69,8 +70,9 @@ impl Member {
         self.report_stall(io);
     }
 
-    /// Returns the stall to show. Servers whose majority is connected are only late, and recovering would fork their group.
-    fn judged_stall(&self) -> Option<Stall> {
+    /// Returns the stall to report. Under keepers, no voter is reported as missing while a majority
+    /// is connected: those voters are only late, and a recovery would fork the group.
+    fn stall_to_report(&self) -> Option<Stall> {
         let mut stall = self.log.stall.clone().filter(|_| !self.is_denied())?;
         let Some(kept) = &self.shared.kept else {
             return Some(stall);
@@ -89,25 +91,25 @@ impl Member {
         Some(stall)
     }
 
-    /// Reports a stall again if a late server has lost its connection, or the reverse.
+    /// Reports a stall again if a late server has disconnected, or a missing one has connected.
     pub(crate) fn review_stall(&mut self, io: &Io) {
-        let judged = self
-            .judged_stall()
+        let current = self
+            .stall_to_report()
             .filter(|stall| stall.is_kept && self.log.low_space.is_none());
-        if judged.is_some() && judged != self.shared.status.lock().stall {
+        if current.is_some() && current != self.shared.status.lock().stall {
             self.report_stall(io);
         }
     }
 
     fn report_stall(&mut self, io: &Io) {
         let group = *self.config.group_id();
-        // A guest that has not joined its zone yet logs what it is waiting for by itself.
+        // A guest that has not joined its zone yet has its own log message for the wait.
         let is_joining = io
             .warden
             .as_ref()
             .is_some_and(|warden| !warden.is_unlocked());
         if let Some(stall) = self
-            .judged_stall()
+            .stall_to_report()
             .filter(|_| self.log.low_space.is_none() && !is_joining)
         {
             tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
@@ -115,7 +117,8 @@ impl Member {
         self.publish_stall(io);
     }
 
-    /// The voters only seem to be missing to a client that they refuse, which must not advise a recovery.
+    /// Returns whether the servers deny this client access. Their voters then only seem to be
+    /// missing, so the client must not advise a recovery.
     fn is_denied(&self) -> bool {
         self.shared
             .blocked
@@ -130,7 +133,7 @@ impl Member {
     pub(crate) fn publish_stall(&mut self, io: &Io) {
         let group = *self.config.group_id();
         let stall = match self.log.low_space {
-            None => self.judged_stall(),
+            None => self.stall_to_report(),
             Some(low) => Some(Stall {
                 group,
                 network: *io.links.network_id(),

@@ -1,9 +1,11 @@
-//! [`Copying`]: holds back the old entries and the snapshots that a server sends to a learner, until the node's `Throttle` allows them.
+//! [`Copying`]: holds back the old entries and the snapshots that a server sends to a learner,
+//! until the node's `Throttle` allows them.
 //!
-//! Heartbeats and recent entries pass, and so does whatever a voter or a client's replica needs. To the consensus core, this is a slow disk or link.
+//! Heartbeats and recent entries are not delayed, nor is anything that a voter or a client's
+//! replica needs. To the consensus core, the delay looks like a slow disk or link.
 
 use {
-    super::throttle::Place,
+    super::throttle::QueuePosition,
     crate::{
         groups::{
             driver::{
@@ -21,17 +23,20 @@ use {
     std::collections::{BTreeMap, VecDeque},
 };
 
-/// The size of one read of the log. It is charged in advance, which limits the reads that run at once.
+/// The size of one read of the log. It is charged in advance, which limits the reads that run at
+/// once.
 const READ_BYTES: usize = 256 << 10;
-/// What the offer of a snapshot is charged, for the work of saving it.
+/// The bytes charged for offering a snapshot, which account for the work of saving it.
 const OFFER_BYTES: usize = 64 << 10;
 /// Smaller messages of a state sync wait only behind larger ones.
 const MIN_PART_BYTES: usize = 4 << 10;
-/// A part is sent regardless beyond these limits, because its receiver has a timeout and may lack flow control.
+/// Beyond this delay or [`MAX_PARTS`], a part is sent despite the throttle, because its receiver
+/// has a timeout and may lack flow control.
 const MAX_PART_DELAY: Duration = Duration::from_secs(2);
 const MAX_PARTS: usize = 64;
-/// A learner gets its vote shortly before it has caught up. The reads of that time do not wait, but are charged.
-const TAIL: Duration = Duration::from_secs(1);
+/// How long after a throttled read other reads are still charged. A learner gets its vote shortly
+/// before it has caught up, and its reads then no longer wait.
+const CHARGE_WINDOW: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Copying {
@@ -43,7 +48,7 @@ pub(crate) struct Copying {
     /// The number of running reads that were charged in advance.
     prepaid: usize,
     charged_until: Instant,
-    place: Option<Place>,
+    position: Option<QueuePosition>,
 }
 
 impl Copying {
@@ -62,7 +67,8 @@ impl Copying {
 }
 
 impl Member {
-    /// The registry is exempt, because a new server can do nothing without it.
+    /// Returns whether this is a server's member, whose copying is throttled. The registry is
+    /// exempt, because a new server can do nothing without it.
     fn is_throttled(&self) -> bool {
         self.shared.is_keeper() && !matches!(self.config.hosting_mode, HostingMode::Registry(_))
     }
@@ -78,7 +84,12 @@ impl Member {
         }
     }
 
-    pub(crate) fn fetch_in_turn(&mut self, range: (LogIndex, LogIndex), max_bytes: usize, io: &Io) {
+    pub(crate) fn fetch_throttled(
+        &mut self,
+        range: (LogIndex, LogIndex),
+        max_bytes: usize,
+        io: &Io,
+    ) {
         if self.is_throttled() && self.core.fetches_for_learners(range.0) {
             self.log.copying.reads.insert(range.0, range.1);
         } else {
@@ -86,7 +97,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn send_in_turn(&mut self, message: Message, now: Instant) {
+    pub(crate) fn send_throttled(&mut self, message: Message, now: Instant) {
         if matches!(message.body, Body::Snapshot(_)) && self.is_copying_to(&message.to.peer) {
             self.log
                 .copying
@@ -97,7 +108,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn send_sync_in_turn(&mut self, peer: PeerId, message: Bytes, io: &mut Io) {
+    pub(crate) fn send_sync_throttled(&mut self, peer: PeerId, message: Bytes, io: &mut Io) {
         if self.log.copying.parts.iter().any(|(to, ..)| *to == peer)
             || message.len() >= MIN_PART_BYTES && self.is_copying_to(&peer_key(&peer))
         {
@@ -118,16 +129,18 @@ impl Member {
         } else if io.now >= copying.charged_until {
             return;
         }
-        // The core reads the preceding entry only for its term, and a large one by itself.
+        // Skip the first entry, which the core reads only for its term. A large one is read by
+        // itself, so a single entry is charged half.
         io.throttle.charge(match entries {
             [only] => only.body.len() / 2,
             _ => entries.iter().skip(1).map(|entry| entry.body.len()).sum(),
         });
     }
 
-    /// Releases what must not wait any longer, and queues the group for the rest.
+    /// Sends the data that must not wait any longer, and queues the group in the throttle for the
+    /// rest.
     pub(crate) fn review_copying(&mut self, io: &mut Io) {
-        if self.log.copying.is_empty() && self.log.copying.place.is_none() {
+        if self.log.copying.is_empty() && self.log.copying.position.is_none() {
             return;
         }
         while self.log.copying.parts.len() > MAX_PARTS
@@ -136,7 +149,7 @@ impl Member {
             self.copy_next(io);
         }
         for range in core::mem::take(&mut self.log.copying.reads) {
-            self.fetch_in_turn(range, READ_BYTES, io);
+            self.fetch_throttled(range, READ_BYTES, io);
         }
         if !self.core.is_leader() {
             self.log.copying.offers.clear();
@@ -145,13 +158,13 @@ impl Member {
         let live = status.membership.voters().iter();
         let live =
             live.filter(|voter| **voter == status.me || self.is_connected_voter(&voter.peer));
-        let place = Place {
+        let position = QueuePosition {
             can_lose_a_voter: live.count() > status.membership.quorum(),
             is_new: self.log.copying.parts.is_empty(),
             slot: self.slot,
         };
-        let place = (!self.log.copying.is_empty()).then_some(place);
-        io.throttle.queue(&mut self.log.copying.place, place);
+        let position = (!self.log.copying.is_empty()).then_some(position);
+        io.throttle.queue(&mut self.log.copying.position, position);
     }
 
     pub(crate) fn copy_next(&mut self, io: &mut Io) {
@@ -161,7 +174,7 @@ impl Member {
             self.send_sync(peer, message, io);
         } else if let Some(range) = copying.reads.pop_first() {
             copying.prepaid += 1;
-            copying.charged_until = io.now + TAIL;
+            copying.charged_until = io.now + CHARGE_WINDOW;
             io.throttle.charge(READ_BYTES);
             self.fetch(range, READ_BYTES, io);
         } else if let Some((_, offer)) = copying.offers.pop_first() {

@@ -1,11 +1,12 @@
-//! [`Throttle`]: one budget for all that a server sends to servers that are copying its groups (ADR 61).
+//! [`Throttle`]: one budget for all that a server sends to servers that are copying its groups
+//! (ADR 61).
 
 use {
     crate::groups::driver::Slot, core::time::Duration, mosaik_primitives::time::Instant,
     std::collections::BTreeSet,
 };
 
-/// Bytes per second while the server commits commands, and while it does not.
+/// The rate in bytes per second while the server commits commands. `IDLE_RATE` applies otherwise.
 const BUSY_RATE: f64 = (8 << 20) as f64;
 const IDLE_RATE: f64 = (256 << 20) as f64;
 /// How long a server counts as busy after a command.
@@ -15,12 +16,13 @@ const COMMIT_FACTOR: usize = 2;
 const BURST_BYTES: f64 = (256 << 10) as f64;
 /// Limits the pause after one large entry.
 const MAX_DEBT_BYTES: f64 = (8 << 20) as f64;
-/// A waiting group sends heartbeats. With more of them, waiting would cost more than copying.
+/// The most groups that may wait. Each one sends heartbeats, so beyond this number waiting would
+/// cost more than copying.
 const MAX_WAITING: usize = 512;
 
-/// A group's place in the queue. The fields are in the order of their weight.
+/// A group's position in the queue. Positions are compared field by field, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct QueuePosition {
     pub(super) can_lose_a_voter: bool,
     /// Snapshots that are under way go before new work, so that few are in memory at a time.
     pub(super) is_new: bool,
@@ -29,7 +31,7 @@ pub(crate) struct Place {
 
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
-    waiting: BTreeSet<Place>,
+    waiting: BTreeSet<QueuePosition>,
     /// The bytes that may be sent now. Can be negative.
     balance: f64,
     refilled: Instant,
@@ -38,9 +40,13 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// Moves a group from `place` to `next`, and stores that in `place`.
-    pub(super) fn queue(&mut self, place: &mut Option<Place>, next: Option<Place>) {
-        if let Some(old) = core::mem::replace(place, next) {
+    /// Moves a group from `position` to `next`, and stores that in `position`.
+    pub(super) fn queue(
+        &mut self,
+        position: &mut Option<QueuePosition>,
+        next: Option<QueuePosition>,
+    ) {
+        if let Some(old) = core::mem::replace(position, next) {
             self.waiting.remove(&old);
         }
         self.waiting.extend(next);
@@ -67,7 +73,7 @@ impl Throttle {
         }
     }
 
-    /// Adds what the time has earned, and forgets what was left unused.
+    /// Adds the budget for the elapsed time, and discards unused budget beyond the burst.
     pub(crate) fn refill(&mut self, now: Instant) {
         let elapsed = now.since(core::mem::replace(&mut self.refilled, now));
         let earned = (elapsed.as_secs_f64() * self.rate(now)).min(BURST_BYTES - self.balance);
@@ -79,7 +85,7 @@ impl Throttle {
         };
     }
 
-    /// Takes the group whose turn it is out of the queue.
+    /// Removes the first group from the queue, unless it must still wait.
     pub(crate) fn next(&mut self) -> Option<Slot> {
         if self.balance < 0.0 && self.waiting.len() <= MAX_WAITING {
             return None;
@@ -97,16 +103,17 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    /// Returns the groups that send their 256 KiB within a second. The odd ones are one failure from a stall.
+    /// Returns the groups that send their 256 KiB within a second. The odd ones are one failure
+    /// from a stall.
     fn second(groups: Slot, committed_per_ms: Option<usize>) -> Vec<Slot> {
         let (mut throttle, mut sent) = (Throttle::default(), Vec::new());
         for slot in 0..groups {
-            let place = Place {
+            let position = QueuePosition {
                 can_lose_a_voter: slot % 2 == 0,
                 is_new: true,
                 slot,
             };
-            throttle.queue(&mut None, Some(place));
+            throttle.queue(&mut None, Some(position));
         }
         for now in (0..1_000).map(Instant::from_millis) {
             if let Some(bytes) = committed_per_ms {

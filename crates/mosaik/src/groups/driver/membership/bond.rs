@@ -36,8 +36,8 @@ use {
     std::{collections::btree_map::Entry, sync::Arc},
 };
 
-/// A keeper that has yet to open a group will send a hello when it does. So its refusal counts as this many
-/// failures, which spares it the quick retries of thousands of groups.
+/// How many failures the refusal of a keeper counts as if it has not opened the group yet. This
+/// spares it the quick retries of thousands of groups. It sends a hello when it opens the group.
 const UNOPENED_FAILURES: u32 = 6;
 
 /// An established bond.
@@ -61,7 +61,7 @@ pub(crate) struct Bond {
     /// When the tickets of a bonded peer are checked again, in real time.
     expiry: Option<Instant>,
     /// Whether the last attempt failed and `timer` is waiting out the retry delay.
-    waits: bool,
+    is_backing_off: bool,
     failures: u32,
     /// The peer's rights at the last ticket check.
     rights: Option<Rights>,
@@ -83,7 +83,7 @@ impl Bond {
             up: None,
             timer: None,
             expiry: None,
-            waits: false,
+            is_backing_off: false,
             failures: 0,
             rights: None,
             side: None,
@@ -179,7 +179,7 @@ impl Member {
         if let Some(mut bond) = self.membership.bonds.remove(&key) {
             io.timers
                 .set(Timer::Bond(self.slot, key), &mut bond.timer, None);
-            io.peers.part(&bond.peer, self.slot, &mut io.timers);
+            io.peers.leave(&bond.peer, self.slot, &mut io.timers);
             self.review_refusals(io);
         }
     }
@@ -228,13 +228,14 @@ impl Member {
         self.answer_hello(peer, hello, !self.may_fetch(&peer), io);
     }
 
-    /// Returns whether a verdict may wait for the peer's current entry. That of a bonded peer may
-    /// not, or the peer could outlast its ticket by answering slowly.
+    /// Returns whether the decision on a peer may wait until its current entry is fetched. For a
+    /// bonded peer it may not, or the peer could outlast its ticket by answering slowly.
     fn may_fetch(&self, peer: &PeerId) -> bool {
         self.membership.up(&peer_key(peer)).is_none()
     }
 
-    /// Unless the known entry `is_final`, fetches the current one before it refuses the peer.
+    /// Accepts or refuses a hello. Unless the known entry `is_final`, fetches the peer's current
+    /// entry before refusing it.
     fn answer_hello(&mut self, peer: PeerId, hello: &Hello, is_final: bool, io: &mut Io) {
         let rights = match self.admit(peer, hello, is_final, io) {
             HelloDecision::Accepted(rights) => rights,
@@ -289,7 +290,8 @@ impl Member {
             return;
         };
         bond.evidence.is_proven = false;
-        let is_new = std::mem::replace(&mut bond.evidence.answered, hello.nonce) != hello.nonce;
+        let is_new =
+            std::mem::replace(&mut bond.evidence.refused_nonce, hello.nonce) != hello.nonce;
         if is_new && hello.heard == 0 && bond.up.is_none() {
             self.send_hello(key, io);
         }
@@ -337,7 +339,7 @@ impl Member {
             }
             // A refusal would make the peer report that it has no ticket.
             Some(Err(why)) if why == Denial::PENDING => HelloDecision::NeedsValidation(info),
-            Some(Ok(rights)) => match self.judge_side(&info, hello.side) {
+            Some(Ok(rights)) => match self.validate_side(&info, hello.side) {
                 Verdict::Bond => HelloDecision::Accepted(rights),
                 Verdict::Later => HelloDecision::Refused(close::UnknownPeer.into()),
                 Verdict::Never => HelloDecision::Refused(reasons::GroupNotFound.into()),
@@ -355,11 +357,11 @@ impl Member {
     /// Starts validating the peer's tickets. Its hello, if any, is handled again afterwards.
     fn start_validation(&mut self, info: PeerInfo, hello: Option<Hello>, io: &Io) {
         let peer = *info.id();
-        let asked = self.membership.asked.entry(peer_key(&peer));
-        let is_asked = matches!(asked, Entry::Occupied(_));
-        let waits = asked.or_default();
+        let validating = self.membership.validating.entry(peer_key(&peer));
+        let is_running = matches!(validating, Entry::Occupied(_));
+        let waits = validating.or_default();
         *waits = hello.or(*waits);
-        if is_asked {
+        if is_running {
             return;
         }
         let (admission, inbox) = (self.membership.admission.clone(), Arc::clone(&io.inbox));
@@ -369,17 +371,17 @@ impl Member {
             // An existing bond must end at once, so only a hello waits for a pending challenge.
             match hello {
                 Some(hello) => {
-                    admission.answered(&info, &limits).await;
+                    admission.validate_after_challenge(&info, &limits).await;
                     let verdict = admission.of(&info);
                     if may_fetch
                         && verdict.is_none_or(|verdict| may_lack_tickets(&info, &verdict, &hello))
                         && let Some(newer) = discovery.refresh(peer).await
                         && newer.update_version() != info.update_version()
                     {
-                        admission.answered(&newer, &limits).await;
+                        admission.validate_after_challenge(&newer, &limits).await;
                     }
                 }
-                None => admission.asked(&info).await,
+                None => admission.validate(&info).await,
             }
             let nonce = hello.map_or(0, |hello| hello.nonce);
             inbox.notify(Command::Validated { peer, slot, nonce });
@@ -388,7 +390,7 @@ impl Member {
 
     pub(crate) fn on_validated(&mut self, peer: PeerId, nonce: u64, io: &mut Io) {
         let key = peer_key(&peer);
-        match self.membership.asked.remove(&key).flatten() {
+        match self.membership.validating.remove(&key).flatten() {
             // The proof of the group key is tied to a connection, which may have changed during
             // validation. Check the proof again; if it is stale, the peer will send a new hello.
             Some(hello) if self.has_proven(peer, &hello, io) => {
@@ -457,7 +459,7 @@ impl Member {
         let state = BondState::new(id, cell, lane.level(), control);
         // The grants or the peer's credentials may have changed since its hello.
         let (grants, entry) = (self.shared.grants(), state.entry());
-        if grants.is_some_and(|it| it.bond_verdict(&entry, bond.side) != Verdict::Bond) {
+        if grants.is_some_and(|grants| grants.bond_verdict(&entry, bond.side) != Verdict::Bond) {
             return;
         }
         let is_outdated = self
@@ -470,7 +472,9 @@ impl Member {
         if !commands::announce(&self.config, &lane, slot) || bond.evidence.conflict.is_some() {
             return;
         }
-        state.set_may_write(rights.may_write() && grants.is_none_or(|it| it.access.trusts(&entry)));
+        state.set_may_write(
+            rights.may_write() && grants.is_none_or(|grants| grants.access.trusts(&entry)),
+        );
         state.set_value_type(bond.value_type);
         self.shared.bonds.insert(peer, Arc::clone(&state));
         let Some(bond) = self.membership.bonds.get_mut(&key) else {
@@ -486,7 +490,7 @@ impl Member {
         });
         bond.failures = 0;
         bond.evidence.refuses_us = None;
-        bond.waits = false;
+        bond.is_backing_off = false;
         let delay = self.membership.admission.revalidate_after(&rights);
         let (timer, at) = (
             Timer::Bond(self.slot, key),
@@ -524,7 +528,7 @@ impl Member {
             .membership
             .bonds
             .get(&key)
-            .is_some_and(|bond| !bond.waits)
+            .is_some_and(|bond| !bond.is_backing_off)
         {
             self.send_hello(key, io);
         }
@@ -620,7 +624,7 @@ impl Member {
             return;
         };
         bond.handshake.reset();
-        bond.waits = true;
+        bond.is_backing_off = true;
         bond.failures += 1;
         let at = io.now + backoff(bond.failures);
         io.timers
@@ -632,7 +636,7 @@ impl Member {
             return;
         };
         bond.timer = None;
-        bond.waits = false;
+        bond.is_backing_off = false;
         let peer = bond.peer;
         if bond.handshake.has_sent_hello() {
             let reason = reasons::Timeout::REASON.into();
@@ -658,7 +662,7 @@ impl Member {
         let Some(up) = &bond.up else {
             // If this node has rejected the peer's tickets, retry the handshake without waiting for
             // the backoff, because the peer may have a valid ticket now.
-            if bond.evidence.answered != 0 {
+            if bond.evidence.refused_nonce != 0 {
                 self.send_hello(key, io);
             }
             return;
@@ -667,7 +671,7 @@ impl Member {
         let known = io.discovery.entry(&bond.peer);
         let info = known.unwrap_or_else(|| PeerInfo::signed(up.state.entry(), None));
         let grants = self.shared.grants();
-        if grants.is_some_and(|it| it.bond_verdict(&info, bond.side) != Verdict::Bond) {
+        if grants.is_some_and(|grants| grants.bond_verdict(&info, bond.side) != Verdict::Bond) {
             return self.close_bond(key, reasons::GroupNotFound::REASON.code, io);
         }
         match self.membership.admission.of(&info) {
@@ -676,7 +680,7 @@ impl Member {
             Some(Ok(rights)) => {
                 bond.rights = Some(rights);
                 up.state.set_may_write(
-                    rights.may_write() && grants.is_none_or(|it| it.access.trusts(&info)),
+                    rights.may_write() && grants.is_none_or(|grants| grants.access.trusts(&info)),
                 );
                 let delay = self.membership.admission.revalidate_after(&rights);
                 let at = delay.map(|left| io.real_now() + left);

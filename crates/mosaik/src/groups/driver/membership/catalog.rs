@@ -3,7 +3,7 @@
 use {
     crate::{
         groups::driver::{
-            backlog::News,
+            backlog::PeerEvent,
             inbox::Slot,
             io::{Io, peer_key},
             member::Member,
@@ -79,9 +79,12 @@ impl Driver {
             }
         }
         self.seen.all = seen;
-        let versions = listing.iter().map(|it| (*it.id(), it.update_version()));
-        let grants = self.io.discovery.access().map(|it| it.version());
-        // A server's clients come and go, and must not each cost a pass over all groups.
+        let versions = listing
+            .iter()
+            .map(|info| (*info.id(), info.update_version()));
+        let grants = self.io.discovery.access().map(|access| access.version());
+        // Skip the pass over all groups if no listing has changed, because a server's clients come
+        // and go often.
         if std::mem::replace(&mut self.seen.listing, (versions.collect(), grants))
             != self.seen.listing
         {
@@ -101,7 +104,10 @@ impl Driver {
         for info in peers {
             for group in info.groups() {
                 if let Some(slot) = self.by_id.get(group)
-                    && self.members.get(slot).is_none_or(|it| it.heeds(&info))
+                    && self
+                        .members
+                        .get(slot)
+                        .is_none_or(|member| member.heeds(&info))
                 {
                     listed.entry(*slot).or_default().add(&info, group);
                 }
@@ -117,7 +123,7 @@ impl Driver {
             }
         }
         for (slot, listed) in changed {
-            self.tell(slot, News::Listed(listed));
+            self.deliver_or_defer(slot, PeerEvent::Listed(listed));
         }
     }
 }
@@ -129,7 +135,10 @@ impl Driver {
         for info in self.io.discovery.infos() {
             if info.groups().contains(group)
                 && self.io.discovery.is_eligible(&info)
-                && self.members.get(&slot).is_none_or(|it| it.heeds(&info))
+                && self
+                    .members
+                    .get(&slot)
+                    .is_none_or(|member| member.heeds(&info))
             {
                 listed.add(&info, group);
             }

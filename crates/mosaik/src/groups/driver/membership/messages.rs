@@ -127,11 +127,12 @@ impl Member {
         authority == Authority::Member
     }
 
-    /// Decides on a message with commands, if the node has credentials and the peer's other tickets let it write.
+    /// Returns whether the peer's grants allow the commands in `body`. Returns `None` unless there
+    /// are commands, this node has credentials, and the peer's other tickets let it write.
     fn is_granted(&self, peer: &PeerId, body: &Body) -> Option<bool> {
         let commands = match body {
-            Body::Forward(it) => &it.commands,
-            Body::Resubmit(it) => &it.commands,
+            Body::Forward(forward) => &forward.commands,
+            Body::Resubmit(resubmit) => &resubmit.commands,
             _ => return None,
         };
         let grants = self
@@ -142,9 +143,11 @@ impl Member {
             self.membership.up(&peer_key(peer))?.state.entry(),
             self.machine.carrier(),
         );
-        let needs = commands
-            .iter()
-            .map(|command| carrier.as_ref().map_or(Need::Write, |it| it.need(command)));
+        let needs = commands.iter().map(|command| {
+            carrier
+                .as_ref()
+                .map_or(Need::Write, |carrier| carrier.need(command))
+        });
         Some(grants.takes(&entry, needs))
     }
 
@@ -156,7 +159,8 @@ impl Member {
         }
     }
 
-    /// The core ignores the request unless it leads and `peer` votes.
+    /// Handles a peer's request to lead. The core ignores it unless this member leads and `peer`
+    /// votes.
     pub(crate) fn on_lead(&mut self, peer: PeerId, io: &mut Io) {
         if self
             .membership
@@ -169,7 +173,7 @@ impl Member {
     }
 
     pub(crate) fn on_sync(&mut self, peer: PeerId, message: Bytes, io: &mut Io) {
-        if let Some(shape) = message.strip_prefix(&[super::commands::SHAPE]) {
+        if let Some(shape) = message.strip_prefix(&[super::commands::SHAPE_TAG]) {
             self.on_commands(peer, shape, io);
         } else if self.membership.up(&peer_key(&peer)).is_some() {
             self.machine.receive(peer, message);

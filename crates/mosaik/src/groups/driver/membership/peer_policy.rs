@@ -14,12 +14,13 @@ use {
     mosaik_protocol::consensus::{Body, Message, PeerKey},
 };
 
-/// The size of the commands beyond which a group holds no further ones back. Their senders repeat them.
+/// The total size of the commands that a group holds back. Further ones are dropped, and their
+/// senders repeat them.
 const MAX_HELD_BYTES: usize = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct Screening {
-    /// Whether the peer has shown that it has no log of another founding.
+    /// Whether the peer has shown that its log, if any, is not from another founding.
     has_passed: bool,
     held: Vec<(Intent, Message, usize)>,
 }
@@ -31,9 +32,9 @@ impl Member {
             .is_some_and(|peer_policy| peer_policy.is_suspended)
     }
 
-    /// Returns whether it counts that the peer lists the group, or has its key.
+    /// Returns whether to believe a peer that advertises the group, or has its key.
     pub(super) fn heeds(&self, peer: &PeerEntry) -> bool {
-        self.shared.grants().is_none_or(|it| it.heeds(peer))
+        self.shared.grants().is_none_or(|grants| grants.heeds(peer))
     }
 
     fn verdict(&self, theirs: Option<Side>, exists: bool) -> Verdict {
@@ -47,9 +48,11 @@ impl Member {
         }
     }
 
-    pub(super) fn judge_side(&self, peer: &PeerEntry, theirs: Option<Side>) -> Verdict {
-        if let Some(refusal @ (Verdict::Later | Verdict::Never)) =
-            self.shared.grants().map(|it| it.bond_verdict(peer, theirs))
+    pub(super) fn validate_side(&self, peer: &PeerEntry, theirs: Option<Side>) -> Verdict {
+        if let Some(refusal @ (Verdict::Later | Verdict::Never)) = self
+            .shared
+            .grants()
+            .map(|grants| grants.bond_verdict(peer, theirs))
         {
             return refusal;
         }
@@ -59,7 +62,7 @@ impl Member {
         self.verdict(theirs, false)
     }
 
-    pub(crate) fn review_terms(&mut self, io: &mut Io) {
+    pub(crate) fn review_peer_policy(&mut self, io: &mut Io) {
         self.review_dormancy(io);
         if self.shared.grants().is_some() {
             self.publish_stall(io);
@@ -83,14 +86,15 @@ impl Member {
                 if self.shared.grants().is_some() {
                     self.check_ticket(key, io);
                 }
-                self.take_held(key, allowed, io);
+                self.release_held_commands(key, allowed, io);
             } else {
                 self.close_bond(key, GroupNotFound::REASON.code, io);
             }
         }
     }
 
-    /// Returns whether the peer may hear from this member. With a dropped log, it would begin to merge.
+    /// Returns whether this member may send messages to the peer. A peer with the log of a dropped
+    /// generation would begin to merge on receiving one.
     pub(super) fn is_screened(&self, key: &PeerKey) -> bool {
         !self
             .shared
@@ -110,7 +114,7 @@ impl Member {
         bytes: usize,
         io: &mut Io,
     ) -> Option<Message> {
-        // A peer that is admitted now stays so when the policy changes.
+        // A peer that is admitted now stays admitted when the policy changes.
         if matches!(message.body, Body::Hello(_))
             && self.is_screened(&message.from.peer)
             && let Some(up) = self
@@ -124,7 +128,7 @@ impl Member {
         let Some(peer_policy) = self
             .shared
             .peer_policy()
-            .filter(|it| it.refuses_merges || it.allowed < Intent::Write)
+            .filter(|policy| policy.refuses_merges || policy.allowed < Intent::Write)
         else {
             return Some(message);
         };
@@ -163,7 +167,11 @@ impl Member {
         else {
             return Some(message);
         };
-        let intent = if forward.commands.iter().all(|it| carrier.is_transition(it)) {
+        let intent = if forward
+            .commands
+            .iter()
+            .all(|command| carrier.is_transition(command))
+        {
             Intent::Migrate
         } else {
             Intent::Write
@@ -178,8 +186,8 @@ impl Member {
         None
     }
 
-    /// Passes the held commands on that are `allowed`, and discards the others.
-    pub(crate) fn take_held(&mut self, key: PeerKey, allowed: Intent, io: &mut Io) {
+    /// Passes the held commands that are `allowed` to the core, and discards the others.
+    pub(crate) fn release_held_commands(&mut self, key: PeerKey, allowed: Intent, io: &mut Io) {
         let up = self
             .membership
             .bonds

@@ -50,7 +50,8 @@ impl Member {
     pub(crate) fn schedule_probe(&mut self, io: &mut Io) {
         let alone = self.membership.listed.peers.is_empty() && self.leaving.is_none();
         let wait = Backoff::new(INITIAL_DELAY, MAX_DELAY).after(self.membership.probing.rounds);
-        // Servers compare namesakes by content, and tell their clients. A single server is rightly alone.
+        // Servers compare groups of the same name by content, and tell their clients. A single
+        // server is expected to have no peers.
         let is_served = self.shared.kept.as_ref().is_some_and(|kept| {
             kept.is_client || self.config.naming.is_internal || self.config.naming.is_unlisted
         });
@@ -70,11 +71,11 @@ impl Member {
         Frame::Probe(Probe {
             answer,
             proof: proof(self.config.key(), link, local),
-            facets: self.facets(),
+            config_digests: self.config_digests(),
         })
     }
 
-    fn facets(&self) -> ConfigDigests {
+    fn config_digests(&self) -> ConfigDigests {
         ConfigDigests {
             consensus: self.config.consensus().digest(),
             machine: *self.config.machine_signature(),
@@ -91,7 +92,7 @@ impl Member {
         machine: Option<&str>,
         probes: &Probes,
     ) {
-        let ours = self.facets();
+        let ours = self.config_digests();
         let differs: Vec<_> = [
             (ours.consensus != theirs.consensus, Mismatch::Consensus),
             (ours.machine != theirs.machine, Mismatch::StateMachine),
@@ -121,7 +122,7 @@ impl Member {
         {
             *self.shared.other_machine.lock() = Some(machine.to_owned());
         }
-        // A group that has other members works, whatever a newcomer opens.
+        // If the group has other members, it works, and the newcomer has the wrong type.
         let of_types = if self.membership.listed.peers.is_empty() {
             Cause::OurType
         } else {
@@ -199,7 +200,7 @@ impl Driver {
         let info = self.io.discovery.entry(&peer);
         let machine = info
             .as_ref()
-            .and_then(|info| info.stream_name(&probe.facets.machine));
+            .and_then(|info| info.stream_name(&probe.config_digests.machine));
         let holders: Vec<Slot> = self
             .members
             .iter()
@@ -208,7 +209,7 @@ impl Driver {
                 key.validate_proof(link, probe.proof, *PROBE_GROUP_ID)
                     && info
                         .as_ref()
-                        .map_or(member.shared.grants().is_none(), |it| member.heeds(it))
+                        .map_or(member.shared.grants().is_none(), |info| member.heeds(info))
             })
             .map(|(slot, _)| *slot)
             .collect();
@@ -216,7 +217,7 @@ impl Driver {
             if let Some(member) = self.members.get_mut(&slot) {
                 member.on_mismatch(
                     peer,
-                    &probe.facets,
+                    &probe.config_digests,
                     machine,
                     self.io.discovery.links().probes(),
                 );

@@ -1,7 +1,9 @@
-//! Decides which of a leader's messages to other keepers may wait for their lane's next write (ADR 51).
+//! Decides which of a leader's messages to other keepers may wait for their lane's next write
+//! (ADR 51).
 //!
-//! A commit needs only the fastest majority, and a follower rarely needs to hear of it at once. Consensus tolerates
-//! any delay, so a wrong decision costs only the time that a lane defers a frame.
+//! A commit needs only the fastest majority, and a follower rarely needs to hear of it at once.
+//! Consensus tolerates any delay, so a wrong decision costs only the time that a lane defers a
+//! frame.
 
 use {
     crate::groups::driver::member::Member,
@@ -11,9 +13,10 @@ use {
 };
 
 /// How long a follower counts as waiting for commits after it has forwarded a command.
-const FORWARDING: Duration = Duration::from_secs(1);
-/// In a busy group, the command has long been committed after this many acknowledgements. Without this
-/// bound, a machine's vote on each second's digest would keep every follower waiting.
+const FORWARDING_WINDOW: Duration = Duration::from_secs(1);
+/// After this many acknowledgements, a follower no longer counts as waiting: in a busy group, its
+/// command has long been committed. Without this bound, a machine's vote on each second's digest
+/// would keep every follower waiting.
 const FORWARDING_ACKS: u8 = 32;
 
 /// What a leader has heard from one follower.
@@ -38,7 +41,7 @@ impl Urgency {
     }
 
     fn note_forward(&mut self, now: Instant) {
-        self.forwarding_until = now + FORWARDING;
+        self.forwarding_until = now + FORWARDING_WINDOW;
         self.forwarding_acks = FORWARDING_ACKS;
     }
 
@@ -47,7 +50,8 @@ impl Urgency {
     }
 }
 
-/// Returns whether a majority of `keepers` has been faster than `peer`. `of` knows the connected followers.
+/// Returns whether a majority of `keepers` has been faster than `peer`. `of` looks up a connected
+/// follower.
 fn is_spare(peer: PeerKey, keepers: &[PeerKey], of: impl Fn(&PeerKey) -> Option<Urgency>) -> bool {
     let rank = |peer: &PeerKey| Some((of(peer)?.acked, *peer));
     let own = rank(&peer);
@@ -82,7 +86,7 @@ fn the_fastest_connected_followers_that_complete_a_majority_never_wait() {
     let mut random = mosaik_primitives::prng::Prng::new(1);
     for _ in 0..1_000 {
         let keepers: Vec<_> = (0..=random.next() % 7)
-            .map(|it| PeerKey([it as u8; 32]))
+            .map(|index| PeerKey([index as u8; 32]))
             .collect();
         let mut followers = std::collections::BTreeMap::new();
         // The first keeper leads.
@@ -96,9 +100,11 @@ fn the_fastest_connected_followers_that_complete_a_majority_never_wait() {
                 followers.insert(*peer, urgency);
             }
         }
-        let (spare, needed): (Vec<_>, Vec<_>) = followers
-            .iter()
-            .partition(|(peer, _)| is_spare(**peer, &keepers, |it| followers.get(it).copied()));
+        let (spare, needed): (Vec<_>, Vec<_>) = followers.iter().partition(|(peer, _)| {
+            is_spare(**peer, &keepers, |follower| {
+                followers.get(follower).copied()
+            })
+        });
         assert_eq!(needed.len(), followers.len().min(keepers.len() / 2));
         for (_, fast) in needed {
             assert!(spare.iter().all(|(_, slow)| slow.acked <= fast.acked));
@@ -111,7 +117,7 @@ fn a_rare_forward_makes_only_the_next_commits_urgent() {
     let (mut urgency, now) = (Urgency::default(), Instant::from_millis(1));
     for _ in 0..2 {
         urgency.note_forward(now);
-        assert!(!urgency.awaits_commit(now + FORWARDING));
+        assert!(!urgency.awaits_commit(now + FORWARDING_WINDOW));
         for index in 1..100 {
             assert_eq!(urgency.awaits_commit(now), index <= FORWARDING_ACKS);
             let matched = LogIndex(index.into());

@@ -1,7 +1,9 @@
-//! Keeps a member from founding an empty group while the content that its program expects has another id.
+//! Keeps a member from founding an empty group if the content that its program expects exists under
+//! another id.
 //!
-//! A collection's *alternatives* are the ids that compatible versions of its value type give it. Further namesakes
-//! are the stored groups with the same name, but other types or settings. A namesake that the program has opened does not count.
+//! There are two kinds of name conflict. A collection's *alternatives* are the ids that it would
+//! have with compatible versions of its value type. The others are stored groups with the same
+//! name, but other types or settings. A group that the program has opened is no conflict.
 
 use {
     super::founding::Reason,
@@ -20,24 +22,26 @@ use {
     mosaik_storage::{DiskStore, StoreError},
 };
 
-/// A group, and how it differs from this one.
-pub(crate) type Namesake = (GroupId, String);
+/// A group with the same name, and how it differs from this one.
+pub(crate) type NameConflict = (GroupId, String);
 
 impl Join {
-    /// Returns the collection's alternatives, unless it is under servers, which compare all collections of a name.
-    pub(in crate::groups::driver) fn alternatives(&self) -> Vec<Namesake> {
+    /// Returns the collection's alternatives. There are none under servers, which themselves
+    /// compare all collections of a name.
+    pub(in crate::groups::driver) fn alternatives(&self) -> Vec<NameConflict> {
         match self.shared.kept {
             Some(_) => Vec::new(),
             None => self.config.alternatives(),
         }
     }
 
-    /// Finds the stored namesakes, and checks a program's commands. The `alternatives` must not be open. Blocks.
+    /// Finds name conflicts in the store, and checks that a program's commands match the stored
+    /// log. The `alternatives` must not be open. Blocks.
     pub(in crate::groups::driver) fn check_store(
         &self,
         store: &mut DiskStore,
         (records, unopened): (&Records, Option<&Unopened>),
-        alternatives: Vec<Namesake>,
+        alternatives: Vec<NameConflict>,
     ) -> Result<(), Halted> {
         let failed = |error: StoreError| Halted::Storage(error.to_string().into());
         let (own, naming, mut found) = (*self.config.group_id(), &self.config.naming, Vec::new());
@@ -74,7 +78,7 @@ impl Join {
 }
 
 impl Member {
-    pub(super) fn find_namesake(&self, io: &Io) -> Option<Reason> {
+    pub(super) fn find_name_conflict(&self, io: &Io) -> Option<Reason> {
         let (stored, alternatives) = (
             self.shared.namesakes.lock().clone(),
             &self.membership.alternatives,
@@ -83,7 +87,8 @@ impl Member {
             return None;
         }
         let (own, peers) = (io.discovery.me(), io.discovery.infos());
-        // A server opens all collections, so its keeper says which ones the program has left.
+        // A server opens all collections, so being open means nothing there. Its keeper says which
+        // ones the program has left.
         let is_hosted = self.shared.kept.is_some() && !self.config.is_programs();
         let advertised = alternatives.iter().filter_map(|alternative| {
             let voter = peers.iter().find(|peer| {
@@ -95,7 +100,7 @@ impl Member {
         });
         let stored = stored
             .iter()
-            .map(|namesake| (namesake, "the data directory".to_owned()));
+            .map(|conflict| (conflict, "the data directory".to_owned()));
         let ((id, difference), holder) = stored
             .chain(advertised)
             .find(|((id, _), _)| is_hosted || !own.groups().contains(id))?;
