@@ -15,6 +15,7 @@ const MOVED: &[(&str, &str)] = &[
     ("mosaik::peer::signed", "mosaik::discovery::signed"),
     ("mosaik::peer::ticket", "mosaik::tickets::ticket"),
     ("mosaik::peer::version", "mosaik::discovery::version"),
+    ("mosaik::tickets::group_key", "mosaik::groups::key"),
 ];
 
 /// Returns [`type_name`](core::any::type_name), with the released paths of the library's types.

@@ -2,12 +2,12 @@
 
 use {
     super::{
+        GroupKey,
         carrier::Carrier,
         config::GroupConfig,
         consensus::ConsensusConfig,
         handle::Group,
         keeping::HostingMode,
-        key::GroupKey,
         log_store::{InMemoryLogStore, Storage},
         machine::{NoOp, StateMachine},
         naming::Naming,

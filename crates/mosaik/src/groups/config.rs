@@ -2,9 +2,9 @@
 
 use {
     super::{
+        GroupKey,
         consensus::ConsensusConfig,
         keeping::HostingMode,
-        key::GroupKey,
         machine::StateMachine,
         naming::Naming,
         secrets::{self, GroupSecret},

@@ -1,7 +1,7 @@
 //! Errors of groups, their commands and their queries.
 
 use {
-    super::{cursor::Cursor, index::Index, link::Link, machine::StateMachine},
+    super::{Link, cursor::Cursor, index::Index, machine::StateMachine},
     crate::{discovery, primitives::encoding::EncodeError, transport::LinkError, util::texts},
     core::fmt,
     mosaik_state::collections::LacksLevel,

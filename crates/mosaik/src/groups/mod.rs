@@ -30,10 +30,8 @@ pub(crate) mod grants;
 mod handle;
 mod index;
 pub(crate) mod keeping;
-mod key;
 mod lanes;
 pub(crate) mod leading;
-mod link;
 mod log_store;
 mod machine;
 mod manage;
@@ -74,7 +72,7 @@ pub(crate) use {
 pub(crate) use driver::warden::{Permit, Warden};
 
 pub use {
-    crate::util::GroupId,
+    crate::{tickets::group_key::GroupKey, transport::group_link::Link, util::GroupId},
     bond::{Bond, Bonds},
     builder::GroupBuilder,
     config::{Config, ConfigBuilder, ConfigBuilderError, Durability, GroupConfig},
@@ -88,8 +86,6 @@ pub use {
     event::{Event, Mismatch, Side},
     handle::Group,
     index::{Index, IndexRange, Term},
-    key::GroupKey,
-    link::Link,
     log_store::{InMemoryLogStore, Storage},
     machine::{
         Command, LeadershipPreference, NoOp, Query, QueryResult, StateMachine, StateMachineMessage,

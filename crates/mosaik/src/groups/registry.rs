@@ -5,6 +5,7 @@ mod managed;
 
 use {
     super::{
+        GroupKey,
         applier::Applier,
         builder::{GroupBuilder, View},
         config::{Config, Durability, GroupConfig},
@@ -20,7 +21,6 @@ use {
         founding::{directories::OwnNotes, settings::Unopened},
         handle::{Group, Inner as GroupInner},
         keeping::{NodeRole, RoleState, Signals},
-        key::GroupKey,
         log_store::Storage,
         machine::{LeadershipPreference, StateMachine},
         manage::ManageError,
@@ -45,12 +45,10 @@ use {
     managed::Managed,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
-    mosaik_storage::DiskStore,
-    mosaik_storage::LogStore,
+    mosaik_storage::{DiskStore, LogStore},
     parking_lot::Mutex,
-    std::collections::BTreeSet,
     std::{
-        collections::BTreeMap,
+        collections::{BTreeMap, BTreeSet},
         io,
         sync::{
             Arc, OnceLock, Weak,

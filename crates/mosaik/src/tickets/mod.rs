@@ -13,6 +13,7 @@
 
 mod denial;
 mod expiration;
+pub(crate) mod group_key;
 mod guard;
 mod jwt;
 mod pending;

@@ -8,6 +8,7 @@ pub(crate) mod close;
 pub(crate) mod closer;
 mod congestion;
 pub(crate) mod endpoint;
+pub(crate) mod group_link;
 mod handshake;
 pub(crate) mod identify;
 pub(crate) mod keys;

@@ -124,10 +124,6 @@ impl Node {
         self.endpoint.addr()
     }
 
-    pub(in crate::discovery) fn secret_key(&self) -> &SecretKey {
-        self.endpoint.secret_key()
-    }
-
     /// Leaves the network, in the order in which a `Network` does.
     pub(in crate::discovery) async fn close(self) {
         self.discovery.leave().await;

@@ -8,10 +8,10 @@ use {
     crate::{
         discovery::SharedKey,
         groups::{
+            Link,
             error::Halted,
             index::Index as CommandIndex,
             lanes::{Frame, LaneKind, LaneSender},
-            link::Link,
             machine::LeadershipPreference,
             store::{Opened, Saved},
         },

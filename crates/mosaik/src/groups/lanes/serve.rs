@@ -6,7 +6,7 @@ use {
         writer::{Flushes, LaneSender, Writer},
     },
     crate::{
-        groups::link::Link,
+        groups::Link,
         transport::links::{Incoming, LinkError, Links, Protocol, SendStream},
         util::level,
     },

@@ -2,7 +2,7 @@
 
 use {
     super::frame::{Frame, PREFIX_BYTES},
-    crate::{groups::link::Link, transport::links::SendStream},
+    crate::{groups::Link, transport::links::SendStream},
     bytes::{Bytes, BytesMut},
     core::{
         future::{Future, poll_fn},

@@ -4,6 +4,7 @@ use {
     crate::{
         discovery::Discovery,
         groups::{
+            Link,
             bond::PeerCell,
             driver::{
                 inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
@@ -11,7 +12,6 @@ use {
                 timers::{Timer, Timers},
             },
             lanes::{self, DELAY_INTERVAL, Flushes, Frame, LaneKind, LaneSender},
-            link::Link,
         },
         peer::SignedPeerEntry,
         transport::links::{LinkError, Links},

@@ -7,11 +7,10 @@
 use {
     crate::{
         groups::{
+            GroupKey, Link,
             driver::{inbox::Slot, io::Io, member::Member, run::Driver, timers::Timer},
             event::{Event, Mismatch},
-            key::GroupKey,
             lanes::{ConfigDigests, Frame, Probe},
-            link::Link,
         },
         util::{
             Backoff, PeerId,

@@ -1,9 +1,12 @@
 //! [`GroupKey`]: a group's shared secret, and proofs of its possession.
+//!
+//! The key is defined beside [`TicketValidator`], because it converts both from any validator and from
+//! foreign types. Only the crate of the trait can know that those conversions do not overlap.
 
 use {
-    super::link::Link,
     crate::{
         tickets::TicketValidator,
+        transport::group_link::Link,
         util::{GroupId, PeerId},
     },
     core::fmt,
