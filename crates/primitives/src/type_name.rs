@@ -11,6 +11,7 @@ use std::borrow::Cow;
 /// such as `mosaik_node`.
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
+    ("mosaik::keepers::object", "mosaik::keepers::admin::object"),
     ("mosaik::peer::entry", "mosaik::discovery::entry"),
     ("mosaik::peer::signed", "mosaik::discovery::signed"),
     ("mosaik::peer::ticket", "mosaik::tickets::ticket"),

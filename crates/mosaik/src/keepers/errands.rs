@@ -5,9 +5,9 @@
 //! forwarded.
 
 use {
-    super::admin::{
-        Error, Object,
-        wire::{Call, ObjectRef, Piece},
+    super::{
+        calls::{Call, ObjectRef, Piece},
+        object::{Error, Object},
     },
     crate::{
         functions::{CallError, Functions},

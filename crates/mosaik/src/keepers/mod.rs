@@ -22,8 +22,10 @@
 //! ```
 
 pub(crate) mod admin;
+mod calls;
 mod collections;
 mod errands;
+mod object;
 mod server;
 mod topics;
 
@@ -34,11 +36,9 @@ use {
 pub use {
     crate::network::keepers::{ClusterId, FeatureLevel, Role, RoleError, ServerLevel},
     crate::util::inspection::plan::{Plan, PlanState, PlannedServer, PlannedStep},
-    admin::{
-        Cluster, Erasure, Error, Grants, Limit, Listing, Object, ObjectState, Selection,
-        export_backup,
-    },
+    admin::{Cluster, Grants, Limit, export_backup},
     mosaik_state::cluster::grants::{Grant, Right},
+    object::{Erasure, Error, Listing, Object, ObjectState, Selection},
     server::Server,
 };
 

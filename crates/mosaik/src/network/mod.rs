@@ -28,6 +28,7 @@ pub mod keys;
 mod local;
 #[cfg(feature = "prometheus")]
 pub(crate) mod prometheus;
+mod refused;
 mod relay;
 pub(crate) mod renewal;
 mod shutdown;

@@ -2,17 +2,20 @@
 
 use {
     super::{
-        Error, Object, ObjectState, RETRY_DELAY, granting,
-        object::{Details, rule_names},
-        route::Refusal,
+        RETRY_DELAY, granting,
         transfer::no_machines,
-        wire::{Answer, Call, Head, ObjectRef, Piece, Reply, Request, proof},
+        wire::{Answer, Head, Reply, Request},
     },
     crate::{
-        collections::service::wire::is_proof,
         discovery::Discovery,
         groups::naming::{ADMIN, ERRANDS, EXPORT, RELAYED_EXPORT},
-        keepers::{collections::CollectionServer, errands::Errand, topics},
+        keepers::{
+            calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
+            collections::CollectionServer,
+            errands::Errand,
+            object::{Details, Error, Object, ObjectState, rule_names},
+            topics,
+        },
         network::{
             Network,
             keepers::{
@@ -20,13 +23,11 @@ use {
                 positional::{Received, pack, reply},
             },
         },
-        peer::PeerInfo,
         util::{GroupId, slots::Slots},
     },
     bytes::Bytes,
     core::time::Duration,
     futures::future::join_all,
-    mosaik_primitives::Digest,
     mosaik_state::cluster::{
         Generation, MachineDescription,
         grants::Need,
@@ -46,45 +47,8 @@ use {
 const MAX_CALLS: usize = 8_192;
 const PAGE: usize = 128;
 pub(super) const POLL: Duration = Duration::from_secs(2);
-/// How long a client may leave a part of an export unread.
-const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time for which a new collection may be opening.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
-
-pub(in crate::keepers) struct Asker {
-    pub(in crate::keepers) peer: PeerInfo,
-    proof: Option<Digest>,
-}
-
-impl Asker {
-    fn new<T>(call: &Call<T>, peer: &PeerInfo) -> Self {
-        Self {
-            peer: peer.clone(),
-            proof: call.proof,
-        }
-    }
-
-    pub(in crate::keepers) fn knows(&self, secret: &Digest) -> bool {
-        self.proof
-            .is_some_and(|shown| is_proof(&shown, &proof(secret, self.peer.id())))
-    }
-}
-
-/// Where the commands of an export go.
-pub(in crate::keepers) struct Outlet(mpsc::Sender<Result<Piece, Refusal>>);
-
-impl Outlet {
-    pub(super) async fn send_piece(&self, piece: Piece) -> Result<(), Error> {
-        self.0
-            .send_timeout(Ok(piece), PIECE_TIMEOUT)
-            .await
-            .map_err(|_| Error::Unavailable("the export was read too slowly".to_owned()))
-    }
-
-    pub(in crate::keepers) async fn send(&self, command: Vec<u8>) -> Result<(), Error> {
-        self.send_piece(Piece::Command(command.into())).await
-    }
-}
 
 pub(super) struct Admin {
     pub(super) keeper: Arc<Keeper>,

@@ -2,13 +2,17 @@
 
 use {
     super::{
-        Erasure, Error, Object,
-        answers::{Admin, Asker, POLL, unknown},
+        answers::{Admin, POLL, unknown},
         granting,
-        object::Details,
-        wire::{Answer, ObjectRef},
+        wire::Answer,
     },
-    crate::collections::service::wire::MAX_BATCH,
+    crate::{
+        collections::service::wire::MAX_BATCH,
+        keepers::{
+            calls::{Asker, ObjectRef},
+            object::{Details, Erasure, Error, Object},
+        },
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
         MachineDescription, Shard,

@@ -4,11 +4,11 @@
 //! little-endian `u32`. The last piece is `End`, and the BLAKE3 hash of all pieces follows it.
 
 use {
-    super::{
-        Error,
-        wire::{Head, Piece},
+    super::wire::Head,
+    crate::{
+        keepers::{calls::Piece, object::Error},
+        util::{GroupId, paths::sync_parent},
     },
-    crate::util::{GroupId, paths::sync_parent},
     std::{
         collections::BTreeMap,
         fs::{self, File},

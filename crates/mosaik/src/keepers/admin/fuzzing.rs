@@ -2,11 +2,17 @@
 
 use {
     super::{
-        Object,
         file::{FIRST_LINE, Reader},
-        wire::{Call, Piece, Reply, Request},
+        wire::{Reply, Request},
     },
-    crate::{network::keepers::positional::Message, util::GroupId},
+    crate::{
+        keepers::{
+            calls::{Call, Piece},
+            object::Object,
+        },
+        network::keepers::positional::Message,
+        util::GroupId,
+    },
     mosaik_primitives::Datum,
     mosaik_state::{
         collections::{Cx, List, Notes, snapshot::Content},

@@ -1,15 +1,13 @@
 //! The parts of administration that need an object's replica. Each runs here, or as an errand of a holder.
 
 use {
-    super::{
-        Error, Object, ObjectState,
-        answers::{Admin, Asker, Outlet},
-        object::Details,
-        transfer::no_machines,
-        wire::{Call, ObjectRef, Piece},
-    },
+    super::{answers::Admin, transfer::no_machines},
     crate::{
-        keepers::errands::{Errand, Finding, unexpected},
+        keepers::{
+            calls::{Asker, Call, ObjectRef, Outlet, Piece},
+            errands::{Errand, Finding, unexpected},
+            object::{Details, Error, Object, ObjectState},
+        },
         util::GroupId,
     },
     bytes::Bytes,

@@ -10,13 +10,16 @@ mod granting;
 mod grants;
 mod holders;
 mod level;
-mod object;
 mod route;
 mod servers;
 mod transfer;
-pub(super) mod wire;
+mod wire;
 
 use {
+    super::{
+        calls::{self, Call, ObjectRef, Piece},
+        object::{Erasure, Error, Listing, Object, Selection},
+    },
     crate::{
         collections::CollectionConfig,
         discovery::Discovery,
@@ -43,16 +46,12 @@ use {
         sync::Arc,
     },
     tokio::time::Instant,
-    wire::{Answer, Call, ObjectRef, Piece, Reply, Request},
+    wire::{Answer, Reply, Request},
 };
 
-pub(super) use {
-    answers::{Asker, Outlet, serve},
-    object::rule_names,
-};
+pub(super) use answers::serve;
 pub use {
     grants::{Grants, Limit},
-    object::{Erasure, Error, Listing, Object, ObjectState, Selection},
     transfer::export_backup,
 };
 
@@ -76,7 +75,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// # Cancel safety
 ///
 /// A cancelled change may still take effect. A cancelled import leaves an
-/// [incomplete](ObjectState::Incomplete) object to drop.
+/// [incomplete](super::ObjectState::Incomplete) object to drop.
 #[derive(Clone)]
 pub struct Cluster {
     discovery: Discovery,
@@ -141,7 +140,7 @@ impl Cluster {
     fn call<T>(&self, body: T) -> Call<T> {
         let proof = self
             .secret
-            .map(|secret| wire::proof(&secret, &self.discovery.links().local_id()));
+            .map(|secret| calls::proof(&secret, &self.discovery.links().local_id()));
         Call {
             history: self.locator.handshake_stamp(None),
             proof,

@@ -2,10 +2,11 @@
 
 use {
     super::{
-        CALL_TIMEOUT, Cluster, Error, RETRY_DELAY,
+        CALL_TIMEOUT, Cluster, RETRY_DELAY,
         wire::{Answer, Request},
     },
     crate::{
+        keepers::{calls::Refusal, object::Error},
         network::keepers::{
             Located,
             client::{self, Route},
@@ -16,7 +17,7 @@ use {
     core::time::Duration,
     mosaik_state::{
         cluster::{Rank, Timing},
-        request::{self, Kind, NoObject, ObjectError, Repeat, Timeouts},
+        request::{Kind, Repeat, Timeouts},
     },
     tokio::time::timeout,
 };
@@ -26,48 +27,6 @@ const TIMING: Timing = Timing {
     head_start: Duration::ZERO,
 };
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-
-pub(super) type Refusal = request::Refusal<Error>;
-
-#[doc(hidden)]
-impl ObjectError for Error {}
-
-#[doc(hidden)]
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Unavailable(why) => Self::offline(why),
-            Error::Unknown(why) => Self::unconfirmed(why),
-            error => Self::object(error),
-        }
-    }
-}
-
-#[doc(hidden)]
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
-        let error = match refusal.kind {
-            Kind::Unreachable | Kind::Unavailable => Self::Unavailable(refusal.to_string()),
-            Kind::Rejected | Kind::Excluded | Kind::Unsupported => {
-                Self::Invalid(refusal.to_string())
-            }
-            Kind::Denied | Kind::Untrusted => Self::NotAllowed(refusal.to_string()),
-            Kind::Object(error) => error,
-        };
-        if refusal.may_have_run {
-            Self::Unknown(error.to_string())
-        } else {
-            error
-        }
-    }
-}
-
-#[doc(hidden)]
-impl From<request::Refusal<NoObject>> for Error {
-    fn from(refusal: request::Refusal<NoObject>) -> Self {
-        Refusal::from(refusal).into()
-    }
-}
 
 impl Cluster {
     async fn ask(&self, server: PeerId, request: Request) -> Result<Answer, Refusal> {

@@ -2,12 +2,11 @@
 
 use {
     super::{
-        Cluster, Error, Object, ObjectState, Selection,
+        Cluster,
         file::{Reader, Writer, damaged},
-        object::Details,
         route::HANDSHAKE_TIMEOUT,
         unexpected,
-        wire::{Answer, Head, Piece, Request},
+        wire::{Answer, Head, Request},
     },
     crate::{
         collections::{
@@ -16,7 +15,13 @@ use {
         },
         functions::CallError,
         groups::has_history,
-        keepers::{collections::Stored, errands::interrupted, topics},
+        keepers::{
+            calls::Piece,
+            collections::Stored,
+            errands::interrupted,
+            object::{Details, Error, Object, ObjectState, Selection},
+            topics,
+        },
         network::keepers::positional::Message,
         network::keepers::{refusals, stored_registry},
         topics::state::Import,

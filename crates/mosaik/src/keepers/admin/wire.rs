@@ -1,36 +1,22 @@
 //! The messages between [`Cluster`](super::Cluster) and a server.
 
 use {
-    super::{Erasure, Grants, Object},
+    super::Grants,
     crate::{
         collections::service::wire::{MAX_BATCH, at_most},
-        util::{GroupId, PeerId},
+        keepers::{
+            calls::ObjectRef,
+            object::{Erasure, Object},
+        },
+        util::GroupId,
     },
     bytes::Bytes,
-    mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{Generation, Stamp, grants::Change},
         request::Repeat,
     },
     serde::{Deserialize, Serialize},
 };
-
-#[derive(Clone, Serialize, Deserialize)]
-pub(in crate::keepers) struct Call<T> {
-    pub(in crate::keepers) history: Option<Stamp>,
-    /// Shows that the client knows a collection's secret.
-    pub(in crate::keepers) proof: Option<Digest>,
-    pub(in crate::keepers) body: T,
-}
-
-/// Proves that `client` knows `secret`. Links authenticate the client's id, so no other node can
-/// use the proof.
-pub(super) fn proof(secret: &Digest, client: &PeerId) -> Digest {
-    secret.derive("administration").derive(client.as_bytes())
-}
-
-/// One generation of an object.
-pub(in crate::keepers) type ObjectRef = (GroupId, Generation);
 
 /// An object's description, and the first of the commands that recreate it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -92,12 +78,4 @@ pub(super) enum Answer {
 
 pub(super) type Reply = (Stamp, Answer);
 
-/// A part of an export, on the wire and in the file.
-#[derive(Clone, Serialize, Deserialize)]
-pub(in crate::keepers) enum Piece {
-    Object(GroupId, Bytes),
-    Command(Bytes),
-    End,
-}
-
-crate::util::pinned::shapes!("administration and exports": Call<Request>, Reply, super::route::Refusal, Piece);
+crate::util::pinned::shapes!("administration and exports": super::Call<Request>, Reply, crate::keepers::calls::Refusal, super::Piece);

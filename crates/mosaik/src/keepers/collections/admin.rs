@@ -7,7 +7,10 @@ use {
     },
     crate::{
         collections::description::Description,
-        keepers::admin::{Asker, Error, Object, ObjectState, Outlet},
+        keepers::{
+            calls::{Asker, Outlet},
+            object::{Error, Object, ObjectState},
+        },
         network::keepers::{Named, Refusal},
         peer::PeerInfo,
         util::GroupId,

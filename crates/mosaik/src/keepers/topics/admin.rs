@@ -3,7 +3,10 @@
 use {
     super::{TopicServer, log::topic_id, replica::Replica},
     crate::{
-        keepers::admin::{Error, Object, ObjectState, Outlet, rule_names},
+        keepers::{
+            calls::Outlet,
+            object::{Error, Object, ObjectState, rule_names},
+        },
         peer::PeerInfo,
         topics::{
             self,

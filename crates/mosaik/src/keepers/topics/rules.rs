@@ -4,8 +4,8 @@ use {
     super::{TopicServer, log::topic_id, replica::Replica},
     crate::{
         keepers::{
-            admin,
             errands::{Errand, Finding, unexpected},
+            object,
         },
         peer::PeerInfo,
         tickets::Policy,
@@ -108,7 +108,7 @@ impl TopicServer {
         match Box::pin(self.errands.run(&id, Errand::Rules(topic.to_owned()))).await {
             Ok(Finding::Rules(rules)) => Ok(rules),
             Ok(_) => Err(Refusal::offline(unexpected().to_string())),
-            Err(admin::Error::NotFound(_)) => Err(Error::NotFound.into()),
+            Err(object::Error::NotFound(_)) => Err(Error::NotFound.into()),
             Err(why) => Err(Refusal::offline(why.to_string())),
         }
     }

@@ -15,10 +15,12 @@ use {
         stopped,
     },
     crate::{
-        network::inspect,
         primitives::{Datum, Digest},
-        transport::links::header::VERSION,
-        util::{GroupId, inspection::report::Report},
+        transport::{
+            IncompatiblePeer,
+            links::{Mismatch, header::VERSION},
+        },
+        util::{GroupId, PeerId, inspection::report::Report},
     },
     core::time::Duration,
     futures::{StreamExt, stream},
@@ -105,7 +107,7 @@ impl Target {
         }
         let question = request(message::INSPECT, None, None);
         let report: Option<Report> = ask(self, question, RESPONSE_TIMEOUT, &|| true).await?;
-        let other = report.as_ref().and_then(inspect::other_release_of);
+        let other = report.as_ref().and_then(other_release_of);
         other.map_or(Ok(()), |other| Err(Refused::new(other)))
     }
 
@@ -160,6 +162,15 @@ pub(in crate::network) async fn inspect(socket: &Path) -> Result<Option<Report>,
         &|| true,
     )
     .await
+}
+
+/// Returns the reporting node, if it cannot work with the nodes of this release.
+pub(in crate::network) fn other_release_of(report: &Report) -> Option<IncompatiblePeer> {
+    (report.wire_version != VERSION).then_some(IncompatiblePeer {
+        peer: PeerId::from_bytes(report.node.id.as_bytes()).ok()?,
+        mismatch: Mismatch::of_release(report.wire_version > VERSION),
+        process: Some(report.process),
+    })
 }
 
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.

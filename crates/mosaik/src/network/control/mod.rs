@@ -40,6 +40,7 @@ pub use {
             offsite::{Membership, Offsite, Owner},
             revocations::Rights,
         },
+        refused::Refused,
     },
     backup::BackUp,
     client::{Target, back_up, recover, restore, running, status},
@@ -53,20 +54,9 @@ pub use {
     verify::Verified,
 };
 pub(super) use {
-    client::{inspect, listed},
+    client::{inspect, listed, other_release_of},
     listed::Listed,
 };
-
-/// An error message for the operator.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Refused(pub String);
-
-impl Refused {
-    fn new(why: impl core::fmt::Display) -> Self {
-        Self(why.to_string())
-    }
-}
 
 /// Starts the control server, which runs until the network closes.
 pub(super) fn start(

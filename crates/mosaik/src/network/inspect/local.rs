@@ -3,12 +3,11 @@
 use {
     super::{InspectError, Report, problems},
     crate::{
-        network::control::{self, Kept, Listed, Refused},
-        transport::{
-            IncompatiblePeer,
-            links::{Mismatch, header::VERSION},
+        network::{
+            control::{self, Kept, Listed},
+            refused::Refused,
         },
-        util::{NetworkId, PeerId},
+        util::NetworkId,
     },
     mosaik_primitives::ShortFmtExt,
 };
@@ -73,19 +72,10 @@ impl LocalNode {
     }
 }
 
-/// Returns the reporting node, if it cannot work with the nodes of this release.
-pub(in crate::network) fn other_release_of(report: &Report) -> Option<IncompatiblePeer> {
-    (report.wire_version != VERSION).then_some(IncompatiblePeer {
-        peer: PeerId::from_bytes(report.node.id.as_bytes()).ok()?,
-        mismatch: Mismatch::of_release(report.wire_version > VERSION),
-        process: Some(report.process),
-    })
-}
-
 /// Replaces the problems of a node of another release. That node takes this release's nodes for lost, and
 /// would advise a recovery.
 fn with_release_problem(mut report: Report) -> Report {
-    if let Some(other) = other_release_of(&report) {
+    if let Some(other) = control::other_release_of(&report) {
         report.problems = vec![problems::incompatible_peer(other, &report.network)];
     }
     report

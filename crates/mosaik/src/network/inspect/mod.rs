@@ -26,8 +26,6 @@ pub(super) mod remote;
 mod stopped;
 mod topics;
 
-pub(super) use local::other_release_of;
-
 #[doc(hidden)]
 pub use crate::util::inspection::problem_kind;
 pub(super) use inspector::Inspector;

@@ -3,7 +3,7 @@
 
 use {
     super::{Keeper, Refusal, registry::Command},
-    crate::network::{Network, control::Refused},
+    crate::network::{Network, refused::Refused},
     chrono::Utc,
     core::time::Duration,
     mosaik_state::cluster::{Revocations, grants::Change},

@@ -114,7 +114,7 @@ impl fmt::Display for Object {
     }
 }
 
-pub(in crate::keepers) fn rule_names<'a>(
+pub(super) fn rule_names<'a>(
     what: &str,
     signatures: impl IntoIterator<Item = &'a Digest>,
 ) -> Vec<String> {
@@ -192,7 +192,7 @@ impl Object {
     }
 
     /// Lists a collection's access rules.
-    pub(in crate::keepers) fn set_rules(&mut self, description: &Description) {
+    pub(super) fn set_rules(&mut self, description: &Description) {
         let mut rules = Vec::new();
         let mut add = |text, signature, is_for_writers| {
             rules.push((
