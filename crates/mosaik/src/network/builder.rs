@@ -8,10 +8,9 @@ use {
         error::Error,
         exposure,
         handle::Network,
-        identity,
-        inspect::Inspector,
-        keepers, relay,
+        identity, keepers, relay,
         store::DamagedData,
+        subsystems::Subsystems,
         ticket_file::TicketFile,
     },
     crate::{
@@ -639,7 +638,7 @@ impl NetworkBuilder {
             validators: self.validators,
             keepers: self.keepers,
             inspectors: self.inspectors,
-            name: self.name.unwrap_or_else(Inspector::default_name),
+            name: self.name.unwrap_or_else(Subsystems::default_name),
             tickets: self.tickets,
             #[cfg(feature = "prometheus")]
             prometheus_addr: self.prometheus_addr,

@@ -5,12 +5,13 @@ use {
         builder::{NetworkBuilder, NetworkConfig},
         derived::Inherited,
         error::Error,
-        inspect::{self, Inspector, Report, Subject},
+        inspect::{self, Report, Subject},
         keepers::{self, Keeper},
         local::LocalNode,
         relay::{self, RelayTokenError},
         status::NetworkStatus,
         store,
+        subsystems::Subsystems,
     },
     crate::{
         channels::Channels,
@@ -101,7 +102,7 @@ struct Running {
     streams: Streams,
     functions: Functions,
     groups: Groups,
-    inspector: Arc<Inspector>,
+    subsystems: Arc<Subsystems>,
     _inspection: Option<inspect::remote::Served>,
     keeper: Option<Arc<Keeper>>,
     closer: Closer,
@@ -263,7 +264,7 @@ impl Network {
         );
         let set_aside = opened.as_ref().and_then(|opened| opened.set_aside.clone());
         discovery.links().probes().set_name(&config.name);
-        let inspector = Arc::new(Inspector {
+        let subsystems = Arc::new(Subsystems {
             name: config.name.clone(),
             network,
             started: Instant::now(),
@@ -273,10 +274,10 @@ impl Network {
             functions: functions.clone(),
             groups: groups.clone(),
         });
-        tasks.spawn(inspect::gauges::export(Arc::clone(&inspector)));
-        let locator = Arc::new(keepers::Locator::new(&config.keepers, &inspector));
-        let (keeper, client) = keepers::start(&config.keepers, &inspector, &locator, stored);
-        super::control::start(&links, &inspector, opened, keeper.clone());
+        tasks.spawn(inspect::gauges::export(Arc::clone(&subsystems)));
+        let locator = Arc::new(keepers::Locator::new(&config.keepers, &subsystems));
+        let (keeper, client) = keepers::start(&config.keepers, &subsystems, &locator, stored);
+        super::control::start(&links, &subsystems, inspect::report, opened, keeper.clone());
         unowned.disarm();
         let running = Running {
             runtime: Handle::current(),
@@ -287,8 +288,8 @@ impl Network {
             streams: streams.clone(),
             functions: functions.clone(),
             groups: groups.clone(),
-            _inspection: inspect::remote::serve(&inspector, &config.inspectors.0),
-            inspector,
+            _inspection: inspect::remote::serve(&subsystems, &config.inspectors.0),
+            subsystems,
             keeper,
             closer,
             _listing: listing,
@@ -367,7 +368,9 @@ impl Network {
     /// Returns what this node is doing, and its problems. See [`inspect`].
     pub fn inspect(&self) -> Report {
         let running = self.running.as_ref();
-        running.map_or_else(Report::default, |running| running.inspector.report())
+        running.map_or_else(Report::default, |running| {
+            inspect::report(&running.subsystems)
+        })
     }
 
     /// Lets `source` add to every report, until the returned value is dropped. For `mosaik-bft`,

@@ -34,6 +34,7 @@ pub(crate) mod renewal;
 mod shutdown;
 mod status;
 mod store;
+mod subsystems;
 #[cfg(test)]
 mod tests;
 mod ticket_file;

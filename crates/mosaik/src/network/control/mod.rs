@@ -26,8 +26,11 @@ mod stopped;
 mod verify;
 
 use {
-    super::{inspect::Inspector, keepers::Keeper, store::Opened},
-    crate::transport::{links::Links, tasks::Tasks},
+    super::{keepers::Keeper, store::Opened, subsystems::Subsystems},
+    crate::{
+        transport::{links::Links, tasks::Tasks},
+        util::inspection::report::Report,
+    },
     std::sync::Arc,
 };
 
@@ -61,16 +64,17 @@ pub(super) use {
 /// Starts the control server, which runs until the network closes.
 pub(super) fn start(
     links: &Links,
-    inspector: &Arc<Inspector>,
+    subsystems: &Arc<Subsystems>,
+    #[cfg_attr(not(unix), expect(unused_variables))] report: fn(&Subsystems) -> Report,
     disk: Option<Opened>,
     #[cfg_attr(not(unix), expect(unused_variables))] keeper: Option<Arc<Keeper>>,
 ) {
-    let (tasks, groups) = (links.tasks(), &inspector.groups);
+    let (tasks, groups) = (links.tasks(), &subsystems.groups);
     if let Some(disk) = &disk {
         tasks.spawn(revival::run(
             disk.directory.clone(),
             groups.clone(),
-            inspector.discovery.clone(),
+            subsystems.discovery.clone(),
         ));
         tasks.spawn(settings::report_other_settings(
             groups.clone(),
@@ -84,7 +88,8 @@ pub(super) fn start(
             network: *links.network_id(),
             local: links.local_id(),
             groups: groups.clone(),
-            inspector: Arc::clone(inspector),
+            subsystems: Arc::clone(subsystems),
+            report,
             disk,
             keeper,
         },

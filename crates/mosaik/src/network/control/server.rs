@@ -17,14 +17,17 @@ use {
     crate::{
         groups::{Groups, Overview},
         network::{
-            inspect::Inspector,
             keepers::{Keeper, KeepersOverview, Refusal},
             store::Opened,
+            subsystems::Subsystems,
         },
         primitives::Datum,
         transport::links::header::VERSION,
         transport::tasks::Tasks,
-        util::{GroupId, NetworkId, PeerId, inspection::problem_kind},
+        util::{
+            GroupId, NetworkId, PeerId,
+            inspection::{problem_kind, report::Report},
+        },
     },
     core::{future::Future, pin::pin, time::Duration},
     mosaik_primitives::Digest,
@@ -55,7 +58,9 @@ pub(super) struct Control {
     pub(super) network: NetworkId,
     pub(super) local: PeerId,
     pub(super) groups: Groups,
-    pub(super) inspector: Arc<Inspector>,
+    pub(super) subsystems: Arc<Subsystems>,
+    /// Assembles the answer to an inspection request.
+    pub(super) report: fn(&Subsystems) -> Report,
     pub(super) disk: Option<Opened>,
     pub(super) keeper: Option<Arc<Keeper>>,
 }
@@ -83,7 +88,7 @@ async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
         let spawned = listening.map(|listening| spawn(listening, &control, &tasks));
         spawned.reduce(Result::or).and_then(Result::err)
     };
-    let name = Listed::file_name(&control.network, &control.local, &control.inspector.name);
+    let name = Listed::file_name(&control.network, &control.local, &control.subsystems.name);
     let listening = local::listen(&name);
     if let Some(Opened { directory, .. }) = &control.disk {
         for (socket, _) in listening.iter().flatten() {
@@ -156,7 +161,9 @@ impl Control {
         let request: Request = timeout(IO_TIMEOUT, arrived).await??.value()?;
         match &*request.ask {
             message::STATUS => reply(&mut stream, self.overview(tasks)).await,
-            message::INSPECT => reply(&mut stream, async { Ok(self.inspector.report()) }).await,
+            message::INSPECT => {
+                reply(&mut stream, async { Ok((self.report)(&self.subsystems)) }).await
+            }
             message::WIRE_VERSION => reply(&mut stream, async { Ok(VERSION) }).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
             message::REMOVE_MEMBER => reply(&mut stream, self.remove_member(&request)).await,
@@ -258,7 +265,7 @@ impl Control {
         if let Some(why) = before.not_alone.clone().filter(|_| !is_erased()) {
             return Err(Refused(why));
         }
-        if let Some(other) = before.incompatible_voter(&self.inspector.discovery) {
+        if let Some(other) = before.incompatible_voter(&self.subsystems.discovery) {
             return Err(Refused::new(other));
         }
         group.recover();

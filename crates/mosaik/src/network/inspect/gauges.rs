@@ -4,8 +4,11 @@
 //! are labelled with their ids, as in all other metrics. A topic's name is no secret.
 
 use {
-    super::{Inspector, Report},
-    crate::util::{inspection::plan::Plan, late, meter},
+    super::Report,
+    crate::{
+        network::subsystems::Subsystems,
+        util::{inspection::plan::Plan, late, meter},
+    },
     chrono::Utc,
     core::time::Duration,
     metrics::Label,
@@ -78,12 +81,12 @@ impl Drop for Exported {
 }
 
 /// Refreshes the gauges whenever the program has a metrics recorder.
-pub(in crate::network) async fn export(inspector: Arc<Inspector>) {
+pub(in crate::network) async fn export(subsystems: Arc<Subsystems>) {
     let mut exported = Exported(Values::new());
     loop {
         tokio::time::sleep(INTERVAL).await;
         if late::has_recorder() {
-            exported.replace(values(&inspector.report()));
+            exported.replace(values(&super::report(&subsystems)));
         }
     }
 }

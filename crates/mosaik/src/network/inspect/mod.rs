@@ -28,7 +28,7 @@ mod topics;
 
 #[doc(hidden)]
 pub use crate::util::inspection::problem_kind;
-pub(super) use inspector::Inspector;
+pub(super) use inspector::report;
 pub use {
     crate::util::inspection::report::{
         CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,

@@ -2,10 +2,10 @@
 //! entry shows whether the node allows it.
 
 use {
-    super::{InspectError, Inspector, Report, Subject},
+    super::{InspectError, Report, Subject},
     crate::{
         functions::{Caller, Handler, caller::CallError},
-        network::Network,
+        network::{Network, subsystems::Subsystems},
         peer::PeerInfo,
         tickets::{Policy, TicketValidator},
         util::{FunctionId, PeerId, inspection::node},
@@ -27,7 +27,7 @@ pub(super) fn function() -> FunctionId {
 
 /// Answers peers that have a ticket which one of the validators accepts.
 pub(in crate::network) fn serve(
-    inspector: &Arc<Inspector>,
+    subsystems: &Arc<Subsystems>,
     validators: &[Arc<dyn TicketValidator>],
 ) -> Option<Served> {
     if validators.is_empty() {
@@ -35,7 +35,7 @@ pub(in crate::network) fn serve(
     }
     // With `require_caller_ticket`, the function's id would depend on the validators, and an
     // inspector would need the same ones.
-    let links = inspector.discovery.links();
+    let links = subsystems.discovery.links();
     let policies = validators.iter().map(|validator| {
         let validators = core::slice::from_ref(validator);
         Policy::new(links.network_id(), "inspection", |_| true, validators).recording(
@@ -45,22 +45,22 @@ pub(in crate::network) fn serve(
         )
     });
     let policies: Arc<[Policy]> = policies.collect();
-    // The inspector owns the functions, so a strong reference would form a cycle.
-    let weak = Arc::downgrade(inspector);
+    // `subsystems` owns the functions, so a strong reference would form a cycle.
+    let weak = Arc::downgrade(subsystems);
     let answer = move |caller: PeerInfo| {
-        let (policies, inspector) = (Arc::clone(&policies), weak.upgrade());
+        let (policies, subsystems) = (Arc::clone(&policies), weak.upgrade());
         async move {
-            let inspector = inspector.ok_or(())?;
+            let subsystems = subsystems.ok_or(())?;
             for policy in policies.iter() {
-                let limits = inspector.discovery.links().limits();
+                let limits = subsystems.discovery.links().limits();
                 if policy.admit_when_decided(&caller, limits).await.is_ok() {
-                    return Ok(inspector.report());
+                    return Ok(super::report(&subsystems));
                 }
             }
             Err(())
         }
     };
-    let handler = inspector.functions.handler().with_function_id(function());
+    let handler = subsystems.functions.handler().with_function_id(function());
     let handler = handler.with_max_concurrent(MAX_CONCURRENT);
     let served = handler.serve(move |(), context| answer(context.caller_info().clone()));
     Some(served.expect("a node that is starting has no other handlers"))

@@ -18,7 +18,7 @@ mod server;
 mod wire;
 
 use {
-    super::inspect::Inspector,
+    super::subsystems::Subsystems,
     crate::groups::{Groups, Overview, sweep::Scope},
     core::time::Duration,
     std::sync::Arc,
@@ -52,7 +52,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Starts the tasks of the node's role, if it has one.
 pub(super) fn start(
     settings: &Settings,
-    node: &Arc<Inspector>,
+    node: &Arc<Subsystems>,
     locator: &Arc<Locator>,
     stored: Copies,
 ) -> (Option<Arc<Keeper>>, Option<Arc<Registrar>>) {

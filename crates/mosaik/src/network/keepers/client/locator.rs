@@ -12,7 +12,7 @@ use {
         discovery::Discovery,
         functions::{CallError, Functions},
         groups::{GroupConfig, founding::servers, keeping::HostingMode},
-        network::inspect::Inspector,
+        network::subsystems::Subsystems,
         tickets::{Jwt, Policy},
         util::{PeerId, blocking, impl_debug},
     },
@@ -75,7 +75,7 @@ pub(crate) struct Located<T> {
 }
 
 impl Locator {
-    pub(in crate::network) fn new(settings: &Settings, node: &Inspector) -> Self {
+    pub(in crate::network) fn new(settings: &Settings, node: &Subsystems) -> Self {
         let rules = settings.rules();
         let is_keeper = settings.role.is_some_and(|role| role != Role::Client);
         Self {

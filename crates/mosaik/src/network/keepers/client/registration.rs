@@ -16,7 +16,7 @@ use {
             keeping::RoleState,
             peer_policy::{PeerPolicy, Side},
         },
-        network::inspect::Inspector,
+        network::subsystems::Subsystems,
         util::{GroupId, impl_debug, inspection::problem_kind},
     },
     core::{sync::atomic::Ordering, time::Duration},
@@ -46,7 +46,7 @@ pub(crate) struct Registrar {
 impl_debug! { Registrar { .. } }
 
 pub(in crate::network::keepers) fn start(
-    node: &Inspector,
+    node: &Subsystems,
     locator: &Arc<Locator>,
     copies: Copies,
 ) -> Arc<Registrar> {

@@ -19,7 +19,7 @@ use {
             peer_policy::PeerPolicy,
             sweep::{Scope, Sweep},
         },
-        network::inspect::Inspector,
+        network::subsystems::Subsystems,
         peer::PeerInfo,
         tickets::{Policy, TicketValidator},
         util::{GroupId, impl_debug, inspection::node},
@@ -49,7 +49,7 @@ const PAUSE_PER_GROUP: Duration = Duration::from_micros(100);
 const REPORTING_TIME: Duration = Duration::from_mins(1);
 
 pub(crate) struct Keeper {
-    pub(super) node: Arc<Inspector>,
+    pub(super) node: Arc<Subsystems>,
     pub(super) id: Digest,
     pub(super) role: Role,
     pub(crate) rule: Policy,
@@ -93,7 +93,7 @@ impl_debug! { Keeper { role, .. } }
 
 impl Keeper {
     pub(in crate::network::keepers) fn start(
-        local: &Arc<Inspector>,
+        local: &Arc<Subsystems>,
         role: Role,
         settings: &Settings,
         locator: &Arc<Locator>,
