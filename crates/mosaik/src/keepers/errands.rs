@@ -1,4 +1,4 @@
-//! [`Errands`]: what a server asks of an object's holders on behalf of an administrator (ADR 70).
+//! [`Forwarder`]: sends an administrator's request on to the servers that hold its object (ADR 70).
 //!
 //! Clients send a listing, a drop or an import to any one server. That server checks the
 //! client's rights, and then asks a holder in its own name. Reads and writes of objects are never
@@ -32,7 +32,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Errand {
+pub(super) enum ForwardedRequest {
     Describe(GroupId),
     /// Asks whether a collection may be dropped now, and for a bound on its fencing tokens.
     CheckDrop(GroupId),
@@ -55,9 +55,9 @@ pub(super) enum Finding {
     Topics(Vec<(TopicReport, Rules)>),
 }
 
-pub(super) struct Errands {
+pub(super) struct Forwarder {
     keeper: Arc<Keeper>,
-    requests: Caller<Call<Errand>, Finding, Error>,
+    requests: Caller<Call<ForwardedRequest>, Finding, Error>,
     exports: Caller<Call<ObjectRef>, Piece, Error>,
 }
 
@@ -70,7 +70,7 @@ pub(super) fn interrupted(error: CallError<Refused<Error>>) -> Error {
     positional::refusal(error).uncertain(false).into()
 }
 
-impl Errands {
+impl Forwarder {
     pub(super) fn new(keeper: &Arc<Keeper>, functions: &Functions) -> Self {
         let requests = functions.caller().with_function_id(ERRANDS);
         let exports = functions.caller().with_function_id(RELAYED_EXPORT);
@@ -113,9 +113,16 @@ impl Errands {
         Err(failure)
     }
 
-    pub(super) async fn run(&self, object: &GroupId, errand: Errand) -> Result<Finding, Error> {
-        let is_write = matches!(errand, Errand::Begin(_) | Errand::Import(..));
-        let call = &self.call(errand)?;
+    pub(super) async fn run(
+        &self,
+        object: &GroupId,
+        request: ForwardedRequest,
+    ) -> Result<Finding, Error> {
+        let is_write = matches!(
+            request,
+            ForwardedRequest::Begin(_) | ForwardedRequest::Import(..)
+        );
+        let call = &self.call(request)?;
         let attempt = |holder| async move {
             let answer = Box::pin(positional::ask(&self.requests, &holder, call.clone()));
             if is_write {
@@ -149,4 +156,4 @@ impl Errands {
     }
 }
 
-crate::util::pinned::shapes!("errands between servers": Call<Errand>, Finding);
+crate::util::pinned::shapes!("errands between servers": Call<ForwardedRequest>, Finding);

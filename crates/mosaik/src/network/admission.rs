@@ -1,4 +1,5 @@
-//! Decides whom a node admits, from its settings and its environment, and supplies the links with the keys (ADR 74).
+//! Decides which peers a node admits, from its settings and its environment, and supplies the links
+//! with the network keys (ADR 74).
 
 use {
     super::{
@@ -20,7 +21,7 @@ use {
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What a builder has been told about admission.
+/// A builder's admission settings.
 #[derive(Default)]
 pub(super) struct Choices {
     pub(super) keys: Vec<String>,
@@ -45,7 +46,8 @@ impl Choices {
         self.keys.is_empty() && self.files.is_empty() && !self.is_open
     }
 
-    /// Reads no file, because a pipe can be read only once. `has_rule` means that tickets keep strangers out.
+    /// Returns which peers the node admits. `has_rule` means that the node requires tickets. Reads
+    /// no file, because a pipe can be read only once.
     pub(super) fn audience(&self, has_rule: bool) -> Result<Audience, Error> {
         if let Some(parent) = &self.inherited {
             return Ok(parent.audience);
@@ -121,7 +123,7 @@ impl Admission {
         self.keys.iter().chain(in_files)
     }
 
-    /// Takes some milliseconds for each key.
+    /// Derives this network's keys from the secrets. Takes some milliseconds for each key.
     fn stretch(&self, network: &NetworkId) -> Arc<[Key]> {
         let salt = network.derive("mosaik.network-key");
         let stretched = self.secrets().filter_map(|secret| secret.stretch(&salt));

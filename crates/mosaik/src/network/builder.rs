@@ -109,7 +109,8 @@ impl NetworkConfig {
 #[derive(Clone)]
 pub(crate) struct Guard {
     pub(crate) warden: Arc<dyn Warden>,
-    /// Takes the place of a data directory, which would hold the node's key and a control socket.
+    /// The zone's store. A zone has no data directory, because that would hold the node's key and a
+    /// control socket.
     pub(crate) store: Option<NodeStore>,
 }
 
@@ -150,8 +151,8 @@ pub struct NetworkBuilder {
 }
 
 impl NetworkBuilder {
-    /// Returns a builder with the settings in these environment variables, so that one image runs anywhere.
-    /// Empty variables count as unset. Later calls override a value, or add to a list.
+    /// Returns a builder with the settings in these environment variables, so that one image runs
+    /// anywhere. Empty variables count as unset. Later calls override a value, or add to a list.
     ///
     /// | variable | value |
     /// |---|---|
@@ -166,8 +167,9 @@ impl NetworkBuilder {
     /// | `MOSAIK_CREDENTIALS_FILE` | the [credentials](Self::with_credentials_file); an empty value is an error |
     /// | `MOSAIK_TICKET_FILE` | files with a JWT each, separated as in `PATH`, which are reloaded when they change |
     ///
-    /// Every builder also reads the [variables for a network key](Self::with_network_key). No other constructor reads those in the table, and derived networks do not inherit them. Do not call this in a
-    /// confidential guest, whose host sets some of them.
+    /// Every builder also reads the [variables for a network key](Self::with_network_key). No other
+    /// constructor reads those in the table, and derived networks do not inherit them. Do not call
+    /// this in a confidential guest, whose host sets some of them.
     ///
     /// If the tool's `MOSAIK_REQUIRE_NETWORK_TICKET` is set, the node starts only with
     /// [`require_ticket`](Self::require_ticket), so that it is not open by mistake.
@@ -193,22 +195,27 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets where the node binds and looks for peers. The [default](Preset) depends on whom the node admits.
+    /// Sets where the node binds and looks for peers. The [default](Preset) depends on whom the
+    /// node admits.
     pub const fn with_preset(mut self, value: Preset) -> Self {
         self.preset = Some(value);
         self
     }
 
-    /// Admits the nodes that have the same key, on any machine, and no others. Ticket rules apply in addition.
+    /// Admits the nodes that have the same key, on any machine, and no others. Ticket rules apply
+    /// in addition.
     ///
-    /// `mosaik key create` makes a key. A key has at least 32 characters, without spaces. With several keys, up to
-    /// eight, any match admits a peer. The key is part of no id and of no stored data, so it can be changed.
+    /// `mosaik key create` makes a key. A key has at least 32 characters, without spaces. With
+    /// several keys, up to eight, any match admits a peer. The key is part of no id and of no
+    /// stored data, so it can be changed.
     ///
-    /// Default: the key in `MOSAIK_NETWORK_KEY` and the file in `MOSAIK_NETWORK_KEY_FILE`. These variables and
-    /// `MOSAIK_OPEN` are ignored once the program has set a key or called [`open`](Self::open).
+    /// Default: the key in `MOSAIK_NETWORK_KEY` and the file in `MOSAIK_NETWORK_KEY_FILE`. These
+    /// variables and `MOSAIK_OPEN` are ignored once the program has set a key or called
+    /// [`open`](Self::open).
     ///
-    /// Without a key, credentials, a ticket rule or `open`, the node admits only this user's processes on this machine.
-    /// Starting then fails with [`Error::Exposed`] if another setting leads to other machines.
+    /// Without a key, credentials, a ticket rule or `open`, the node admits only this user's
+    /// processes on this machine. Starting then fails with [`Error::Exposed`] if another setting
+    /// leads to other machines.
     pub fn with_network_key(mut self, key: impl Into<String>) -> Self {
         self.admission.keys.push(key.into());
         self
@@ -216,23 +223,26 @@ impl NetworkBuilder {
 
     /// Like [`with_network_key`](Self::with_network_key), with a file that has a key on each line.
     ///
-    /// The file is read again every two seconds. To rotate a key, add the new one to the files of all nodes, and then
-    /// remove the old one. Peers that hold only a removed key are disconnected.
+    /// The file is read again every two seconds. To rotate a key, add the new one to the files of
+    /// all nodes, and then remove the old one. Peers that hold only a removed key are disconnected.
     ///
-    /// Starting fails with [`Error::NetworkKey`] if everybody may read the file, unless it is on a read-only mount.
+    /// Starting fails with [`Error::NetworkKey`] if everybody may read the file, unless it is on a
+    /// read-only mount.
     pub fn with_network_key_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.admission.add_file(path.into());
         self
     }
 
-    /// Admits everybody who knows the network's name, as `MOSAIK_OPEN=1` does. With the default preset, that
-    /// includes the internet. A key or a ticket rule that the program sets still applies.
+    /// Admits everybody who knows the network's name, as `MOSAIK_OPEN=1` does. With the default
+    /// preset, that includes the internet. A key or a ticket rule that the program sets still
+    /// applies.
     pub const fn open(mut self) -> Self {
         self.admission.is_open = true;
         self
     }
 
-    /// Implements `--open`. Unlike with [`open`](Self::open), a key in the environment still applies.
+    /// Implements `--open`. Unlike with [`open`](Self::open), a key in the environment still
+    /// applies.
     #[doc(hidden)]
     pub const fn open_by_option(mut self) -> Self {
         self.admission.is_open_by_option = true;
@@ -245,8 +255,8 @@ impl NetworkBuilder {
         self
     }
 
-    /// Returns whom the node would admit with its current settings and environment. Credentials count even if they
-    /// only report, because no file is read yet.
+    /// Returns whom the node would admit with its current settings and environment. Credentials
+    /// count even if they only report, because no file is read yet.
     pub fn audience(&self) -> Result<Audience, Error> {
         let has_rule = self.is_gated() || self.credentials.is_some();
         self.admission.audience(has_rule)
@@ -288,8 +298,9 @@ impl NetworkBuilder {
         self
     }
 
-    /// Binds this UDP port on the preset's addresses, and fails if it is taken. Has no effect together with
-    /// [`with_addresses`](Self::with_addresses). Default: derived from the node's key, or any free port.
+    /// Binds this UDP port on the preset's addresses, and fails if it is taken. Has no effect
+    /// together with [`with_addresses`](Self::with_addresses). Default: derived from the node's
+    /// key, or any free port.
     pub const fn with_port(mut self, port: u16) -> Self {
         self.port = Some(port);
         self
@@ -303,8 +314,8 @@ impl NetworkBuilder {
 
     /// Adds a seed through which to join, such as `"shop.internal:4433".parse()?`.
     ///
-    /// The node contacts all addresses of the name, which may include its own, and resolves the name
-    /// again while it runs. A name that does not resolve is logged as a warning.
+    /// The node contacts all addresses of the name, which may include its own, and resolves the
+    /// name again while it runs. A name that does not resolve is logged as a warning.
     pub fn with_seed(mut self, seed: Seed) -> Self {
         self.seeds.push(seed);
         self
@@ -355,50 +366,57 @@ impl NetworkBuilder {
         self
     }
 
-    /// Lets a keeper form its cluster at once, on a network whose name no other process can know yet.
+    /// Lets a keeper form its cluster at once, on a network whose name no other process can know
+    /// yet.
     pub(crate) const fn first_of_its_network(mut self) -> Self {
         self.keepers.is_first = true;
         self
     }
 
-    /// Gives the node a [role](crate::keepers) in all of its groups and collections. Derived networks
-    /// do not inherit it. Default: none, so that every writer votes.
+    /// Gives the node a [role](crate::keepers) in all of its groups and collections. Derived
+    /// networks do not inherit it. Default: none, so that every writer votes.
     pub const fn with_role(mut self, role: keepers::Role) -> Self {
         self.keepers.role = Some(role);
         self
     }
 
-    /// Uses only the servers of this cluster. A blank server joins the cluster or waits, and never founds one.
+    /// Uses only the servers of this cluster. A blank server joins the cluster or waits, and never
+    /// founds one.
     ///
-    /// Default: the first cluster that answers, until the node closes. This guards against accidents. Only a
-    /// [rule for keepers](Self::require_keeper_ticket) guards against a node that lies.
+    /// Default: the first cluster that answers, until the node closes. This guards against
+    /// accidents. Only a [rule for keepers](Self::require_keeper_ticket) guards against a node that
+    /// lies.
     pub const fn with_cluster(mut self, cluster: keepers::ClusterId) -> Self {
         self.keepers.cluster = Some(cluster);
         self
     }
 
-    /// Lets a blank server found a cluster, although this machine knows of another one in the network. It overrides no
-    /// [pin](Self::with_cluster). The node does not start if its data directory has data, so this cannot stay in a configuration.
+    /// Lets a blank server found a cluster, although this machine knows of another one in the
+    /// network. It overrides no [pin](Self::with_cluster). The node does not start if its data
+    /// directory has data, so this cannot stay in a configuration.
     pub const fn new_cluster(mut self) -> Self {
         self.keepers.is_new_cluster = true;
         self
     }
 
-    /// Lets a node with [`Role::Server`](keepers::Role::Server) start without a network key or a [rule for keepers](Self::require_keeper_ticket), although
-    /// other machines can reach it. Any node of the network can then gain a vote. A rule that is set still applies.
+    /// Lets a node with [`Role::Server`](keepers::Role::Server) start without a network key or a
+    /// [rule for keepers](Self::require_keeper_ticket), although other machines can reach it. Any
+    /// node of the network can then gain a vote. A rule that is set still applies.
     pub const fn allow_any_server(mut self) -> Self {
         self.keepers.allows_any_server = true;
         self
     }
 
-    /// Sets how long a [server](keepers::Role::Server) must be missing before a spare replaces it: at least 1 s, and 60 s by default.
-    /// Beside a new server without data, at most 10 s apply. Give all servers the same time.
+    /// Sets how long a [server](keepers::Role::Server) must be missing before a spare replaces it:
+    /// at least 1 s, and 60 s by default. While a new server without data is present, the wait is
+    /// at most 10 s. Give all servers the same time.
     pub const fn with_replace_after(mut self, time: core::time::Duration) -> Self {
         self.keepers.replace_after = Some(time);
         self
     }
 
-    /// Accepts as keepers only nodes with a ticket that `validator` accepts. The rule is part of no id.
+    /// Accepts as keepers only nodes with a ticket that `validator` accepts. The rule is part of no
+    /// id.
     ///
     /// Servers learn the keys of the collections that they keep. Clients and keepers therefore need
     /// this rule or [`with_keeper_ids`](Self::with_keeper_ids) if the network requires tickets, and
@@ -443,10 +461,12 @@ impl NetworkBuilder {
         Ok(self)
     }
 
-    /// Secures the node with a file of [credentials](crate::credentials), which is reloaded when it changes.
+    /// Secures the node with a file of [credentials](crate::credentials), which is reloaded when it
+    /// changes.
     ///
-    /// The node then admits only peers with credentials from the same root, accepts only servers as keepers, and lets admins inspect it.
-    /// Its [role](Self::with_role) defaults to a client's. Other rules apply in addition, and no id changes. Derived networks do not inherit the file.
+    /// The node then admits only peers with credentials from the same root, accepts only servers as
+    /// keepers, and lets admins inspect it. Its [role](Self::with_role) defaults to a client's.
+    /// Other rules apply in addition, and no id changes. Derived networks do not inherit the file.
     ///
     /// Starting fails with [`Error::Credentials`] if the file is damaged or has expired.
     pub fn with_credentials_file(mut self, path: impl Into<PathBuf>) -> Self {
@@ -468,8 +488,8 @@ impl NetworkBuilder {
     }
 
     /// States where the node runs, so that [callers](functions::Preference::Nearest) and
-    /// [consumers](streams::consumer::Builder::prefer_nearest) can prefer nearby peers. Derived networks
-    /// inherit the location.
+    /// [consumers](streams::consumer::Builder::prefer_nearest) can prefer nearby peers. Derived
+    /// networks inherit the location.
     pub fn with_location(mut self, location: Location) -> Self {
         self.location = Some(location);
         self
@@ -540,26 +560,29 @@ impl NetworkBuilder {
         self
     }
 
-    /// Has the servers whose [locations](Self::with_location) are nearest to this one lead the busy groups and the program's own groups,
-    /// while they are fit to. Give all servers the same location. By default, those leaders spread over all servers.
+    /// Prefers the servers whose [locations](Self::with_location) are nearest to this one as
+    /// leaders of the busy groups and the program's own groups, while they are fit to lead. Give
+    /// all servers the same location. By default, those leaders spread over all servers.
     pub fn with_leader_location(mut self, location: Location) -> Self {
         self.keepers.leader_location = Some(location);
         self
     }
 
-    /// Checks that the node leaves this machine only if the program has said whom to admit there.
+    /// Fails if a setting leads to other machines, but the program has not said which peers to
+    /// admit from there.
     fn check_exposure(&self, preset: Preset, audience: Audience) -> Result<(), Error> {
         let relays = self.relay_mode.as_ref();
-        let inward = exposure::inward(preset, relays, &self.addresses, &self.external);
-        let is_exposed = inward.is_some();
+        let inbound_setting =
+            exposure::inbound_setting(preset, relays, &self.addresses, &self.external);
+        let is_exposed = inbound_setting.is_some();
         if audience == Audience::ThisUser
-            && let Some(setting) =
-                inward.or_else(|| exposure::outward(preset, &self.seeds, &self.discovery))
+            && let Some(setting) = inbound_setting
+                .or_else(|| exposure::outbound_setting(preset, &self.seeds, &self.discovery))
         {
             return Err(Error::Exposed(setting));
         }
-        let admits_strangers = is_exposed && audience != Audience::KeyHolders;
-        Ok(self.keepers.validate_repairs(admits_strangers)?)
+        let admits_without_key = is_exposed && audience != Audience::KeyHolders;
+        Ok(self.keepers.validate_repairs(admits_without_key)?)
     }
 
     pub(super) fn config(mut self) -> Result<NetworkConfig, Error> {

@@ -1,4 +1,5 @@
-//! [`CredentialsFile`]: reloads a node's credentials, renews its ticket, and reports their problems.
+//! [`CredentialsFile`]: reloads a node's credentials, renews its ticket, and reports their
+//! problems.
 
 use {
     super::{
@@ -58,7 +59,8 @@ fn check_start(own: &Credentials, role: Role) -> Result<(), Error> {
     own.check_expiry()
 }
 
-/// Asks the connected peers whose credentials have just been revoked for their entries, in case gossip has lost their new tickets.
+/// Fetches the entries of the connected peers whose credentials have just been revoked, in case
+/// gossip has lost their new tickets.
 async fn fetch_new_tickets(access: Arc<Access>, discovery: Discovery) {
     let mut changed = access.changed.subscribe();
     while changed.changed().await.is_ok() {
@@ -66,14 +68,15 @@ async fn fetch_new_tickets(access: Arc<Access>, discovery: Discovery) {
         peers.retain(|peer| {
             discovery
                 .entry(peer)
-                .is_some_and(|it| access.is_in_grace(&it))
+                .is_some_and(|entry| access.is_in_grace(&entry))
         });
         join_all(peers.iter().map(|peer| discovery.refresh(*peer))).await;
     }
 }
 
 impl CredentialsFile {
-    /// Fixes the file against later changes of the working directory. A secret stays recognisable, so that `open` hides it.
+    /// Fixes the file against later changes of the working directory. A secret stays recognisable,
+    /// so that `open` hides it.
     pub(super) fn anchor(path: PathBuf) -> PathBuf {
         if is_content(&path) {
             path
@@ -93,7 +96,7 @@ impl CredentialsFile {
             .map_err(|why| Error(format!("{}: {why}", shown_path(&path))))?;
         let name = network
             .name()
-            .map_or_else(|| network.to_string(), |it| it.to_string());
+            .map_or_else(|| network.to_string(), |name| name.to_string());
         Ok(Self {
             path,
             access: Arc::new(Access::new(own, name)),
@@ -101,7 +104,8 @@ impl CredentialsFile {
         })
     }
 
-    /// `ticket` is the one in the node's first entry, with the time of its renewal.
+    /// Starts reloading the file and renewing the ticket. `ticket` is the one in the node's first
+    /// entry, with the time of its renewal.
     pub(super) fn start(self: Arc<Self>, discovery: &Discovery, ticket: (Ticket, DateTime<Utc>)) {
         discovery.set_access(&self.access);
         discovery.tasks().spawn(fetch_new_tickets(
@@ -166,7 +170,8 @@ impl Probe for CredentialsFile {
     fn report(&self, report: &mut Report) {
         let ticket = self.access.ticket_report();
         let mut warn = |kind: &str, detail: String, remedy: &str| {
-            // Views merge the problems of one kind and subject, but an operator must see each node whose file needs attention.
+            // Use the node's id as the subject, so that an operator sees each node whose file needs
+            // attention. Views merge the problems that have the same kind and subject.
             let id = if kind == problem_kind::WOULD_REFUSE {
                 Digest::hash(detail.as_bytes())
             } else {
@@ -193,7 +198,7 @@ impl Probe for CredentialsFile {
                 "Replace the file. If it is meant to have another root or holder, restart the node.",
             );
         }
-        // The usual warning about tickets comes too late to fetch a root that is offline.
+        // Warn earlier than for other tickets, to leave time to fetch a root that is kept offline.
         let left = ticket.expires_in_ms.unwrap_or(0).max(0).unsigned_abs();
         if (DAY_MS..WARNING_PERIOD_MS.min(ticket.lifetime_ms.unwrap_or(0) / 10)).contains(&left) {
             warn(
@@ -229,15 +234,17 @@ impl Probe for CredentialsFile {
 }
 
 impl Network {
-    /// Returns whose valid [credentials](crate::credentials) a peer has, such as a function's caller. Returns `None` if this node has none itself.
+    /// Returns whose valid [credentials](crate::credentials) a peer has, such as a function's
+    /// caller. Returns `None` if this node has none itself.
     pub fn holder_of(&self, peer: &PeerEntry) -> Option<Holder> {
         Some(self.discovery().access()?.holder(peer)?.0)
     }
 
-    /// Returns a predicate for the `require` of a producer, consumer, handler or caller, which admits only the services with these names.
+    /// Returns a predicate for the `require` of a producer, consumer, handler or caller, which
+    /// admits only the services with these names.
     ///
-    /// It admits no peer if this node has no [credentials](crate::credentials). Grants apply in addition, whereas a
-    /// builder's `require_service` replaces them.
+    /// It admits no peer if this node has no [credentials](crate::credentials). Grants apply in
+    /// addition, whereas a builder's `require_service` replaces them.
     ///
     /// ```
     /// # fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
@@ -252,7 +259,7 @@ impl Network {
             self.discovery().access().cloned(),
             names
                 .iter()
-                .map(|it| Holder::Service((*it).to_owned()))
+                .map(|name| Holder::Service((*name).to_owned()))
                 .collect::<Vec<_>>(),
         );
         if access.is_none() {
@@ -263,7 +270,7 @@ impl Network {
         move |peer| {
             access
                 .as_ref()
-                .and_then(|it| it.holder(peer))
+                .and_then(|access| access.holder(peer))
                 .is_some_and(|(holder, _)| wanted.contains(&holder))
         }
     }

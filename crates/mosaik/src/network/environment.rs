@@ -151,7 +151,7 @@ pub fn external_addresses() -> Result<Vec<SocketAddr>, Error> {
 
 pub fn parse_external_address(text: &str) -> Result<SocketAddr, String> {
     let address = text.trim().parse::<SocketAddr>().ok();
-    let address = address.filter(|it| it.port() != 0 && !it.ip().is_unspecified());
+    let address = address.filter(|address| address.port() != 0 && !address.ip().is_unspecified());
     address.ok_or_else(|| {
         format!(
             "{text:?} is not an IP address and port that peers can dial, such as 192.0.2.7:4433"
@@ -194,7 +194,7 @@ pub fn parse_identity(text: &str) -> Result<SecretKey, &'static str> {
     } else if text.starts_with('{') || text.contains(char::is_control) {
         Err("an identity is one line with a secret, as `mosaik id --create` writes it")
     } else if matches!(text.len(), 56..=63 | 65..=72)
-        && text.bytes().all(|it| it.is_ascii_hexdigit())
+        && text.bytes().all(|byte| byte.is_ascii_hexdigit())
     {
         Err("this looks like a damaged identity, which has 64 hex digits")
     } else {

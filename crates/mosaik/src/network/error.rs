@@ -78,11 +78,12 @@ pub enum Error {
     /// The credentials file cannot be used, or a secured server lacks one.
     #[error("Credentials error: {0}")]
     Credentials(#[from] crate::credentials::Error),
-    /// A network key is empty, short or an unexpanded variable, or its file is unreadable or not private.
+    /// A network key is empty, short or an unexpanded variable, or its file is unreadable or not
+    /// private.
     #[error("Network key error: {0}")]
     NetworkKey(String),
-    /// The node would reach other machines, but nothing says [whom it admits](crate::network::Audience) there. Contains
-    /// the setting that leads to other machines.
+    /// The node would reach other machines, but nothing says [whom it
+    /// admits](crate::network::Audience) there. Contains the setting that leads to other machines.
     #[error(
         "{0} leads to other machines, but without a network key this node admits only this user's processes on this \
          machine. {how} Credentials or a ticket rule work too. To admit everybody who knows the network's name, use \

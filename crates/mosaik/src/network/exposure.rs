@@ -11,7 +11,7 @@ use {
 };
 
 /// Returns the setting through which nodes on other machines may reach this one.
-pub(super) fn inward(
+pub(super) fn inbound_setting(
     preset: Preset,
     relay_mode: Option<&RelayMode>,
     addresses: &BTreeSet<SocketAddr>,
@@ -30,8 +30,13 @@ pub(super) fn inward(
     }
 }
 
-/// Returns the setting through which this node would send packets to other machines, even from loopback addresses.
-pub(super) fn outward(preset: Preset, seeds: &[Seed], discovery: &ConfigBuilder) -> Option<String> {
+/// Returns the setting through which this node would send packets to other machines, even from
+/// loopback addresses.
+pub(super) fn outbound_setting(
+    preset: Preset,
+    seeds: &[Seed],
+    discovery: &ConfigBuilder,
+) -> Option<String> {
     let mut hosts = seeds.iter().filter_map(Seed::host);
     let is_remote = |peer: &&iroh::EndpointAddr| {
         peer.ip_addrs().next().is_some()
@@ -51,7 +56,8 @@ pub(super) fn outward(preset: Preset, seeds: &[Seed], discovery: &ConfigBuilder)
     }
 }
 
-/// Judges `HOST:PORT` without resolving the name, which could send a query. RFC 6761 reserves `localhost` for loopback.
+/// Returns whether `HOST:PORT` is a loopback address. Does not resolve the name, because that could
+/// send a query. RFC 6761 reserves `localhost` for loopback.
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_matches(['[', ']']).trim_end_matches('.');

@@ -1,6 +1,8 @@
-//! Raises the format of a store that an earlier release has written, so that the release refuses the store from then on.
+//! Raises the format of a store that an earlier release has written. That release then refuses the
+//! store.
 //!
-//! Beside a node of another release the format stays, because the operator may have to take this node back (ADR 73).
+//! The format stays while a node of another release is present, because the operator may have to
+//! downgrade this node (ADR 73).
 
 use {
     super::error::Error,
@@ -12,7 +14,8 @@ use {
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Raises the format after the node's first look for peers, or later in the background if that is not possible yet.
+/// Raises the format after the node's first look for peers, or later in the background if that is
+/// not possible yet.
 pub(super) async fn raise(store: &DiskStore, discovery: &Discovery) -> Result<(), Error> {
     let is_earlier = store.has_earlier_format();
     if !is_earlier.map_err(|error| Error::DataDir(io::Error::other(error)))? {
@@ -39,7 +42,7 @@ pub(super) async fn raise(store: &DiskStore, discovery: &Discovery) -> Result<()
     Ok(())
 }
 
-/// Returns `false` beside another release, and on a full disk.
+/// Returns `false` if a node of another release is present, or the disk is full.
 async fn try_to_raise(store: &DiskStore, discovery: &Discovery) -> io::Result<bool> {
     if discovery.is_beside_other_release() {
         return Ok(false);

@@ -63,8 +63,8 @@ const ENDPOINT_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// On a single-threaded runtime (`#[tokio::main(flavor = "current_thread")]`, and `#[tokio::test]`)
 /// the drop does not wait, because the network's tasks could not run meanwhile, and the runtime
-/// ends with `main`. There, call `network.close().await` before you return; otherwise items that
-/// and answers that are not delivered yet are lost.
+/// ends with `main`. There, call `network.close().await` before you return; otherwise items and
+/// answers that are not delivered yet are lost.
 ///
 /// # Cancel safety
 /// `online` and `reachable` are cancel safe. A cancelled `new` stops what it has started, and a
@@ -79,9 +79,10 @@ pub struct Network {
     groups: Groups,
     channels: Channels,
     data_dir: Option<PathBuf>,
-    /// What the collections share. Its type belongs to their layer.
+    /// The state that all collections share. Its type is erased, because it belongs to a higher
+    /// layer.
     pub(crate) collections: OnceLock<Arc<dyn Any + Send + Sync>>,
-    /// The same for the handles of topics.
+    /// The state that all handles of topics share.
     pub(crate) topics: OnceLock<Arc<dyn Any + Send + Sync>>,
     pub(crate) keepers: Option<Arc<keepers::Registrar>>,
     pub(crate) locator: Arc<keepers::Locator>,
@@ -253,7 +254,8 @@ impl Network {
             .as_ref()
             .map(|opened| Sealed::new(opened.store.clone(), None));
         let guard = config.guard.clone();
-        let (store, warden) = guard.map_or((plain, None), |it| (it.store, Some(it.warden)));
+        let (store, warden) =
+            guard.map_or((plain, None), |guard| (guard.store, Some(guard.warden)));
         let groups = Groups::start(
             &links,
             &discovery,
@@ -393,8 +395,9 @@ impl Network {
         source
     }
 
-    /// Returns a handle whose callers, topics and [client handles](crate::collections::client) have the rights of a bearer
-    /// token and of `tickets`, and none of this node's. Use nothing else of it. It does not keep the node running.
+    /// Returns a handle whose callers, topics and [client handles](crate::collections::client) have
+    /// the rights of a bearer token and of `tickets`, and none of this node's. Use nothing else of
+    /// it. It does not keep the node running.
     #[doc(hidden)]
     pub fn acting_for(
         &self,
@@ -421,8 +424,8 @@ impl Network {
         })
     }
 
-    /// Returns whose token this handle [acts for](Self::acting_for), or why the token is invalid by now. Returns `None` if
-    /// the node has no credentials.
+    /// Returns the holder of the token that this handle [acts for](Self::acting_for), or why the
+    /// token is no longer valid. Returns `None` if the node has no credentials.
     #[doc(hidden)]
     pub fn guest_holder(&self) -> Option<Result<Holder, String>> {
         let guest = self.functions.guest()?;
@@ -511,7 +514,7 @@ impl Network {
             running.close().await
         };
         match runtime.spawn(closing).await {
-            Ok(sockets) => released(&sockets).await,
+            Ok(sockets) => wait_until_released(&sockets).await,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             // The network's runtime has shut down, which has ended its tasks.
             Err(_) => {}
@@ -568,7 +571,7 @@ impl Running {
 ///
 /// iroh closes them in a task that cannot be awaited, so this function keeps trying to bind
 /// their addresses. It gives up after half a second, in case another process has bound one.
-async fn released(sockets: &[SocketAddr]) {
+async fn wait_until_released(sockets: &[SocketAddr]) {
     const POLL_INTERVAL: Duration = Duration::from_millis(1);
     const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
     let free = |socket: &SocketAddr| std::net::UdpSocket::bind(socket).is_ok();

@@ -38,8 +38,8 @@ const RETRY_MAX: Duration = Duration::from_mins(1);
 /// ```
 ///
 /// A ticket is renewed after about two thirds of its lifetime, with jitter. The new ticket replaces
-/// the old one in a single entry update, so access is not interrupted. An attempt that fails, panics
-/// or times out logs a warning and is retried with a backoff of up to a minute.
+/// the old one in a single entry update, so access is not interrupted. An attempt that fails,
+/// panics or times out logs a warning and is retried with a backoff of up to a minute.
 #[must_use = "dropping this value stops ticket renewal"]
 pub struct Renewal {
     _task: AbortOnDropHandle<()>,

@@ -195,7 +195,7 @@ mod tests {
                 .status()
                 .problems
                 .iter()
-                .any(|it| it.kind == kind)
+                .any(|problem| problem.kind == kind)
         };
         until("a spare voter", || can_lose(1)).await;
         let leads = |node: &Network| groups[0].status().leader == Some(node.local().id());

@@ -12,7 +12,7 @@ use {
         keepers::{
             calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
             collections::CollectionServer,
-            errands::Errand,
+            errands::ForwardedRequest,
             object::{Details, Error, Object, ObjectState, rule_names},
             topics,
         },
@@ -45,9 +45,9 @@ use {
 };
 
 const MAX_CALLS: usize = 8_192;
-const PAGE: usize = 128;
-pub(super) const POLL: Duration = Duration::from_secs(2);
-/// The time for which a new collection may be opening.
+const PAGE_OBJECTS: usize = 128;
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an import waits for a new collection to open.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Admin {
@@ -57,7 +57,8 @@ pub(super) struct Admin {
     pub(super) topics: Arc<topics::TopicServer>,
     listings: Slots,
     exports: Slots,
-    /// Apart from `exports`, or two servers could each wait for a slot of the other.
+    /// Separate from `exports`, because two servers could otherwise each wait for a slot of the
+    /// other.
     relayed_exports: Slots,
 }
 
@@ -91,17 +92,17 @@ pub(in crate::keepers) fn serve(
             Box::pin(admin.reply(call, &asker)).await
         })
     });
-    let errands = network
+    let forwarded = network
         .functions()
         .handler()
         .with_function_id(ERRANDS)
         .with_max_concurrent(MAX_CALLS);
-    let errands = errands.serve(move |call: Received<Call<Errand>>, context| {
+    let forwarded = forwarded.serve(move |call: Received<Call<ForwardedRequest>>, context| {
         let admin = other.upgrade();
         reply(async move {
             let (call, admin) = (call.known()?, admin.ok_or_else(stopping)?);
             let asker = Asker::new(&call, context.caller_info());
-            Box::pin(admin.run_errand(call, &asker))
+            Box::pin(admin.run_forwarded(call, &asker))
                 .await
                 .map_err(Refusal::from)
         })
@@ -141,7 +142,7 @@ pub(in crate::keepers) fn serve(
     });
     let handlers = requests
         .ok()
-        .zip(errands.ok())
+        .zip(forwarded.ok())
         .filter(|_| exports.iter().all(Option::is_some));
     let handlers = handlers.ok_or_else(|| RoleError("the node already runs a server".into()))?;
     Ok((handlers, exports, admin))
@@ -283,14 +284,17 @@ impl Admin {
             .filter(|id| !self.keeper.hides(id, &asker.peer))
             .filter_map(|id| self.object(id))
             .filter(|(object, _)| name.is_none_or(|name| object.has_name(name)))
-            .take(PAGE)
+            .take(PAGE_OBJECTS)
             .collect()
     }
 
     async fn list(&self, name: Option<&str>, after: Option<GroupId>, asker: &Asker) -> Answer {
         let _permit = self.listings.acquire(*asker.peer.id()).await;
         let page = self.objects(name, after, asker);
-        let (count, more_after) = (page.len(), page.get(PAGE - 1).map(|(object, _)| object.id));
+        let (count, more_after) = (
+            page.len(),
+            page.get(PAGE_OBJECTS - 1).map(|(object, _)| object.id),
+        );
         let described = page
             .into_iter()
             .map(|(mut object, details)| async move {
@@ -313,7 +317,8 @@ impl Admin {
         }
     }
 
-    /// Adds the object's rules to `object`, and if `asker` meets them, what a replica knows.
+    /// Adds the object's rules to `object`. If `asker` meets them, also adds the object's types,
+    /// size and state.
     async fn describe(
         &self,
         object: &mut Object,
@@ -348,7 +353,8 @@ impl Admin {
         let _permit = self.relayed_exports.acquire(*asker.peer.id()).await;
         self.admit_server(call, asker).await?;
         let (object, details) = self.target(call.body)?;
-        // Only an up-to-date replica begins, so that the other server can still try the next holder.
+        // Fail before the first piece unless this replica is up to date, so that the other server
+        // can still try the next holder.
         self.is_blank_here(object.id).await?;
         out.send_piece(Piece::Object(object.id, Bytes::new()))
             .await?;
@@ -380,7 +386,7 @@ impl Admin {
         let mut export = Box::pin(self.export(call, asker, out));
         loop {
             permit().await?;
-            if let Ok(done) = timeout(POLL, &mut export).await {
+            if let Ok(done) = timeout(POLL_TIMEOUT, &mut export).await {
                 return done;
             }
         }

@@ -1,8 +1,9 @@
-//! A server's side of a drop: what goes with an object, who may drop it, and who has erased it.
+//! A server's side of a drop: which topics are dropped with an object, who may drop it, and which
+//! servers have erased it.
 
 use {
     super::{
-        answers::{Admin, POLL, unknown},
+        answers::{Admin, POLL_TIMEOUT, unknown},
         granting,
         wire::Answer,
     },
@@ -36,7 +37,8 @@ impl Admin {
             .filter_map(|target| self.target(*target).ok())
             .collect();
         let Some((first, details)) = objects.first().cloned() else {
-            // The first attempt may have ended before its wait.
+            // Still wait for absent servers, because the first attempt may have ended before it
+            // did.
             self.keeper.outlast_absent_servers(&BTreeSet::new()).await;
             return Ok(());
         };
@@ -118,8 +120,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Returns a topic's dead letters or a machine's outputs, which the next object of that name must
-    /// not inherit.
+    /// Returns a topic's dead letters or a machine's outputs, which the next object of that name
+    /// must not inherit.
     fn topics_of(&self, owner: &Object, details: &Details) -> Vec<(Object, Details)> {
         let names = match details {
             Details::Topic => vec![owner.name.clone()],
@@ -181,7 +183,7 @@ impl Admin {
         let (mut state, running) = (self.keeper.state.clone(), self.keeper.running());
         let is_done = |state: &State, id: &Digest| state.directory.has_erased(id, upto);
         let is_final = timeout(
-            POLL,
+            POLL_TIMEOUT,
             state.wait_for(|state| {
                 running
                     .iter()

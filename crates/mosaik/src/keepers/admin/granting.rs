@@ -50,7 +50,7 @@ async fn permit_name(keeper: &Keeper, peer: &PeerInfo, name: &str) -> Result<(),
         return Ok(());
     };
     let mut target = Target::collection(&name.as_bytes().into(), name);
-    // The right to work shows only topics and queues.
+    // The right to work lets a peer see only topics and queues.
     let is_workable = {
         let state = keeper.state.borrow();
         let topic = name_of(&[TOPIC_PREFIX, name.as_bytes()].concat());
@@ -69,7 +69,7 @@ async fn permit_name(keeper: &Keeper, peer: &PeerInfo, name: &str) -> Result<(),
     Ok(keeper.permit(peer, Need::See, &target).await?)
 }
 
-fn check_room(keeper: &Keeper, target: &Target, bytes: u64) -> Result<(), Error> {
+fn check_quota(keeper: &Keeper, target: &Target, bytes: u64) -> Result<(), Error> {
     let Some(access) = keeper.access() else {
         return Ok(());
     };
@@ -98,7 +98,8 @@ pub(super) async fn permit(
         Request::Hello | Request::Grants => {}
         // Listings leave out what the peer may not see, and a drop checks each object.
         Request::List(None, _) | Request::Erased(_) | Request::Drop(_) => {
-            // The cluster would otherwise look empty to an older file after a restore.
+            // Refuse credentials from before a restore. The cluster would otherwise look empty to
+            // their holder.
             if let Some(access) = keeper.access() {
                 access.check_file_of(peer).map_err(Refusal::from)?;
             }
@@ -122,12 +123,12 @@ pub(super) async fn permit(
             if target.machine_forged_by(Need::Write).is_some() {
                 keeper.permit(peer, Need::Write, &target).await?;
             }
-            check_room(keeper, &target, 0)?;
+            check_quota(keeper, &target, 0)?;
         }
         Request::Import((id, _), commands) => {
             permit_on(keeper, peer, Need::Manage, id).await?;
             let bytes = commands.iter().map(|command| command.len() as u64).sum();
-            check_room(keeper, &keeper.target(id), bytes)?;
+            check_quota(keeper, &keeper.target(id), bytes)?;
         }
     }
     Ok(())

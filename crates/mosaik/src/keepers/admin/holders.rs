@@ -1,11 +1,12 @@
-//! The parts of administration that need an object's replica. Each runs here, or as an errand of a holder.
+//! The parts of administration that need an object's replica. Each runs on this server, or is
+//! forwarded to one that holds the object.
 
 use {
     super::{answers::Admin, transfer::no_machines},
     crate::{
         keepers::{
             calls::{Asker, Call, ObjectRef, Outlet, Piece},
-            errands::{Errand, Finding, unexpected},
+            errands::{Finding, ForwardedRequest, unexpected},
             object::{Details, Error, Object, ObjectState},
         },
         util::GroupId,
@@ -16,16 +17,17 @@ use {
 };
 
 impl Admin {
-    /// Returns whether other servers are to answer for the object. A copy here may be about to go.
+    /// Returns whether other servers must answer for the object. Any copy on this server may be
+    /// about to be erased.
     pub(super) fn is_elsewhere(&self, id: &GroupId) -> bool {
         !self.keeper.is_holder(id)
     }
 
-    async fn ask_holder(&self, id: &GroupId, errand: Errand) -> Result<Finding, Error> {
-        Box::pin(self.topics.errands().run(id, errand)).await
+    async fn ask_holder(&self, id: &GroupId, request: ForwardedRequest) -> Result<Finding, Error> {
+        Box::pin(self.topics.forwarder().run(id, request)).await
     }
 
-    /// Adds what this server's replica knows to `object`.
+    /// Adds the size and state of this server's replica to `object`.
     async fn measure_here(&self, object: &mut Object, details: &Details) -> Result<(), Error> {
         object.is_moving = self.keeper.is_moving(&object.id);
         match details {
@@ -50,7 +52,8 @@ impl Admin {
         }
     }
 
-    /// Adds what a replica knows to `object`. While an object moves, this server's may be of no use yet.
+    /// Adds the size and state of a replica to `object`. Asks another holder if this server's
+    /// replica is unavailable, as it may be while the object moves.
     pub(super) async fn measure(
         &self,
         object: &mut Object,
@@ -63,7 +66,7 @@ impl Admin {
             }
         }
         let Finding::Object(theirs) = self
-            .ask_holder(&object.id, Errand::Describe(object.id))
+            .ask_holder(&object.id, ForwardedRequest::Describe(object.id))
             .await?
         else {
             return Err(unexpected());
@@ -82,7 +85,7 @@ impl Admin {
         if !self.is_elsewhere(id) {
             return self.collections.check_unused(id).await;
         }
-        match self.ask_holder(id, Errand::CheckDrop(*id)).await {
+        match self.ask_holder(id, ForwardedRequest::CheckDrop(*id)).await {
             Ok(Finding::Token(token)) => Ok(token),
             Ok(_) => Err(unexpected()),
             // A collection whose servers are all lost can be dropped too.
@@ -106,7 +109,7 @@ impl Admin {
         if !self.is_elsewhere(&id) {
             return self.is_blank_here(id).await;
         }
-        match self.ask_holder(&id, Errand::IsBlank(id)).await? {
+        match self.ask_holder(&id, ForwardedRequest::IsBlank(id)).await? {
             Finding::IsBlank(is_blank) => Ok(is_blank),
             _ => Err(unexpected()),
         }
@@ -129,8 +132,8 @@ impl Admin {
         }
     }
 
-    /// Lists an object for an import, and opens it. Listing it may place it elsewhere, and this then has to
-    /// be repeated.
+    /// Adds an object to the registry for an import, and opens it. The registry may place it on
+    /// other servers, and the call must then be repeated.
     pub(super) async fn prepare(
         &self,
         object: &Object,
@@ -139,7 +142,7 @@ impl Admin {
     ) -> Result<(), Error> {
         if self.is_elsewhere(&object.id) {
             return self
-                .ask_holder(&object.id, Errand::Begin(object.id))
+                .ask_holder(&object.id, ForwardedRequest::Begin(object.id))
                 .await
                 .map(drop);
         }
@@ -157,7 +160,7 @@ impl Admin {
     pub(super) async fn fill(&self, target: ObjectRef, commands: Vec<Bytes>) -> Result<(), Error> {
         if self.is_elsewhere(&target.0) {
             return self
-                .ask_holder(&target.0, Errand::Import(target, commands))
+                .ask_holder(&target.0, ForwardedRequest::Import(target, commands))
                 .await
                 .map(drop);
         }
@@ -178,7 +181,7 @@ impl Admin {
     }
 
     pub(super) async fn relay_export(&self, target: ObjectRef, out: &Outlet) -> Result<(), Error> {
-        let mut pieces = self.topics.errands().export(target).await?;
+        let mut pieces = self.topics.forwarder().export(target).await?;
         loop {
             let cut_off = || Error::Unavailable("its server has ended the export early".to_owned());
             match pieces.next().await.ok_or_else(cut_off)?? {
@@ -188,8 +191,8 @@ impl Admin {
         }
     }
 
-    /// Fails unless `asker` is a server of this cluster and epoch. That server may know objects that this
-    /// one does not know yet.
+    /// Fails unless `asker` is a server of this cluster and epoch. That server may know objects
+    /// that this one does not know yet.
     pub(super) async fn admit_server<T>(&self, call: &Call<T>, asker: &Asker) -> Result<(), Error> {
         if !self.keeper.is_server(&asker.peer) {
             return Err(Error::Unavailable(
@@ -201,10 +204,11 @@ impl Admin {
         Ok(stamp.map(drop).map_err(|refusal| refusal.final_if(false))?)
     }
 
-    /// Runs another server's errand. Its client's rights have been checked there.
-    pub(super) async fn run_errand(
+    /// Runs a request that another server has forwarded. That server has checked its client's
+    /// rights.
+    pub(super) async fn run_forwarded(
         &self,
-        call: Call<Errand>,
+        call: Call<ForwardedRequest>,
         asker: &Asker,
     ) -> Result<Finding, Error> {
         self.admit_server(&call, asker).await?;
@@ -213,28 +217,30 @@ impl Admin {
             self.object(id).ok_or_else(dropped)
         };
         Ok(match call.body {
-            Errand::Describe(id) => {
+            ForwardedRequest::Describe(id) => {
                 let (mut object, details) = listed(id)?;
                 object.set_types(&details);
                 self.measure_here(&mut object, &details).await?;
                 Finding::Object(Box::new(object))
             }
-            Errand::CheckDrop(id) => {
+            ForwardedRequest::CheckDrop(id) => {
                 self.keeper.check_keeps(&id)?;
                 Finding::Token(self.collections.check_unused(&id).await?)
             }
-            Errand::IsBlank(id) => Finding::IsBlank(self.is_blank_here(id).await?),
-            Errand::Begin(id) => {
+            ForwardedRequest::IsBlank(id) => Finding::IsBlank(self.is_blank_here(id).await?),
+            ForwardedRequest::Begin(id) => {
                 let (object, details) = listed(id)?;
                 self.prepare_here(&object, &details, asker).await?;
                 Finding::Done
             }
-            Errand::Import(target, commands) => {
+            ForwardedRequest::Import(target, commands) => {
                 self.import_here(target, commands).await?;
                 Finding::Done
             }
-            Errand::Rules(topic) => Finding::Rules(self.topics.own_rules(&topic).await?),
-            Errand::Topics(names) => Finding::Topics(self.topics.own_reports(&names).await?),
+            ForwardedRequest::Rules(topic) => Finding::Rules(self.topics.own_rules(&topic).await?),
+            ForwardedRequest::Topics(names) => {
+                Finding::Topics(self.topics.own_reports(&names).await?)
+            }
         })
     }
 }

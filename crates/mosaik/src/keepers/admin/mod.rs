@@ -220,7 +220,8 @@ impl Cluster {
         }
     }
 
-    /// Adds the topics of the outputs, unless a machine that is not among `machines` keeps the name.
+    /// Adds the topics of the outputs, unless a machine that is not among `machines` keeps the
+    /// name.
     async fn with_outputs(
         &self,
         name: &str,
@@ -240,7 +241,8 @@ impl Cluster {
     }
 
     /// Removes a name with its data from every server, including a collection's predecessors, a
-    /// topic's dead letters and a machine's outputs. **Only an earlier backup or export brings it back.**
+    /// topic's dead letters and a machine's outputs. **Only an earlier backup or export brings it
+    /// back.**
     ///
     /// This takes the right to write the collection, or to manage the topic. Open handles get
     /// errors, until a new handle has created the object again. A machine cannot be dropped while a

@@ -1,4 +1,4 @@
-//! How [`Cluster`]'s requests reach a server, and how refusals become its errors.
+//! How [`Cluster`]'s requests reach a server.
 
 use {
     super::{

@@ -37,10 +37,10 @@ impl Cluster {
 
     /// Takes a server's votes away.
     ///
-    /// If the servers have the role `server:N`, it keeps them until other servers can take its data. Keep it
-    /// running until [`may_stop`](crate::keepers::PlannedServer::may_stop) is set. Under
-    /// `keeper:N`, or if the others have been restarted with a lower N, the number of copies falls
-    /// by one.
+    /// If the servers have the role `server:N`, it keeps them until other servers can take its
+    /// data. Keep it running until [`may_stop`](crate::keepers::PlannedServer::may_stop) is set.
+    /// Under `keeper:N`, or if the others have been restarted with a lower N, the number of copies
+    /// falls by one.
     pub async fn retire_server(&self, old: Digest) -> Result<(), Error> {
         self.order(Order::Change {
             added: None,
@@ -70,11 +70,12 @@ impl Cluster {
         .map(drop)
     }
 
-    /// Moves the objects with this name, or with a prefix such as `logs.*`, to the servers that have `tag`
-    /// in their [discovery entries](crate::discovery::Config). `None` removes the rule.
+    /// Moves the objects with this name, or with a prefix such as `logs.*`, to the servers that
+    /// have `tag` in their [discovery entries](crate::discovery::Config). `None` removes the rule.
     ///
-    /// The rule with the longest pattern counts. A new object may begin on any server, so this is no
-    /// access rule. While too few servers have the tag, the objects keep working, and that is a problem.
+    /// The rule with the longest pattern counts. A new object may begin on any server, so this is
+    /// no access rule. While too few servers have the tag, the objects keep working, and that is a
+    /// problem.
     pub async fn require_tag(&self, objects: &str, tag: Option<&str>) -> Result<(), Error> {
         self.order(Order::RequireTag {
             objects: objects.to_owned(),

@@ -76,7 +76,8 @@ async fn batch(mut source: Source) -> Result<(Source, Vec<Bytes>, Option<Piece>)
 
 impl Cluster {
     /// Writes the chosen objects that are in use to a new file, and returns them. Fails if this
-    /// node may not read one of them. A machine is left out with a warning, and naming one is an error.
+    /// node may not read one of them. A machine is left out with a warning, and naming one is an
+    /// error.
     ///
     /// Each object is exported as of one moment, with its types, rules, remaining times to live,
     /// and a topic's offsets, times, keys and consumer groups. The file is not encrypted, and

@@ -87,8 +87,8 @@ impl CollectionServer {
             .collect()
     }
 
-    /// Returns whether a collection that other servers hold is unwritten, and whether it is closed, from
-    /// the registry alone.
+    /// For a collection that other servers hold, returns whether it is unwritten and whether it is
+    /// closed. Uses only the registry.
     fn named_elsewhere(&self, group: &GroupId, description: &Description) -> (bool, bool) {
         let is_unwritten = self
             .object(group)
@@ -157,7 +157,7 @@ impl CollectionServer {
         named
     }
 
-    /// Adds what the collection's replica knows to `object`.
+    /// Adds the replica's value type, size and state to `object`.
     pub(in crate::keepers) async fn measure_object(
         &self,
         object: &mut Object,
@@ -258,8 +258,8 @@ impl CollectionServer {
             .map_err(|why| Error::Invalid(why.to_string()))
     }
 
-    /// Returns whether a collection has only taken its name. For a queue or lock, that includes one
-    /// command that raises its tokens.
+    /// Returns whether a collection has taken its name but has no content. A queue or lock may also
+    /// have the one command that raises its tokens.
     pub(in crate::keepers) async fn is_blank(&self, group: &GroupId) -> Result<bool, Error> {
         let replica = self.current(group).await?;
         let summary = replica.summary();
@@ -272,7 +272,7 @@ impl CollectionServer {
         })
     }
 
-    fn check_room(&self) -> Result<(), Error> {
+    fn check_max_bytes(&self) -> Result<(), Error> {
         let bytes: u64 = self.sizes.lock().values().map(|(_, bytes)| bytes).sum();
         if bytes > self.settings.max_bytes {
             return Err(Error::Invalid(
@@ -291,7 +291,7 @@ impl CollectionServer {
         peer: &PeerInfo,
     ) -> Result<(), Error> {
         drop(self.opener(group, description).await?);
-        self.check_room()?;
+        self.check_max_bytes()?;
         self.check_rules(&description.writer_rules(), peer)
             .await
             .map_err(denied)
@@ -319,7 +319,7 @@ impl CollectionServer {
         group: &GroupId,
         commands: Vec<Bytes>,
     ) -> Result<(), Error> {
-        self.check_room()?;
+        self.check_max_bytes()?;
         let done = self.is_bound(group)
             && self
                 .current(group)

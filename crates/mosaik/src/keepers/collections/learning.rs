@@ -51,22 +51,22 @@ impl CollectionServer {
             return;
         };
         let (shown, is_tentative) = (self.types(group), self.keeper.is_tentative(group));
-        let is_news = corrects_key(&asked.types, &shown)
+        let has_new_types = corrects_key(&asked.types, &shown)
             || !asked.types[1].is_empty()
                 && asked.types != shown
                 && !corrects_key(&shown, &asked.types);
         let is_correction = is_tentative || corrects_key(&asked.types, &recorded.types);
-        let is_heeded = (is_news || is_correction)
+        let is_accepted = (has_new_types || is_correction)
             && self.keeper.allows(client, Need::Prepare, group)
             && self
                 .check_rules(&asked.writer_rules(), client)
                 .await
                 .is_ok();
-        if is_heeded && is_news && self.get(group).is_some() {
+        if is_accepted && has_new_types && self.get(group).is_some() {
             self.latest_types.lock().insert(*group, asked.types.clone());
         }
         let (retypes, names) = (
-            is_heeded && is_correction,
+            is_accepted && is_correction,
             !has_name(&recorded) && has_name(asked),
         );
         if !retypes && !names {

@@ -316,7 +316,8 @@ impl CollectionHost for CollectionServer {
             let (state, held) = (self.keeper.state.borrow(), self.held.lock());
             let description = state.descriptions.get(id)?;
             if let Some(machine) = MachineDescription::decode(description) {
-                // Visit the machine again in any case, because the program can close it at any time.
+                // Visit the machine again in any case, because the program can close it at any
+                // time.
                 let is_missing = state.origins.contains_key(id) && !self.groups.has_joined(id);
                 return Some(Vec::from_iter(
                     is_missing.then(|| refusals::unopened_machine(&machine.name)),

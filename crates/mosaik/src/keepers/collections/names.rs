@@ -255,7 +255,8 @@ impl CollectionServer {
             })
     }
 
-    /// Decides whether the registry may list a collection. One that `exists` brings content.
+    /// Decides whether the registry may list a collection. `exists` means that the client already
+    /// has content for it.
     pub(super) async fn check_new(
         &self,
         group: &GroupId,

@@ -1,7 +1,7 @@
 //! Erases what a migration to a secret or a ticket rule would leave readable.
 //!
-//! The migrator discards the content of the direct predecessor. Only the servers have the earlier ones,
-//! and the files.
+//! The migrator discards the content of the direct predecessor. Only the servers have the earlier
+//! ones, and the files.
 
 use {
     super::{CollectionServer, review::Open},
@@ -18,8 +18,8 @@ fn is_replaced((_, _, replica): &Open) -> bool {
 }
 
 impl CollectionServer {
-    /// If a migration has discarded the content of `own`, discards that of its ancestors too, and purges
-    /// the servers' files. Each step can be repeated.
+    /// If a migration has discarded the content of `own`, discards that of its ancestors too, and
+    /// purges the servers' files. Each step can be repeated.
     pub(super) async fn erase_predecessors(
         &self,
         own: &Open,

@@ -142,8 +142,8 @@ impl CollectionServer {
         replica.transition(Transition::Full(is_full)).await
     }
 
-    /// Adds up what each prefix with a limit takes, in memory and in topics' files, here and in the
-    /// `foreign` objects of other servers.
+    /// Adds up the bytes under each prefix that has a limit, in memory and in topics' files.
+    /// Includes the `foreign` objects, which other servers hold.
     fn note_usage(&self, sizes: &Usage, mut foreign: BTreeMap<GroupId, u64>) {
         let own = sizes
             .iter()
@@ -211,8 +211,8 @@ impl CollectionServer {
             .iter()
             .filter(|other| other.id != group && self.is_bound(&other.id))
             .collect();
-        // This collection is empty, and another has taken its name, so seal it. Replicas that never ask the servers
-        // would otherwise read the empty one.
+        // This collection is empty, and another has taken its name, so seal it. Replicas that never
+        // ask the servers would otherwise read the empty one.
         let is_hiding = object.standing == Standing::Kept
             && object.needs_tombstone
             && !own.has_content
@@ -333,7 +333,8 @@ impl CollectionServer {
             }
         }
         replica.show(problem_kind::SPLIT_NAME, split);
-        // While a connected replica lacks the cluster's level, this fails, and the next review tries again.
+        // While a connected replica lacks the cluster's level, this fails, and the next review
+        // tries again.
         let raised = replica.raise_level(self.keeper.level()).await;
         raised.map_err(|error| Refusal::temporary(error.to_string()))
     }

@@ -70,7 +70,7 @@ impl TopicServer {
         Ok(())
     }
 
-    /// Adds what the topic's replica knows to `object`.
+    /// Adds the replica's item type, size and state to `object`.
     pub(in crate::keepers) async fn measure(&self, object: &mut Object) -> Result<(), Error> {
         let replica = self.current(&object.name).await?;
         let state = replica.store.state.read();
@@ -206,7 +206,7 @@ impl TopicServer {
     ) -> Result<(), Error> {
         let replica = self.current(name).await?;
         for command in commands {
-            replica.check_room().map_err(Refusal::from)?;
+            replica.check_capacity().map_err(Refusal::from)?;
             if let Outcome::Refused(why) = replica.submit(Entry::Import(decode(command)?)).await? {
                 return Err(Refusal::from(why).into());
             }

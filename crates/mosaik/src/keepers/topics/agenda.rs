@@ -1,9 +1,10 @@
-//! [`Agenda`]: runs the background duties of all of a server's topics, so that an idle topic has no
-//! task and no timer (ADR 66).
+//! [`Agenda`]: runs the background tasks of all of a server's topics, so that an idle topic needs
+//! no Tokio task and no timer (ADR 66).
 //!
-//! Each duty has one queue of deadlines and one task. A change puts a topic into every queue, and a
-//! duty's step says when it must run again even without a change. Only damage to the files and a
-//! lack of space arrive unannounced. The server finds them by reviewing its topics in turn.
+//! Each [`Task`] has one queue of deadlines, which one Tokio task serves. A change puts a topic
+//! into every queue, and each step says when it must run again even without a change. Only damaged
+//! files and a lack of space occur without a change. The server finds them by reviewing its topics
+//! in turn.
 
 use {
     super::{TopicServer, replica::Replica, store::Store},
@@ -20,11 +21,12 @@ use {
     },
 };
 
-/// The longest time from a change to most duties. One step then serves many commands.
+/// The longest delay between a change and most tasks. One step then serves many commands.
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 /// How long a few records stay in memory, so that one write takes many. The log has them meanwhile.
 const WRITE_DELAY: Duration = Duration::from_secs(1);
-/// Longer than an attempt to hand the leadership over takes.
+/// The time between reviews of a topic's leadership. It is longer than an attempt to hand over
+/// takes.
 pub(super) const LEADING_INTERVAL: Duration = Duration::from_secs(3);
 /// How often a topic's directory is listed, and the free space is measured.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,7 +34,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 const REVIEW_GAP: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Duty {
+pub(super) enum Task {
     Write,
     Tidy,
     Repair,
@@ -43,7 +45,7 @@ pub(super) enum Duty {
     Lead,
 }
 
-impl Duty {
+impl Task {
     pub(super) const ALL: [Self; 8] = [
         Self::Write,
         Self::Tidy,
@@ -60,7 +62,7 @@ impl Duty {
         1 << self as u8
     }
 
-    /// Returns the time between the rounds in which the duty visits the topics that have changed.
+    /// Returns the time between the rounds in which the task visits the topics that have changed.
     const fn period(self) -> Duration {
         match self {
             Self::Write => WRITE_DELAY,
@@ -69,7 +71,7 @@ impl Duty {
         }
     }
 
-    /// Returns for how many topics the duty may run at a time.
+    /// Returns for how many topics the task may run at a time.
     const fn concurrency(self) -> usize {
         match self {
             // Each takes a thread.
@@ -81,11 +83,11 @@ impl Duty {
     }
 }
 
-/// What a topic's duties remember between their steps.
+/// The state that a topic's background tasks keep between their steps.
 #[derive(Default)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "each belongs to another duty"
+    reason = "each belongs to another task"
 )]
 pub(super) struct Progress {
     /// Whether the free space has been measured since the latest review began.
@@ -116,7 +118,7 @@ fn address(store: &Arc<Store>) -> usize {
     Arc::as_ptr(store).addr()
 }
 
-/// The topics that one duty runs for, or is to.
+/// The topics for which one task is running or scheduled.
 #[derive(Default)]
 struct Deadlines {
     slots: HashMap<usize, Slot>,
@@ -125,7 +127,8 @@ struct Deadlines {
 }
 
 impl Deadlines {
-    /// Keeps the earlier of two deadlines. Returns whether `at` is now the first of all.
+    /// Schedules the topic for `at`, unless it is due earlier. Returns whether `at` is now the
+    /// first deadline of all.
     fn add(&mut self, store: &Arc<Store>, at: Instant) -> bool {
         let key = address(store);
         let slot = self.slots.entry(key).or_insert_with(|| Slot {
@@ -173,10 +176,11 @@ struct Queue {
 
 pub(super) struct Agenda {
     started: Instant,
-    queues: [Queue; Duty::ALL.len()],
+    queues: [Queue; Task::ALL.len()],
 }
 
-/// One step of a duty. It returns after what time the duty must run again without a change.
+/// One step of a task. It returns the delay after which the task must run again even without a
+/// change.
 pub(super) type Step<'a> = BoxFuture<'a, Option<Duration>>;
 
 impl Agenda {
@@ -187,49 +191,50 @@ impl Agenda {
         })
     }
 
-    fn add(&self, store: &Arc<Store>, duty: Duty, at: Instant) {
-        let queue = &self.queues[duty as usize];
+    fn add(&self, store: &Arc<Store>, task: Task, at: Instant) {
+        let queue = &self.queues[task as usize];
         if queue.deadlines.lock().add(store, at) {
             queue.has_earlier.notify_one();
         }
     }
 
-    pub(super) fn schedule(&self, store: &Arc<Store>, duty: Duty, delay: Duration) {
-        self.add(store, duty, Instant::now() + delay);
+    pub(super) fn schedule(&self, store: &Arc<Store>, task: Task, delay: Duration) {
+        self.add(store, task, Instant::now() + delay);
     }
 
-    /// Schedules each duty for its next round. All topics share the rounds, and so their wake-ups.
+    /// Schedules each task for its next round. All topics share the rounds, and so their wake-ups.
     pub(super) fn note_change(&self, store: &Arc<Store>) {
-        let scheduled = store.scheduled.swap(Duty::ALL_BITS, SeqCst);
+        let scheduled = store.scheduled.swap(Task::ALL_BITS, SeqCst);
         let elapsed = self.started.elapsed().as_millis() as u64;
-        for duty in Duty::ALL
+        for task in Task::ALL
             .into_iter()
-            .filter(|duty| scheduled & duty.bit() == 0)
+            .filter(|task| scheduled & task.bit() == 0)
         {
-            let round = (elapsed + 1).next_multiple_of(duty.period().as_millis() as u64);
-            self.add(store, duty, self.started + Duration::from_millis(round));
+            let round = (elapsed + 1).next_multiple_of(task.period().as_millis() as u64);
+            self.add(store, task, self.started + Duration::from_millis(round));
         }
     }
 
-    /// Runs a duty's `step` for each topic when it is due, and never twice at a time for one topic.
+    /// Runs a task's `step` for each topic when it is due, and never twice at a time for one topic.
     pub(super) async fn serve<'a>(
         &self,
-        duty: Duty,
+        task: Task,
         step: &(dyn Fn(Arc<Store>) -> Step<'a> + Sync),
     ) -> Infallible {
-        let (queue, mut running) = (&self.queues[duty as usize], FuturesUnordered::new());
+        let (queue, mut running) = (&self.queues[task as usize], FuturesUnordered::new());
         loop {
-            let next = if running.len() < duty.concurrency() {
+            let next = if running.len() < task.concurrency() {
                 queue.deadlines.lock().start(Instant::now())
             } else {
                 Err(None)
             };
             let finished = match next {
                 Ok(store) => {
-                    store.scheduled.fetch_and(!duty.bit(), SeqCst);
+                    store.scheduled.fetch_and(!task.bit(), SeqCst);
                     running.push(step(Arc::clone(&store)).map(|again| (store, again)));
                     tokio::task::coop::consume_budget().await;
-                    // Most steps have nothing to wait for, and must not pile up.
+                    // Poll at once, because most steps have nothing to wait for, and must not pile
+                    // up.
                     running.next().now_or_never().flatten()
                 }
                 Err(at) => tokio::select! {
@@ -248,36 +253,36 @@ impl Agenda {
 }
 
 impl TopicServer {
-    pub(super) fn step(&self, duty: Duty, store: Arc<Store>) -> Step<'_> {
+    pub(super) fn step(&self, task: Task, store: Arc<Store>) -> Step<'_> {
         let idle = |again| -> Step<'_> { Box::pin(core::future::ready(again)) };
         let log = self.log_of(&store);
         if store.is_retired() {
-            if duty == Duty::Write {
+            if task == Task::Write {
                 self.forget(&store, log.as_ref());
             }
             return idle(None);
         }
-        // A store can be a moment older than its log's handle.
+        // A store can exist for a moment before its log's handle does.
         let Some(log) = log else {
             return idle(Some(INTERVAL));
         };
         let (leads, replica) = (log.group.is_leader(), Replica::new(&self.node, log, store));
-        match duty {
-            Duty::Write => Box::pin(replica.write()),
+        match task {
+            Task::Write => Box::pin(replica.write()),
             // With an old state, these would report expired files as missing, and remove new ones.
-            Duty::Tidy | Duty::Repair | Duty::Announce if !replica.store.is_current() => idle(None),
-            Duty::Tidy => Box::pin(replica.tidy()),
-            Duty::Repair => Box::pin(replica.repair()),
+            Task::Tidy | Task::Repair | Task::Announce if !replica.store.is_current() => idle(None),
+            Task::Tidy => Box::pin(replica.tidy()),
+            Task::Repair => Box::pin(replica.repair()),
             _ if replica.store.has_ended() => idle(None),
             // A dropped topic must not create its topic of dead letters again. For a new one, this
             // server's registry may lag behind its log.
-            Duty::MoveLetters if leads && !replica.is_listed() => idle(Some(WRITE_DELAY)),
-            Duty::Announce => Box::pin(replica.announce()),
-            Duty::Tick | Duty::Free if !leads => idle(None),
-            Duty::Tick => Box::pin(replica.tick()),
-            Duty::Free => Box::pin(replica.free_the_log()),
-            Duty::MoveLetters => Box::pin(replica.move_dead_letters(self)),
-            Duty::Lead => idle(replica.review_leading()),
+            Task::MoveLetters if leads && !replica.is_listed() => idle(Some(WRITE_DELAY)),
+            Task::Announce => Box::pin(replica.announce()),
+            Task::Tick | Task::Free if !leads => idle(None),
+            Task::Tick => Box::pin(replica.tick()),
+            Task::Free => Box::pin(replica.free_log_space()),
+            Task::MoveLetters => Box::pin(replica.move_dead_letters(self)),
+            Task::Lead => idle(replica.review_leading()),
         }
     }
 
@@ -336,7 +341,7 @@ mod tests {
             sleep(3 * DEADLINE).await;
         };
         tokio::select! {
-            never = agenda.serve(Duty::Tick, &step) => match never {},
+            never = agenda.serve(Task::Tick, &step) => match never {},
             () = load => {}
         }
         let steps = steps.into_inner();
@@ -353,7 +358,7 @@ mod tests {
             assert!(is_served(name, *at, index + 1, DEADLINE));
         }
         assert!(
-            agenda.queues[Duty::Tick as usize]
+            agenda.queues[Task::Tick as usize]
                 .deadlines
                 .lock()
                 .slots

@@ -21,7 +21,7 @@ use {
 };
 
 /// How long the first answer waits for the others, unless it has itself taken longer.
-const GRACE: Duration = Duration::from_millis(100);
+const BUNDLE_GRACE: Duration = Duration::from_millis(100);
 /// The answers that follow this many bytes are left out.
 const MAX_REPLY_BYTES: usize = 4 << 20;
 
@@ -36,7 +36,7 @@ async fn gather(
         .collect();
     let (started, mut replies, mut bytes) = (Instant::now(), vec![None; running.len()], 0);
     let mut next = running.next().await;
-    let deadline = Instant::now() + started.elapsed().max(GRACE);
+    let deadline = Instant::now() + started.elapsed().max(BUNDLE_GRACE);
     while let Some((index, reply)) = next.filter(|_| bytes < MAX_REPLY_BYTES) {
         bytes += reply.as_ref().map_or(0, Bytes::len);
         replies[index] = Some(reply);

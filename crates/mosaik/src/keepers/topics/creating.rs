@@ -22,7 +22,8 @@ use {
     tokio::time::timeout,
 };
 
-/// Enough for a read and a commit of the registry within one region.
+/// How long a follower waits for the leader to create a topic. It is enough for a read and a commit
+/// of the registry within one region.
 const LEADERS_HEAD_START: Duration = Duration::from_millis(50);
 
 /// A handshake that may create its topic.
@@ -131,8 +132,8 @@ impl TopicServer {
         }
     }
 
-    /// Returns the log of a topic, or the one for a new topic. Servers that reach each other choose the
-    /// same, so that only that log's holders create the topic.
+    /// Returns the log of a topic, or the one for a new topic. Servers that reach each other choose
+    /// the same, so that only that log's holders create the topic.
     fn choose_log(&self, name: &str) -> GroupId {
         let keeper = &self.node.keeper;
         if keeper.state.borrow().logs.all.len() <= 1 {
@@ -144,7 +145,8 @@ impl TopicServer {
         if let Some(log) = home.or_else(|| state.log_of_relative(name)) {
             return log;
         }
-        // The planner splits a log until its topics require one tag, so any topic stands for its log.
+        // The planner splits a log until its topics require the same tag, so any one topic shows
+        // its log's tag.
         let (wanted, mut tags) = (state.tag_for(&Target::topic(name)), BTreeMap::new());
         for (topic, home) in state
             .logs

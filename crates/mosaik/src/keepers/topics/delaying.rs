@@ -1,4 +1,4 @@
-//! The leader's duty for delayed items and filters (ADR 53).
+//! The leader's background task for delayed items and filters (ADR 53).
 
 use {
     super::{agenda::INTERVAL, replica::Replica},
@@ -9,7 +9,7 @@ use {
 impl Replica {
     /// Moves delayed items out of expired segments, and advances idle groups past the items that
     /// they do not select.
-    pub(super) async fn free_the_log(self) -> Option<Duration> {
+    pub(super) async fn free_log_space(self) -> Option<Duration> {
         if !self.store.state.read().is_extended {
             return None;
         }

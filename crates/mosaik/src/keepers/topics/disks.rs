@@ -28,7 +28,7 @@ use {
 };
 
 /// How long a server waits for a change before it repeats its answer.
-const POLL: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ impl Disks {
         let caller = functions
             .caller()
             .with_function_id(DISKS)
-            .with_call_timeout(2 * POLL);
+            .with_call_timeout(2 * POLL_TIMEOUT);
         Self {
             calls: caller.online_when(|when| when.minimum_of(0)).build(),
             own: watch::Sender::default(),
@@ -141,7 +141,7 @@ impl TopicServer {
                     (self.node.disks.own.subscribe(), self.node.functions.clone());
                 drop(self);
                 tokio::select! {
-                    _ = timeout(POLL, own.wait_for(|all| all.values().next() != known.as_ref())) => {}
+                    _ = timeout(POLL_TIMEOUT, own.wait_for(|all| all.values().next() != known.as_ref())) => {}
                     () = functions.closing() => {}
                 }
                 let trouble = own.borrow().values().next().cloned();
@@ -177,8 +177,8 @@ impl Replica {
             .collect()
     }
 
-    /// Returns the other voters that are connected and have room for items.
-    pub(super) fn others_with_room(&self) -> Vec<PeerId> {
+    /// Returns the other voters that are connected and have disk space for items.
+    pub(super) fn others_with_space(&self) -> Vec<PeerId> {
         let (mut voters, bonds) = (self.voters(), self.log.group.bonds());
         voters.retain(|voter| {
             bonds.contains_peer(voter) && !self.node.disks.others.lock().contains_key(voter)
@@ -186,9 +186,9 @@ impl Replica {
         voters
     }
 
-    /// Fails unless this server and a majority have room. Every commit needs a majority, including
-    /// one that frees space.
-    pub(super) fn check_room(&self) -> Result<(), Error> {
+    /// Fails if the topic's prefix has reached its limit, or unless this server and a majority have
+    /// disk space. Every commit needs a majority, including one that frees space.
+    pub(super) fn check_capacity(&self) -> Result<(), Error> {
         if let Some(why) = self
             .node
             .keeper
@@ -202,7 +202,7 @@ impl Replica {
         self.check_disks()
     }
 
-    /// Like [`Self::check_room`], without the limit of the topic's prefix.
+    /// Like [`Self::check_capacity`], without the limit of the topic's prefix.
     pub(super) fn check_disks(&self) -> Result<(), Error> {
         if let Some(why) = self.store.files.trouble_text() {
             return Err(Error::DiskFull(why));
@@ -212,7 +212,7 @@ impl Replica {
             return Ok(());
         }
         let voters = self.voters();
-        let with_room = self.others_with_room().len()
+        let with_room = self.others_with_space().len()
             + usize::from(voters.contains(&self.log.group.local_id()));
         match troubled.iter().find(|(peer, _)| voters.contains(peer)) {
             Some((peer, why)) if 2 * with_room <= voters.len() => {
@@ -225,7 +225,7 @@ impl Replica {
         }
     }
 
-    /// Refuses an item or an atomic batch that alone exceeds the room under its prefix's limit.
+    /// Refuses an item or an atomic batch that is larger than the remaining quota of its prefix.
     pub(super) fn check_size(&self, operation: &Operation) -> Result<(), Error> {
         let access = self.node.keeper.access();
         let Some(room) = access.and_then(|access| access.room(&Target::topic(&self.store.name)))

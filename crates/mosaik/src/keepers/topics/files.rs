@@ -41,8 +41,8 @@ pub(super) enum Trouble {
 /// than the check.
 const CHECKED_BYTES: usize = 96 << 10;
 
-/// The topic's directory, that of all topics, and the data directory.
-const DEPTH: usize = 3;
+/// The number of directories to sync: the topic's, that of all topics, and the data directory.
+const DIRECTORY_DEPTH: usize = 3;
 
 /// Records that are not in their file yet. A shelf has one part.
 #[derive(Clone, Serialize, Deserialize)]
@@ -116,7 +116,7 @@ impl Files {
             // Sync all directories once, because an earlier process may have died just after
             // creating them.
             writer: Mutex::new(Writer {
-                unsynced_directories: DEPTH,
+                unsynced_directories: DIRECTORY_DEPTH,
                 ..Writer::default()
             }),
             trouble: Mutex::default(),
@@ -208,7 +208,7 @@ impl Files {
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         if !self.directory.is_dir() {
             create_private(&self.directory)?;
-            writer.unsynced_directories = DEPTH;
+            writer.unsynced_directories = DIRECTORY_DEPTH;
         }
         let mut file = options
             .write(true)
@@ -355,7 +355,7 @@ impl Files {
         Ok(())
     }
 
-    /// Returns the queued bytes in a range, which are at its end. Does not block.
+    /// Returns the part of a range that is still queued, which is always its end. Does not block.
     pub(super) fn queued(&self, from: u64, len: usize) -> Vec<u8> {
         if from >= SHELF_POSITIONS {
             let shelves = self.shelves.lock();

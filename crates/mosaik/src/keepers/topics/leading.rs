@@ -1,4 +1,5 @@
-//! The duties of a topic's leader: advancing the clock, and handing over if it cannot store items.
+//! The background tasks of a topic's leader: advancing the clock, and handing over if it cannot
+//! store items.
 
 use {
     super::{
@@ -16,7 +17,7 @@ use {
 
 /// The shortest time between two ticks for due items, so that one serves many.
 const TICK_GAP: Duration = Duration::from_millis(5);
-/// The longest wait for a due item without a look at the clock, which may have been set.
+/// The longest wait for a due item before the clock is read again, in case it has been changed.
 const MAX_WAIT: Duration = Duration::from_mins(1);
 /// How far a topic's time may be ahead of its leader's clock before that is a problem.
 const MAX_AHEAD_MS: u64 = 60_000;
@@ -55,8 +56,8 @@ impl Replica {
                 .get_or_insert_with(Instant::now);
             // If an earlier leader's clock was ahead, tick periodically, because only a command
             // reveals the group's current time.
-            let is_blind = now < state.now && ticked_at.elapsed() > POLL;
-            state.needs_tick(if is_blind { u64::MAX - 1 } else { now })
+            let is_clock_behind = now < state.now && ticked_at.elapsed() > POLL;
+            state.needs_tick(if is_clock_behind { u64::MAX - 1 } else { now })
         };
         if is_due {
             self.store.progress.lock().ticked_at = Some(Instant::now());
@@ -79,12 +80,12 @@ impl Replica {
         )
     }
 
-    /// Asks a server with room to lead, unless another topic of the log has just done so.
+    /// Asks a server with disk space to lead, unless another topic of the log has just done so.
     fn hand_over(&self) {
         let (attempts, tried_at) = &mut *self.log.table.handovers.lock();
         if tried_at.is_none_or(|at| at.elapsed() >= LEADING_INTERVAL.saturating_sub(INTERVAL))
             && let Some(successor) = self
-                .others_with_room()
+                .others_with_space()
                 .iter()
                 .cycle()
                 .nth(*attempts % 1_024)

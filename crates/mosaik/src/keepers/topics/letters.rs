@@ -1,4 +1,5 @@
-//! Moves dead letters to their topic, and finds there those that are still open.
+//! Moves dead letters to their own topic, and searches it for those that have been neither retried
+//! nor discarded.
 
 use {
     super::{
@@ -23,8 +24,9 @@ use {
     tokio::time::Instant,
 };
 
-/// Creating the topic of dead letters normally takes less than this.
-const GRACE: Duration = Duration::from_secs(15);
+/// How long moving dead letters may fail before that is reported. Creating their topic normally
+/// takes less.
+const REPORT_DELAY: Duration = Duration::from_secs(15);
 
 /// A dead letter that has been neither retried nor discarded.
 pub(super) struct Open {
@@ -163,7 +165,7 @@ impl Replica {
             *since
         };
         let detail = failure
-            .filter(|_| failing_since.is_some_and(|at| at.elapsed() > GRACE))
+            .filter(|_| failing_since.is_some_and(|at| at.elapsed() > REPORT_DELAY))
             .map(|refusal| {
                 format!(
                     "dead letters cannot be moved to their topic: {}",

@@ -3,7 +3,7 @@
 use {
     super::{TopicServer, log::Log},
     crate::{
-        keepers::errands::{Errand, Finding, unexpected},
+        keepers::errands::{Finding, ForwardedRequest, unexpected},
         peer::PeerInfo,
         topics::{
             state::{Rules, root},
@@ -64,7 +64,11 @@ impl TopicServer {
             return self.own_reports(&names).await;
         }
         let first = names[0].clone();
-        let why = match self.errands.run(&group, Errand::Topics(names)).await {
+        let why = match self
+            .forwarder
+            .run(&group, ForwardedRequest::Topics(names))
+            .await
+        {
             Ok(Finding::Topics(reports)) => return Ok(reports),
             Ok(_) => unexpected(),
             Err(why) => why,

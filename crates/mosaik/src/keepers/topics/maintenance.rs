@@ -29,9 +29,11 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// From this number of holders on, those that have left the group are removed. Otherwise the state
 /// would reach its own limit and forget the oldest holder, which may still run.
 const MANY_HOLDERS: usize = 32;
-const DISK: &str = "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
+const DISK_REMEDY: &str =
+    "Free space, for example by lowering a topic's max_bytes, or repair the disk.";
 
-/// Names the first segment, and sums up the others, because `accept-loss` gives up all of them.
+/// Describes the first lost segment, and counts the items of the others, because `accept-loss`
+/// gives up all of them.
 fn describe_loss(lost: &[(Error, Segment)]) -> Option<String> {
     let ((first, _), others) = lost.split_first()?;
     let count: u64 = others
@@ -47,7 +49,8 @@ fn describe_loss(lost: &[(Error, Segment)]) -> Option<String> {
     })
 }
 
-/// Returns the holder to remove before another is added. If it returns, it announces itself again.
+/// Returns a holder that has left the group, if one must be removed before another is added. Should
+/// that holder come back, it announces itself again.
 fn departed(holders: &[(Digest, u64)], members: &[Digest]) -> Option<Digest> {
     let mut ids = holders.iter().map(|(id, _)| *id);
     ids.find(|id| holders.len() >= MANY_HOLDERS && !members.contains(id))
@@ -176,7 +179,7 @@ impl Replica {
             problem_kind::NO_ROOM_FOR_ITEMS,
             true,
             trouble.filter(|_| failure.is_none()),
-            DISK,
+            DISK_REMEDY,
         );
         self.show(
             problem_kind::FAILED_DISK,
@@ -252,7 +255,7 @@ impl Replica {
                 problem_kind::FAILING_DISK,
                 false,
                 failure.map(|error| format!("the topic's files cannot be maintained: {error}")),
-                DISK,
+                DISK_REMEDY,
             );
         }
         (is_busy || !store.unverified_segments(false).is_empty()).then_some(INTERVAL)
@@ -342,7 +345,8 @@ impl Replica {
     pub(super) async fn announce(self) -> Option<Duration> {
         let own = self.as_holder();
         let is_listed = {
-            // Wait until the topic exists. An earlier command could land in the middle of an import.
+            // Wait until the topic exists. An earlier command could land in the middle of an
+            // import.
             let state = Some(self.store.state.read()).filter(|state| state.exists)?;
             state.holders.contains(&own)
         };

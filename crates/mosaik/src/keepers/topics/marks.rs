@@ -1,7 +1,8 @@
 //! [`Marks`]: verifies part of a segment against the checksum of the whole.
 //!
 //! A record's own checksum does not show that the record belongs to this topic or history. The
-//! chained checksum does, so a read extends to two places where its value is known.
+//! chained checksum does, so a read is widened to the nearest two *marks*, at which its value is
+//! known.
 
 use {
     crate::topics::state::{Place, Segment},
@@ -13,7 +14,7 @@ use {
 };
 
 const SPACING_BYTES: u64 = 8 << 10;
-/// Enough for readers in 32 different segments.
+/// The most marks to keep, which is enough for readers in 32 different segments.
 const MAX_MARKS: usize = 16_384;
 const MAX_CACHED_BYTES: usize = 4 * SPACING_BYTES as usize;
 

@@ -2,7 +2,7 @@
 //!
 //! The keepers' registry lists the topics, and assigns each to a `log`. The log applies commands to
 //! the topic's `store`, which queues records for the `files`, and the `agenda` runs the background
-//! duties. Clients do not join a log: they send `requests`.
+//! tasks. Clients do not join a log: they send `requests`.
 
 mod admin;
 mod admission;
@@ -39,7 +39,7 @@ mod store;
 mod throttle;
 
 use {
-    super::{Server, errands::Errands},
+    super::{Server, errands::Forwarder},
     crate::{
         discovery::Discovery,
         functions::Functions,
@@ -60,7 +60,7 @@ use {
         topics::wire::{self, Call, Calls, Refusal},
         util::inspection::report::Subject,
     },
-    agenda::{Agenda, Duty},
+    agenda::{Agenda, Task},
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
     log::Site,
@@ -103,12 +103,12 @@ pub(super) struct TopicServer {
     max_groups: u32,
     logs: RwLock<Logs>,
     agenda: Arc<Agenda>,
-    errands: Errands,
+    forwarder: Forwarder,
 }
 
 impl TopicServer {
-    pub(super) const fn errands(&self) -> &Errands {
-        &self.errands
+    pub(super) const fn forwarder(&self) -> &Forwarder {
+        &self.forwarder
     }
 }
 
@@ -179,7 +179,7 @@ pub(super) fn host(
         max_groups: settings.max_collections,
         logs: RwLock::default(),
         agenda,
-        errands: Errands::new(keeper, network.functions()),
+        forwarder: Forwarder::new(keeper, network.functions()),
     }))
 }
 
@@ -233,11 +233,11 @@ pub(super) async fn run(
         .zip(bundles.ok())
         .zip(disks.ok())
         .ok_or_else(|| RoleError("the node already runs a server".into()))?;
-    let _duties = Duty::ALL.map(|duty| {
+    let _tasks = Task::ALL.map(|task| {
         let host = Arc::clone(host);
         network.discovery().tasks().spawn_owned(async move {
             host.agenda
-                .serve(duty, &|store| host.step(duty, store))
+                .serve(task, &|store| host.step(task, store))
                 .await;
         })
     });

@@ -1,12 +1,13 @@
-//! Moves topics from their own groups to the shared log (ADR 66). Only data of feature level 1 has such topics.
+//! Moves topics from their own groups to the shared log (ADR 66). Only data of feature level 1 has
+//! such topics.
 //!
 //! 1. The own group applies its last command, `Close`.
 //! 2. Its voters *park* it: they sync the files and compact the group.
 //! 3. The shared log adds the topic, with its state and its directory.
 //! 4. The registry records the move, and each server erases the own group.
 //!
-//! The shared log's leader takes these steps. Each can be repeated, so any successor continues. A split
-//! moves topics between shared logs by steps 2 and 3.
+//! The shared log's leader takes these steps. Each can be repeated, so any successor continues. A
+//! split moves topics between shared logs by steps 2 and 3.
 
 use {
     super::{
@@ -59,7 +60,8 @@ impl Replica {
             && self.check_disks().is_ok()
     }
 
-    /// Compacts the closed group. Afterwards the files are durable, and no restart writes them again.
+    /// Compacts the closed group. Afterwards the files are durable, and no restart writes them
+    /// again.
     async fn park(&self) -> Result<Vec<Segment>, Refusal> {
         let Self { log, store, .. } = self;
         log.refresh().await?;
@@ -80,8 +82,8 @@ impl Replica {
         Ok(lacking.into_iter().flatten().take(MAX_BATCH).collect())
     }
 
-    /// Waits until a majority has durable copies of all items, or all voters have what they have.
-    /// Only then may the group go, whose log has the latest items.
+    /// Waits until a majority has durable copies of all items, or every voter has synced the items
+    /// that it has. Only then may the group be erased, because its log has the latest items.
     async fn park_voters(&self, host: &TopicServer) -> Result<(), Refusal> {
         let (voters, name) = (self.voters(), &self.store.name);
         let mut answers: FuturesUnordered<_> = voters
@@ -146,7 +148,7 @@ impl Replica {
         state.fate(&self.store.id, self.generation) == registry::Fate::Listed
     }
 
-    /// Parks a closed topic, and has the log `to` add it.
+    /// Parks a closed topic, and adds it to the log `to`.
     pub(super) async fn hand_to(&self, to: &Log, host: &TopicServer) -> Result<(), Refusal> {
         let Label { name, key, .. } = self.label();
         let has_arrived =
@@ -171,8 +173,8 @@ impl Replica {
         self.hand_to(shared, host).await
     }
 
-    /// Shows a problem from the second `failure` of a move on, or withdraws it.
-    pub(super) fn show_move(&self, failure: Option<&Refusal>) {
+    /// Reports a closed topic whose move has failed twice. `None` clears the problem.
+    pub(super) fn report_move_failure(&self, failure: Option<&Refusal>) {
         let detail = failure.and_then(|refusal| {
             tracing::debug!(topic = self.store.name, ?refusal, "cannot move a topic yet");
             let has_failed =
@@ -192,7 +194,8 @@ impl Replica {
 
 impl TopicServer {
     pub(super) async fn park(&self, name: &str) -> Result<Vec<Segment>, Refusal> {
-        // The seal may not have reached this server yet, so the registry says which log has the topic.
+        // The seal may not have reached this server yet, so the registry says which log has the
+        // topic.
         let home = self.node.keeper.state.borrow().group_of(&topic_id(name));
         let shared = || {
             self.in_shared(name)
@@ -236,7 +239,7 @@ impl TopicServer {
         let moves = batch.iter().map(|replica| replica.move_to(shared, self));
         let (outcomes, mut topics) = (join_all(moves).await, Vec::new());
         for (replica, outcome) in batch.iter().zip(outcomes) {
-            replica.show_move(outcome.as_ref().err());
+            replica.report_move_failure(outcome.as_ref().err());
             topics.extend(
                 outcome
                     .ok()

@@ -121,7 +121,8 @@ impl TopicServer {
         logs.shared.values().map(|(log, _)| log.clone()).collect()
     }
 
-    /// Returns a topic's copies in the shared logs, whatever the registry says. There are two while it moves.
+    /// Returns a topic's copies in the shared logs, whatever the registry says. There are two while
+    /// it moves.
     pub(super) fn in_shared(&self, name: &str) -> impl Iterator<Item = Replica> + use<> {
         let logs = self.logs.read();
         let found = logs.shared.values().filter_map(|(log, _)| {
@@ -154,7 +155,8 @@ impl TopicServer {
         core::ptr::eq(&raw const *own.store, store).then_some(own.log)
     }
 
-    /// Withdraws the problems of a topic that has left its log, which that may have solved.
+    /// Withdraws the problems of a topic that has left its log, because leaving may have solved
+    /// them.
     pub(super) fn forget(&self, store: &Store, log: Option<&Log>) {
         self.node.disks.note(&store.name, None);
         if let Some(Log { group, table }) = log {
@@ -231,7 +233,7 @@ impl TopicServer {
         Box::pin(self.open(name)).await
     }
 
-    /// Like [`Self::find`], by this server's registry.
+    /// Like [`Self::find`], but without first refreshing this server's registry.
     pub(super) async fn open(&self, name: &str) -> Result<Option<Replica>, Refusal> {
         let (keeper, id) = (&self.node.keeper, topic_id(name));
         let (mut registry, mut copies) = (keeper.state.clone(), keeper.changed.subscribe());
@@ -246,7 +248,8 @@ impl TopicServer {
                 };
                 match self.get(name) {
                     Some(replica) if !replica.store.has_ended() => return Ok(Some(replica)),
-                    // Settling may not have waited for anything, and the timeout needs a turn.
+                    // Yield so that the timeout can fire, because `settle` may not have waited for
+                    // anything.
                     _ if may_be_settled => tokio::task::yield_now().await,
                     _ => tokio::select! {
                         Ok(()) = copies.changed() => {}

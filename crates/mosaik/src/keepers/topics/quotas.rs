@@ -1,5 +1,5 @@
-//! Limits what one client can take of a topic's sessions, and what topics can take of a server's
-//! memory.
+//! Limits how many of a topic's sessions one client can use, and how much of a server's memory
+//! topics can use.
 
 use {
     super::{TopicServer, replica::Replica, topic_names},

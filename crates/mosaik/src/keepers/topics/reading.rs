@@ -166,8 +166,8 @@ impl Replica {
             .await)
     }
 
-    /// Returns about `len` bytes of records from `at` on, with their true place. There are none
-    /// only at the topic's end.
+    /// Returns about `len` bytes of records from `at` on, with their actual position. The records
+    /// are empty only at the topic's end.
     pub(super) async fn page(&self, at: Place, len: usize) -> Result<(Place, Bytes), Error> {
         let Some(segment) = self.store.state.read().locate(at.offset)? else {
             return Ok((at, Bytes::new()));

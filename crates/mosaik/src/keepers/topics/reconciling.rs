@@ -33,8 +33,9 @@ const LOST_MOVE: &str = "a recovery has lost the topic's move to the shared log"
 const LOST_MOVE_REMEDY: &str = "If this lasts, drop the topic, and import it from a backup.";
 
 impl TopicServer {
-    /// Takes one step towards a shared log that has a topic as the registry lists it. Returns `false` if
-    /// the topic is leaving that log, so that only the registry's next change can help.
+    /// Takes one step towards making the topic's shared log agree with the registry. Returns
+    /// `false` if the topic is leaving that log, so that the caller must wait for the registry's
+    /// next change.
     pub(super) async fn settle(&self, name: &str, id: GroupId) -> Result<bool, Refusal> {
         let keeper = &self.node.keeper;
         let home = keeper.state.borrow().group_of(&id);
@@ -128,8 +129,9 @@ impl TopicServer {
         outcome
     }
 
-    /// Reports the topics that have moved by the registry, but not by the log, and those that a recovered
-    /// registry has created again in another log. `shown` has the ones that were reported last time.
+    /// Reports the topics whose move the registry has recorded but the log has lost, and those that
+    /// a recovered registry has created again in another log. `shown` has the ones that were
+    /// reported last time.
     async fn report_lost_moves(
         &self,
         log: &Log,

@@ -65,7 +65,8 @@ impl Replica {
             !left.unwrap_or(false)
         };
         let mut changed = self.store.subscribe();
-        // `wait_for` would lock the state inside the watch's lock, and the store takes them in the other order.
+        // `wait_for` would lock the state inside the watch's lock, and the store takes them in the
+        // other order.
         let over = async { while !is_over() && changed.changed().await.is_ok() {} };
         match timeout(POLL, over).await {
             Ok(()) => Ok(()),

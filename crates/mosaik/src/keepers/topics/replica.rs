@@ -93,7 +93,9 @@ impl Replica {
                 self.show_trouble();
             }
             // A repeat stores nothing, and refusing it would say that its items are not stored.
-            if let Err(error) = self.check_room().and_then(|()| self.check_size(&operation))
+            if let Err(error) = self
+                .check_capacity()
+                .and_then(|()| self.check_size(&operation))
                 && !self.store.state.read().only_repeats(&operation)
             {
                 return Err(error.into());

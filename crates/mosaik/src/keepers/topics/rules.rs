@@ -4,7 +4,7 @@ use {
     super::{TopicServer, log::topic_id, replica::Replica},
     crate::{
         keepers::{
-            errands::{Errand, Finding, unexpected},
+            errands::{Finding, ForwardedRequest, unexpected},
             object,
         },
         peer::PeerInfo,
@@ -83,8 +83,8 @@ impl TopicServer {
         }
     }
 
-    /// Returns the rules that apply to a topic of this server. There are none before the topic is first
-    /// created.
+    /// Returns the rules that apply to a topic of this server. There are none before the topic is
+    /// first created.
     pub(in crate::keepers) async fn own_rules(
         &self,
         topic: &str,
@@ -105,7 +105,12 @@ impl TopicServer {
         let Some(id) = id.filter(|id| !self.node.keeper.is_holder(id)) else {
             return self.own_rules(topic).await;
         };
-        match Box::pin(self.errands.run(&id, Errand::Rules(topic.to_owned()))).await {
+        match Box::pin(
+            self.forwarder
+                .run(&id, ForwardedRequest::Rules(topic.to_owned())),
+        )
+        .await
+        {
             Ok(Finding::Rules(rules)) => Ok(rules),
             Ok(_) => Err(Refusal::offline(unexpected().to_string())),
             Err(object::Error::NotFound(_)) => Err(Error::NotFound.into()),
@@ -127,8 +132,8 @@ impl TopicServer {
         Ok(rules)
     }
 
-    /// Like [`Self::check_rules`], but admits keepers regardless. They have the files anyway, and can then
-    /// replace rules that no client meets.
+    /// Like [`Self::check_rules`], but admits keepers regardless. They have the files anyway, and
+    /// can then replace rules that no client meets.
     pub(super) async fn check_client(
         &self,
         rules: &Rules,

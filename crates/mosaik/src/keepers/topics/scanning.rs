@@ -16,7 +16,7 @@ pub(super) const MAX_PAGES: usize = 16;
 
 impl Replica {
     /// Returns a group's next items after `from`, or after its window. If a failure ends the scan,
-    /// the items before that come too.
+    /// returns it together with the items found so far.
     pub(super) async fn scan(&self, name: &str, from: Option<Reach>) -> (Scan, Result<(), Error>) {
         let group = self.store.state.read().groups.get(name).map(|group| {
             let from = from.unwrap_or(group.reach());
@@ -36,7 +36,7 @@ impl Replica {
                 .read()
                 .scan(&mut scan, records, filter.as_ref());
             if let Some(filter) = &filter
-                && let Err(error) = self.sift(&mut scan.items, filter).await
+                && let Err(error) = self.filter_delayed(&mut scan.items, filter).await
             {
                 (scan.to, scan.items) = (before, Vec::new());
                 return (scan, Err(error));
@@ -49,7 +49,7 @@ impl Replica {
     }
 
     /// Removes the delayed items that `filter` does not select.
-    async fn sift(&self, items: &mut Vec<Listed>, filter: &Filter) -> Result<(), Error> {
+    async fn filter_delayed(&self, items: &mut Vec<Listed>, filter: &Filter) -> Result<(), Error> {
         let handles = items.iter().filter_map(|item| match item {
             Listed::Due { offset, .. } => Some(*offset),
             Listed::Log { .. } => None,

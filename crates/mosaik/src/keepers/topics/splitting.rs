@@ -1,7 +1,8 @@
 //! Moves about half of a shared log's topics to the new log that the planner has listed (ADR 70).
 //!
 //! 1. The old log *seals* a batch of topics, which then ignore further commands.
-//! 2. They move as a topic's own group does (`moving`). Both logs have the same servers, so no file is copied.
+//! 2. They move as a topic's own group does (`moving`). Both logs have the same servers, so no file
+//!    is copied.
 //! 3. The registry records their new log.
 //! 4. The old log forgets their states, but remembers where they went, in case a recovery takes the
 //!    registry back.
@@ -35,12 +36,13 @@ struct Family {
     keys: Vec<Key>,
     bytes: u64,
     tag: Option<String>,
-    /// Whether a relative has moved already.
+    /// Whether another topic of the family has moved already.
     is_parted: bool,
 }
 
-/// Chooses the next families for the log that has `moved` so far: all that require one tag if they
-/// differ in that, or else those that make the two sizes more equal.
+/// Chooses the next families for the new log, which already has `moved`. If the families require
+/// different tags, chooses all those with one tag. Otherwise chooses those that make the two logs'
+/// sizes more equal.
 fn choose(mut staying: Vec<Family>, moved: &[Family]) -> Vec<Key> {
     let total = |families: &[Family]| families.iter().map(|family| family.bytes).sum::<u64>();
     let (mut left, mut right) = (total(&staying), total(moved));
@@ -73,7 +75,8 @@ fn choose(mut staying: Vec<Family>, moved: &[Family]) -> Vec<Key> {
 }
 
 impl TopicServer {
-    /// Returns the families of the listed topics in `log`. `new` is the log to which they would move.
+    /// Returns the families of the listed topics in `log`. `new` is the log to which they would
+    /// move.
     fn families(&self, log: &Log, new: &GroupId) -> Vec<Family> {
         let mut families = BTreeMap::<_, Family>::new();
         for store in log.table.stores() {
@@ -125,7 +128,7 @@ impl TopicServer {
                         Some(target) => replica.hand_to(&target, self).await,
                         None => Err(Refusal::offline("the server is opening the new log")),
                     };
-                    replica.show_move(moved.as_ref().err());
+                    replica.report_move_failure(moved.as_ref().err());
                     moved?;
                 }
                 Ok::<_, Refusal>((*id, label.generation))

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        agenda::{Duty, Progress},
+        agenda::{Progress, Task},
         files::{Files, Part},
         log::{Label, Site},
         marks::Marks,
@@ -39,8 +39,8 @@ const EXTENDED_FORMAT: u8 = 3;
 const EXACT_FORMAT: u8 = 4;
 /// The streamed encoding of a state whose ids stay for a time.
 const TIMED_FORMAT: u8 = 5;
-/// The amounts of unwritten records at which the server writes without delay, at which applying
-/// waits for the disk, and at which the log stops on this server.
+/// The amounts of unwritten records at which the server writes without delay (`FLUSH_BYTES`),
+/// applying waits for the disk (`BLOCK_BYTES`), and the log stops on this server (`HALT_BYTES`).
 const FLUSH_BYTES: u64 = 1 << 20;
 const BLOCK_BYTES: u64 = 32 << 20;
 const HALT_BYTES: u64 = 512 << 20;
@@ -77,7 +77,8 @@ fn format_of(state: &State) -> u8 {
 }
 
 impl Saved {
-    /// Returns bytes for [`Self::read`] that depend only on the commands which the state has applied.
+    /// Returns bytes for [`Self::read`] that depend only on the commands which the state has
+    /// applied.
     pub(super) fn canonical(state: &State) -> Vec<u8> {
         let mut bytes = state.encode();
         bytes.insert(0, format_of(state));
@@ -167,7 +168,7 @@ pub(super) struct Store {
     is_retired: AtomicBool,
     /// See [`Self::subscribe`]. A channel is large, so an idle topic has none.
     changed: Mutex<Option<watch::Sender<()>>>,
-    /// The duties that already wait for the latest change, one bit each.
+    /// The background tasks that already wait for the latest change, one bit each.
     pub(super) scheduled: AtomicU8,
     pub(super) progress: Mutex<Progress>,
     pub(super) sessions: Mutex<SessionQuota>,
@@ -211,7 +212,7 @@ impl Store {
             waking: tokio::sync::Mutex::new(()),
         });
         // Measure the disk before the first item arrives.
-        store.schedule(Duty::Write, Duration::ZERO);
+        store.schedule(Task::Write, Duration::ZERO);
         store
     }
 
@@ -243,22 +244,23 @@ impl Store {
         changed.get_or_insert_default().subscribe()
     }
 
-    /// Wakes the waiting requests, and schedules the duties.
+    /// Wakes the waiting requests, and schedules the background tasks.
     pub(super) fn wake(self: &Arc<Self>) {
         self.changed
             .lock()
             .take_if(|changed| changed.send(()).is_err());
-        if self.scheduled.load(Ordering::SeqCst) != Duty::ALL_BITS {
+        if self.scheduled.load(Ordering::SeqCst) != Task::ALL_BITS {
             self.site.with_agenda(|agenda| agenda.note_change(self));
         }
     }
 
-    pub(super) fn schedule(self: &Arc<Self>, duty: Duty, delay: Duration) {
+    pub(super) fn schedule(self: &Arc<Self>, task: Task, delay: Duration) {
         self.site
-            .with_agenda(|agenda| agenda.schedule(self, duty, delay));
+            .with_agenda(|agenda| agenda.schedule(self, task, delay));
     }
 
-    /// Ends the topic's requests and duties. Its files must be closed too, which may block.
+    /// Ends the topic's requests and background tasks. Its files must be closed too, which may
+    /// block.
     pub(super) fn retire(self: &Arc<Self>) {
         self.is_retired.store(true, Ordering::Release);
         self.wake();
@@ -341,7 +343,7 @@ impl Store {
         drop(state);
         self.wake();
         if let Some(due) = due {
-            self.schedule(Duty::Tick, super::leading::time_until_due(due));
+            self.schedule(Task::Tick, super::leading::time_until_due(due));
         }
         let backlog = files.backlog_bytes();
         if backlog >= FLUSH_BYTES && files.trouble.lock().is_none() {
@@ -350,7 +352,7 @@ impl Store {
             if backlog >= BLOCK_BYTES {
                 files.flush();
             } else {
-                self.schedule(Duty::Write, Duration::ZERO);
+                self.schedule(Task::Write, Duration::ZERO);
             }
         } else if backlog >= HALT_BYTES {
             // Panic, because a state machine has no other way to stop its group. The log or its

@@ -12,16 +12,16 @@ use {
 };
 
 /// The files that are copied with the store.
-const BESIDE: [&str; 4] = [
+const COMPANION_FILES: [&str; 4] = [
     crate::groups::records::FILE,
     crate::util::IDENTITY_FILE,
     crate::groups::founding::names::FILE,
     crate::groups::naming::GENERATIONS_FILE,
 ];
 
-/// Those of [`BESIDE`] that a spread cluster's backup takes from its coordinator alone.
+/// The [`COMPANION_FILES`] that a spread cluster's backup takes only from its coordinator.
 #[cfg(unix)]
-pub(super) const OF_COORDINATOR: [&str; 2] = [
+pub(super) const COORDINATOR_FILES: [&str; 2] = [
     crate::util::IDENTITY_FILE,
     crate::groups::founding::names::FILE,
 ];
@@ -37,7 +37,8 @@ pub struct BackUp {
     pub identity: bool,
 }
 
-/// A copy among the topics' files would copy itself until the disk is full.
+/// Refuses a target inside the topics' directory. Such a backup would copy itself until the disk is
+/// full.
 fn check_target(from: &Path, to: &Path) -> Result<(), Refused> {
     let topics = from
         .join(mosaik_storage::segments::DIRECTORY)
@@ -45,7 +46,7 @@ fn check_target(from: &Path, to: &Path) -> Result<(), Refused> {
     let existing = std::path::absolute(to)
         .map_err(Refused::new)?
         .ancestors()
-        .find_map(|it| it.canonicalize().ok());
+        .find_map(|ancestor| ancestor.canonicalize().ok());
     match topics.ok().zip(existing) {
         Some((topics, existing)) if existing.starts_with(&topics) => {
             Err(Refused::new(format_args!(
@@ -71,7 +72,7 @@ pub(super) fn write(
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
     check(from, to)?;
-    done(store.back_up_while(to, &BESIDE, wanted), to)
+    done(store.back_up_while(to, &COMPANION_FILES, wanted), to)
 }
 
 pub(super) fn write_stopped(
@@ -79,9 +80,9 @@ pub(super) fn write_stopped(
     to: &Path,
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
-    let mut store = stopped::look_into(directory)?;
+    let mut store = stopped::open_store(directory)?;
     let written = write(&store, directory, to, wanted)?;
-    // The copy has a new journal, which does not show the damage.
+    // Record any damage in a file, because the copy has a new journal, which does not show it.
     let mut is_damaged = store.damaged_tail().is_some();
     for group in store.groups().map_err(Refused::new)? {
         is_damaged |= store.is_suspect(group).map_err(Refused::new)?;
@@ -100,7 +101,7 @@ pub(super) fn restore(
 ) -> Result<BackUp, Refused> {
     stopped::expect_directory(from)?;
     check(from, directory)?;
-    let copied = DiskStore::restore_while(from, directory, &BESIDE, wanted);
+    let copied = DiskStore::restore_while(from, directory, &COMPANION_FILES, wanted);
     done(copied, directory)
 }
 

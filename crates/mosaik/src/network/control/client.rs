@@ -34,8 +34,8 @@ use {
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Response timeout when listing all local nodes. It is short, so that a suspended node,
 /// which never answers, does not hold up the listing for long.
-const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
-const CONCURRENT: usize = 64;
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_CONCURRENT: usize = 64;
 
 /// Where a running node is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +88,7 @@ impl Target {
         self.change(asked).await
     }
 
-    /// Has a keeper serve again although a later epoch has superseded its own.
+    /// Makes a keeper serve again although a later epoch has superseded its own.
     pub async fn resume(&self) -> Result<super::KeepersOverview, Refused> {
         self.change(request(message::RESUME, None, None)).await
     }
@@ -98,7 +98,7 @@ impl Target {
         self.exchange(asked).await
     }
 
-    /// Refuses a node of another release, which takes this release's nodes for lost.
+    /// Refuses a node of another release, because it wrongly counts this release's nodes as lost.
     async fn check_release(&self) -> Result<(), Refused> {
         let question = request(message::WIRE_VERSION, None, None);
         // A report is large, so only a node that does not confirm the version is asked for one.
@@ -133,11 +133,11 @@ pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
     let sockets = Vec::new();
     let answers = stream::iter(sockets).map(async |socket| {
         let (target, asked) = (Target::Socket(socket), request(message::STATUS, None, None));
-        let answer = ask(&target, asked, SILENCE_OF_ANY, &|| true).await;
+        let answer = ask(&target, asked, LISTING_TIMEOUT, &|| true).await;
         Some(answer.transpose()?.map(|node| (target, node)))
     });
     answers
-        .buffer_unordered(CONCURRENT)
+        .buffer_unordered(MAX_CONCURRENT)
         .filter_map(core::future::ready)
         .collect()
         .await
@@ -190,7 +190,7 @@ pub async fn back_up(
     to: &Path,
     wanted: impl Fn() -> bool + Send + 'static,
 ) -> Result<BackUp, Refused> {
-    let to = std::path::absolute(to).map_err(|error| named(to, &error))?;
+    let to = std::path::absolute(to).map_err(|error| path_error(to, &error))?;
     let asked = request(message::BACK_UP, None, Some(&to));
     let target = Target::Directory(directory.to_owned());
     let Some(written) = ask(&target, asked, RESPONSE_TIMEOUT, &wanted).await? else {
@@ -236,7 +236,7 @@ fn request(ask: &str, group: Option<GroupId>, path: Option<&Path>) -> Request {
     }
 }
 
-fn named(path: &Path, error: &io::Error) -> Refused {
+fn path_error(path: &Path, error: &io::Error) -> Refused {
     Refused::new(format_args!("{}: {error}", path.display()))
 }
 
@@ -254,7 +254,7 @@ async fn blocking<T: Send + 'static>(
 async fn ask<D: Datum>(
     target: &Target,
     request: Request,
-    silence: Duration,
+    response_timeout: Duration,
     wanted: &(impl Fn() -> bool + Send),
 ) -> Result<Option<D>, Refused> {
     use super::socket::{NAME, Socket};
@@ -283,13 +283,13 @@ async fn ask<D: Datum>(
                 place.display()
             )));
         }
-        Err(error) => return Err(named(place, &error)),
+        Err(error) => return Err(path_error(place, &error)),
     };
     let talk = async {
         message::write(&mut stream, Kind::Done, &request).await?;
         loop {
             let next = Arrived::read(&mut stream, message::ANSWER_BYTES);
-            let arrived = timeout(silence, next).await??;
+            let arrived = timeout(response_timeout, next).await??;
             match arrived.kind {
                 // Returning closes the connection, which makes the node cancel the request.
                 Kind::Working if !wanted() => {

@@ -1,8 +1,8 @@
-//! Makes a running node's backup one cut through its groups (ADR 35).
+//! Makes a running node's backup a *cut*: a copy of all its groups as of one moment (ADR 35).
 //!
-//! A leader hands each write to its store before the write can be acknowledged, and the store keeps the order
-//! across groups. So one snapshot of the store is a cut through all the groups that the node leads meanwhile.
-//! A spread cluster's cut is made in `keepers/server/cut`.
+//! A leader hands each write to its store before the write can be acknowledged, and the store keeps
+//! the order across groups. So one snapshot of the store is a cut through all the groups that the
+//! node leads meanwhile. A spread cluster's cut is made in `keepers/server/cut`.
 
 use {
     super::Refused,
@@ -47,8 +47,9 @@ async fn lead(group: &Overview, local: PeerId) -> Option<(Digest, Term)> {
 }
 
 impl Cut {
-    /// Takes over the leadership of as many groups as possible. On a server, hold `Keeper::item_files` for writing
-    /// until [`Cut::end`]: it keeps the leaders from spreading (ADR 61).
+    /// Takes over the leadership of as many groups as possible. On a server, hold
+    /// `Keeper::item_files` for writing until [`Cut::end`]: it keeps the leaders from spreading
+    /// (ADR 61).
     pub(super) async fn begin(groups: &Groups, local: PeerId) -> Self {
         let led = groups.overview().into_iter().map(|group| async move {
             Some((
@@ -59,7 +60,8 @@ impl Cut {
         Self(join_all(led).await.into_iter().flatten().collect())
     }
 
-    /// Returns a line for each of the `stored` groups that another node may have led since [`Cut::begin`].
+    /// Returns a line for each of the `stored` groups that another node may have led since
+    /// [`Cut::begin`].
     pub(super) async fn end(self, groups: &Groups, stored: Vec<GroupId>) -> String {
         let mut outside: BTreeMap<_, _> = stored
             .into_iter()
@@ -101,8 +103,8 @@ pub(super) fn record(backup: &Path, outside: &str) -> Result<(), Refused> {
     })
 }
 
-/// Describes the groups that a backup's cut does not cover. Returns `None` if the backup is no cut, because its
-/// node was stopped or ran an earlier release.
+/// Describes the groups that a backup's cut does not cover. Returns `None` if the backup is no cut,
+/// because its node was stopped or ran an earlier release.
 pub fn outside_the_cut(backup: &Path) -> io::Result<Option<Vec<String>>> {
     match fs::read_to_string(backup.join(FILE)) {
         Ok(text) => Ok(Some(text.lines().map(str::to_owned).collect())),

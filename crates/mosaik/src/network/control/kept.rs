@@ -1,7 +1,8 @@
-//! [`Kept`]: a note beside a durable node's inspection socket, which lists the groups that it keeps.
+//! [`Kept`]: a note beside a durable node's inspection socket, which lists the groups that it
+//! keeps.
 //!
-//! No running node misses the only keeper of a group. Like the socket, the note outlasts a process
-//! that is killed, and so tells a health check which groups went down with it.
+//! If the only keeper of a group dies, no running node notices. Like the socket, the note outlasts
+//! a process that is killed, and so tells a health check which groups went down with it.
 
 use {
     crate::{
@@ -37,7 +38,8 @@ fn note_path(socket: &Path) -> PathBuf {
 }
 
 impl Kept {
-    /// Reads the note beside `socket`. A node whose data directory has been removed keeps nothing.
+    /// Reads the note beside `socket`. Returns `None` if it lists no group, or the node's data
+    /// directory has been removed.
     pub(in crate::network) fn read(socket: &Path) -> Option<Self> {
         let kept = Self::decode(&fs::read(note_path(socket)).ok()?).ok()?;
         let exists = kept.directory.try_exists().unwrap_or(true);

@@ -30,7 +30,9 @@ impl Listed {
     /// Returns a new name for an inspection socket.
     pub(super) fn file_name(network: &NetworkId, node: &PeerId, name: &str) -> String {
         let is_safe = |letter: char| letter.is_ascii_alphanumeric() || " ._-".contains(letter);
-        let name = name.chars().map(|it| if is_safe(it) { it } else { '_' });
+        let name = name
+            .chars()
+            .map(|letter| if is_safe(letter) { letter } else { '_' });
         let name: String = name.take(MAX_NAME_BYTES).collect();
         let (process, random) = (std::process::id(), &Digest::random().to_string()[..4]);
         let (network, node) = (network.short(), node.fmt_short());

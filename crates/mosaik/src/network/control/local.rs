@@ -26,7 +26,7 @@ use {
 
 const MAX_SOCKETS: usize = 4_096;
 /// The inspection sockets of killed processes show which nodes have died, so a few are kept.
-const MAX_DEAD: usize = 64;
+const MAX_DEAD_SOCKETS: usize = 64;
 
 /// Returns a new name for the socket of a node with groups.
 pub(super) fn file_name() -> String {
@@ -52,22 +52,22 @@ fn all() -> impl Iterator<Item = Listed> {
 /// Returns each socket once, even if it is in several directories. Some may be left over from
 /// killed processes.
 pub(super) fn listed() -> impl Iterator<Item = Listed> {
-    let named = all().map(|one| (one.socket.file_name().map(ToOwned::to_owned), one));
+    let named = all().map(|entry| (entry.socket.file_name().map(ToOwned::to_owned), entry));
     named.collect::<BTreeMap<_, _>>().into_values()
 }
 
 /// Returns one socket path per node that has joined a group.
 pub(super) fn sockets() -> Vec<PathBuf> {
-    let of_groups = listed().filter(|one| !one.is_for_inspection());
-    of_groups.map(|one| one.socket).collect()
+    let of_groups = listed().filter(|entry| !entry.is_for_inspection());
+    of_groups.map(|entry| entry.socket).collect()
 }
 
 fn orphans(is_for_inspection: bool) -> Vec<Listed> {
-    let has_exited = |one: &Listed| {
-        let id = i32::try_from(one.process).ok().and_then(Pid::from_raw);
+    let has_exited = |entry: &Listed| {
+        let id = i32::try_from(entry.process).ok().and_then(Pid::from_raw);
         id.is_some_and(|id| test_kill_process(id) == Err(Errno::SRCH))
     };
-    let of_kind = all().filter(|one| one.is_for_inspection() == is_for_inspection);
+    let of_kind = all().filter(|entry| entry.is_for_inspection() == is_for_inspection);
     of_kind.filter(has_exited).collect()
 }
 
@@ -85,21 +85,21 @@ pub(super) async fn sweep_inspected(
     directory: Option<&Path>,
 ) {
     let (network, node) = (network.short().to_string(), node.fmt_short().to_string());
-    let is_earlier = |one: &Listed| {
+    let is_earlier = |entry: &Listed| {
         // A node that was restarted with an empty data directory has another id.
         let had_directory = || {
             directory.is_some_and(|ours| {
-                Kept::read(&one.socket).is_some_and(|kept| kept.directory == ours)
+                Kept::read(&entry.socket).is_some_and(|kept| kept.directory == ours)
             })
         };
-        one.network == network
-            && !one.socket.ends_with(own)
-            && (one.node == node || had_directory())
+        entry.network == network
+            && !entry.socket.ends_with(own)
+            && (entry.node == node || had_directory())
     };
     remove(all().filter(is_earlier).collect()).await;
     let mut orphans = orphans(true);
-    orphans.retain(|one| Kept::read(&one.socket).is_none());
-    if orphans.len() > MAX_DEAD {
+    orphans.retain(|entry| Kept::read(&entry.socket).is_none());
+    if orphans.len() > MAX_DEAD_SOCKETS {
         remove(orphans).await;
     }
 }

@@ -19,7 +19,7 @@ use {
 
 /// A voter must be silent for at least this long to count as lost, because a node that has just
 /// started can need this long to discover it.
-const LEAST_SILENCE: Duration = Duration::from_secs(10);
+const MIN_SILENCE: Duration = Duration::from_secs(10);
 
 /// A status report on a node and its groups, for the node's operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,7 +142,7 @@ pub struct MemberOverview {
 }
 
 impl MemberOverview {
-    /// Returns whether this member is an available voter.
+    /// Returns whether this member is connected, or is the queried node, and still has its data.
     fn answers(&self) -> bool {
         self.silent_ms.is_none() && !self.is_lost
     }
@@ -224,7 +224,8 @@ impl GroupOverview {
         Self::joined_after(group, local, Duration::ZERO)
     }
 
-    /// Like [`Self::joined`], if the silent voters are known to have been absent for at least `absence`.
+    /// Like [`Self::joined`], if the silent voters are known to have been absent for at least
+    /// `absence`.
     pub(super) fn joined_after(group: &Overview, local: &PeerId, absence: Duration) -> Self {
         let status = group.shared.status.lock().clone();
         let id = *group.config.group_id();
@@ -259,7 +260,7 @@ impl GroupOverview {
             ..Self::new(id, &status, member)
         };
         let consensus = group.config.consensus();
-        let death = consensus
+        let failure_timeout = consensus
             .heartbeat_interval
             .saturating_mul(consensus.max_missed_heartbeats);
         let has_other_remedy = status.stall.as_ref().filter(|stall| {
@@ -268,7 +269,7 @@ impl GroupOverview {
         });
         shown.not_alone = has_other_remedy
             .map(ToString::to_string)
-            .or_else(|| shown.objection(death));
+            .or_else(|| shown.objection(failure_timeout));
         shown
     }
 
@@ -279,7 +280,8 @@ impl GroupOverview {
         })
     }
 
-    /// Returns a voter that is missing only because it has another release or key. A recovery would fork the group.
+    /// Returns a voter that is missing only because it has another release or key. That voter is
+    /// still running, so a recovery would fork the group.
     pub(super) fn incompatible_voter(&self, discovery: &Discovery) -> Option<IncompatiblePeer> {
         let peer = |voter: &MemberOverview| PeerId::from_bytes(voter.node.as_bytes()).ok();
         discovery.incompatible_among(self.voters().filter_map(peer))
@@ -291,9 +293,9 @@ impl GroupOverview {
     }
 
     /// Returns why a request to recover the group must be refused, or `None` if it is allowed.
-    /// `death` is how long a voter must be silent before the group considers it dead.
-    fn objection(&self, death: Duration) -> Option<String> {
-        let max_wait = death.max(LEAST_SILENCE);
+    /// `failure_timeout` is how long a voter must be silent before the group considers it dead.
+    fn objection(&self, failure_timeout: Duration) -> Option<String> {
+        let max_wait = failure_timeout.max(MIN_SILENCE);
         let voters = self.voters().count();
         let is_stalled = self.stall.is_some();
         let majority = voters / 2 + 1;
@@ -341,7 +343,8 @@ impl MemberOverview {
     }
 }
 
-/// Sums the sizes of the files directly in `directory`, skipping any that vanish during the scan.
+/// Sums the sizes of the files directly in `directory` and of the topics' files, skipping any that
+/// vanish during the scan.
 pub(super) fn disk_bytes(directory: &Path) -> u64 {
     let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
     let items = entries(&directory.join(mosaik_storage::segments::DIRECTORY))

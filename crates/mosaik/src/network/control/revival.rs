@@ -1,7 +1,7 @@
 //! Recovers all groups of a restored node whose other voters are gone.
 //!
-//! The order is a file in the data directory. It lists the groups that have had no leader since the restore, so it
-//! outlasts a crash, and never applies to a later outage.
+//! The order to recover is a file in the data directory, so it outlasts a crash. It lists only the
+//! groups that have had no leader since the restore, so it never applies to a later outage.
 
 use {
     super::{GroupOverview, Refused, blocking, stopped},
@@ -18,9 +18,10 @@ use {
 const FILE: &str = "recover";
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Orders the stopped node in `directory` to recover each of its groups that it finds without a majority. Blocks.
+/// Orders the stopped node in `directory` to recover each of its groups that it finds without a
+/// majority. Blocks.
 pub fn order_recovery(directory: &Path) -> Result<(), Refused> {
-    let groups = stopped::look_into(directory)?
+    let groups = stopped::open_store(directory)?
         .groups()
         .map_err(Refused::new)?;
     write(&directory.join(FILE), &groups)
@@ -37,12 +38,16 @@ fn write(path: &Path, groups: &[GroupId]) -> Result<(), Refused> {
 }
 
 pub(super) async fn run(directory: PathBuf, groups: Groups, discovery: Discovery) {
-    if let Err(error) = obey(directory.join(FILE), &groups, &discovery).await {
+    if let Err(error) = follow_order(directory.join(FILE), &groups, &discovery).await {
         tracing::error!(%error, "cannot follow the order to recover; delete the file `{FILE}`, and use `mosaik group recover`");
     }
 }
 
-async fn obey(path: PathBuf, groups: &Groups, discovery: &Discovery) -> Result<(), Refused> {
+async fn follow_order(
+    path: PathBuf,
+    groups: &Groups,
+    discovery: &Discovery,
+) -> Result<(), Refused> {
     let (local, tasks) = (&discovery.links().local_id(), discovery.tasks());
     let bytes = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -55,7 +60,9 @@ async fn obey(path: PathBuf, groups: &Groups, discovery: &Discovery) -> Result<(
         .copied()
         .map(GroupId::from_bytes)
         .collect();
-    // A server opens most groups only after its registry's recovery, and has by then waited for the others.
+    // Count the time before a recovery towards the other voters' absence in later groups. A server
+    // opens most groups only after its registry's recovery, and need not wait for the same voters
+    // again.
     let (started, mut absence) = (Instant::now(), Duration::ZERO);
     while !pending.is_empty() {
         tokio::time::sleep(INTERVAL).await;

@@ -46,13 +46,13 @@ use {
 };
 
 /// Maximum number of concurrent clients. Others wait.
-const CONNECTIONS: usize = 8;
+const MAX_CONNECTIONS: usize = 8;
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for recovering a group, which includes a disk write.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a status that waits for the store checks whether the disk has stalled.
-const STALL_INTERVAL: Duration = Duration::from_millis(100);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Control {
     pub(super) network: NetworkId,
@@ -131,7 +131,7 @@ fn spawn(
 }
 
 async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, tasks: Tasks) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     // Dropping the socket deletes its file. That must happen before dropping `control` unlocks the
     // store, because another process may then create a socket at the same path.
     let _socket = socket;
@@ -199,7 +199,7 @@ impl Control {
     /// Returns the joined groups once the disk has stalled.
     async fn stalled(&self) -> BTreeMap<GroupId, GroupOverview> {
         loop {
-            sleep(STALL_INTERVAL.max(self.groups.pause_after_pass())).await;
+            sleep(STALL_CHECK_INTERVAL.max(self.groups.pause_after_pass())).await;
             if let (groups, true) = self.shown(&self.groups.overview()) {
                 return groups;
             }
@@ -209,7 +209,7 @@ impl Control {
     async fn overview(&self, tasks: &Tasks) -> Result<NodeOverview, Refused> {
         let joined = self.groups.overview();
         let ((mut groups, is_stalled), mut bytes) = (self.shown(&joined), 0);
-        // Reading a stalled disk could hold up the answer that reports it.
+        // Skip a stalled disk, because reading it could hold up the answer that reports the stall.
         if let Some(disk) = self.disk.as_ref().filter(|_| !is_stalled) {
             let mut store = disk.store.clone();
             let directory = disk.directory.clone();
@@ -232,7 +232,8 @@ impl Control {
             });
             (groups, bytes) = tokio::select! {
                 read = read => read?,
-                // A stall is reported only when it has lasted.
+                // The disk may already hang, because a stall is reported only after it has lasted
+                // for a while.
                 groups = self.stalled() => (groups, 0),
             };
         }
@@ -269,7 +270,7 @@ impl Control {
             return Err(Refused::new(other));
         }
         group.recover();
-        let goes_on = async {
+        let recovered = async {
             loop {
                 let after = now();
                 // Recovery normally starts a new lineage (Raft history). A group that was stalled
@@ -281,7 +282,7 @@ impl Control {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        let after = timeout(RECOVERY_TIMEOUT, goes_on).await;
+        let after = timeout(RECOVERY_TIMEOUT, recovered).await;
         after.map_err(|_| {
             Refused::new(
                 "the member was told to continue alone, and does not lead yet; see `status`",
@@ -371,14 +372,14 @@ impl Control {
             && keeper.state.borrow().is_spread()
         {
             blocking(tasks, move || backup::check(&from, &target)).await?;
-            let gathered = Box::pin(keeper.back_up_cluster(&to, &backup::OF_COORDINATOR));
+            let gathered = Box::pin(keeper.back_up_cluster(&to, &backup::COORDINATOR_FILES));
             let (copied, outside) = gathered.await.map_err(Refused::new)?;
             let finish =
                 move || cut::record(&to, &outside).and_then(|()| backup::summary(copied, &to));
             return blocking(tasks, finish).await;
         }
         if let Some(keeper) = &self.keeper
-            && let Err(why) = keeper.shed(false).await
+            && let Err(why) = keeper.remove_deleted_values(false).await
         {
             tracing::warn!("the backup may contain values that were deleted: {why}");
         }

@@ -25,7 +25,7 @@ pub(super) fn expect_directory(path: &Path) -> Result<(), Refused> {
 }
 
 /// Opens a stopped node's store without modifying it.
-pub(super) fn look_into(directory: &Path) -> Result<DiskStore, Refused> {
+pub(super) fn open_store(directory: &Path) -> Result<DiskStore, Refused> {
     expect_directory(directory)?;
     DiskStore::open_read_only(directory).map_err(|error| match error {
         OpenError::Locked { .. } if cfg!(unix) => Refused::new(format_args!(
@@ -42,7 +42,7 @@ pub(super) fn look_into(directory: &Path) -> Result<DiskStore, Refused> {
 }
 
 pub(super) fn overview(directory: &Path) -> Result<NodeOverview, Refused> {
-    let mut store = look_into(directory)?;
+    let mut store = open_store(directory)?;
     let (mut groups, mut node) = (Vec::new(), None);
     for id in store.groups().map_err(Refused::new)? {
         let stored = groups::stored(&mut store, id).map_err(Refused::new)?;

@@ -23,7 +23,8 @@ pub struct Verified {
     pub missing: Vec<String>,
     /// Why the backup may lack writes that were acknowledged before it.
     pub doubts: Vec<String>,
-    /// The objects of a spread cluster of which the backup has no copy, each after its group's short id.
+    /// The objects of a spread cluster of which the backup has no copy, each after its group's
+    /// short id.
     pub absent: Vec<String>,
 }
 
@@ -43,7 +44,8 @@ fn label(object: &GroupId, description: &[u8], registry: &State) -> String {
     }
 }
 
-/// Returns the objects of a spread cluster whose groups exist but are not `stored`, each with its group.
+/// Returns the label and the group of each object of a spread cluster whose group exists but is not
+/// `stored`.
 fn absent_objects(registry: &State, stored: &BTreeSet<GroupId>) -> BTreeSet<(String, GroupId)> {
     let objects = registry
         .descriptions
@@ -62,7 +64,7 @@ pub(crate) fn verify(
     backup: &Path,
     missing: impl FnOnce(&mut DiskStore) -> io::Result<Vec<String>>,
 ) -> Result<Verified, Refused> {
-    let mut store = stopped::look_into(backup)?;
+    let mut store = stopped::open_store(backup)?;
     identity::check(backup).map_err(Refused::new)?;
     let ids = store.groups().map_err(Refused::new)?;
     let cut = outside_the_cut(backup).map_err(Refused::new)?;

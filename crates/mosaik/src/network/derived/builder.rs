@@ -45,7 +45,8 @@ pub enum DeriveError {
     /// The parent was closed before the network was built.
     #[error("the parent network is closed")]
     ParentClosed,
-    /// Credentials or tickets restrict the parent or the introductions, and nothing would restrict the derived network.
+    /// Credentials or tickets restrict the parent or the introductions, and nothing would restrict
+    /// the derived network.
     #[error(
         "it does not inherit credentials or ticket rules; give it a secret (`with_secret`), or admit every node that \
          knows its label (`open`)"
@@ -191,7 +192,8 @@ impl DerivedBuilder {
     /// [refuse](NetworkBuilder::require_ticket) them if they learn one in another way. A node with
     /// a different secret causes a warning on both sides.
     ///
-    /// A text needs at least 32 characters, because a node that poses as a member can test guesses offline.
+    /// A text needs at least 32 characters, because a node that poses as a member can test guesses
+    /// offline.
     pub fn with_secret(mut self, secret: impl Into<Secret>) -> Self {
         self.secret = Some(secret.into());
         self
@@ -209,7 +211,8 @@ impl DerivedBuilder {
     ///
     /// The derived network itself does not check these tickets, so a member whose ticket expires
     /// stays. Unless the parent admits only this user, building fails without a
-    /// [secret](Self::with_secret), which keeps out a node that knows an address, or [`open`](Self::open).
+    /// [secret](Self::with_secret), which keeps out a node that knows an address, or
+    /// [`open`](Self::open).
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.0.push(Arc::new(validator));
         self

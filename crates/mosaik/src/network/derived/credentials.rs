@@ -1,7 +1,7 @@
 //! Lets the parent's grants cover a derived network's streams, functions and channels.
 //!
-//! A member shows its service's credentials, and judges its peers by the verdicts that the parent gets from the servers.
-//! Who may join is left to the secret.
+//! A member presents its service's credentials, and checks its peers against the verdicts that the
+//! parent gets from the servers. The secret alone decides who may join.
 
 use {
     crate::{
@@ -13,7 +13,8 @@ use {
     std::sync::Arc,
 };
 
-/// `ticket` is the one in the member's first entry, with the time of its renewal.
+/// Applies the parent's `access` to `network`, and keeps renewing the member's ticket. `ticket` is
+/// the one in the member's first entry, with the time of its renewal.
 pub(super) fn inherit(
     network: &Network,
     access: Arc<Access>,

@@ -1,4 +1,5 @@
-//! [`Secret`]: what the members of a derived network share, and the proofs and tickets made from it.
+//! [`Secret`]: what the members of a derived network share, and the proofs and tickets made from
+//! it.
 
 use {
     super::DeriveError,
@@ -15,7 +16,7 @@ use {
     mosaik_primitives::{Digest, UniqueId, text::strip_bom},
 };
 
-/// A shorter text could be guessed from a proof.
+/// The minimum length of a secret text. A shorter one could be guessed from a proof.
 pub(in crate::network) const MIN_SECRET_CHARACTERS: usize = 32;
 /// The number of hashes that it takes to test one guess of a secret against a proof or a ticket.
 const STRETCH_ROUNDS: u32 = 1 << 16;
@@ -37,7 +38,8 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// Says why no collection opens with this secret: it is empty, or a text that peers could guess.
+    /// Says why no collection opens with this secret: it is empty, or a text that peers could
+    /// guess.
     pub fn weakness(&self) -> Option<&'static str> {
         if self.is_empty() {
             return Some("the secret is empty");
@@ -118,7 +120,7 @@ pub(super) enum Purpose {
 }
 
 impl Key {
-    /// Takes some milliseconds.
+    /// Stretches the secret, which takes some milliseconds. Fails if it is empty or short.
     pub(super) fn new(secret: &Secret, network: &NetworkId) -> Result<Self, DeriveError> {
         let key = secret.stretch(network).ok_or(DeriveError::EmptySecret)?;
         if secret.is_short {
@@ -161,7 +163,8 @@ impl TicketValidator for Members {
     }
 
     fn signature(&self) -> UniqueId {
-        // This goes into no id, and a hash of the key would let others test guesses.
+        // Leave the key out: the signature is part of no id, and a hash of the key would let others
+        // test guesses.
         TICKET_CLASS
     }
 

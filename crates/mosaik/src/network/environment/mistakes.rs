@@ -30,18 +30,18 @@ fn without_comment(text: &str) -> &str {
 fn is_variable(text: &str) -> bool {
     let between = |open, close| {
         text.strip_prefix(open)
-            .and_then(|it| it.strip_suffix(close))
+            .and_then(|rest| rest.strip_suffix(close))
     };
     // A password may well begin with a dollar sign, but is rarely all capitals.
     let is_name = |name: &str| {
         name.bytes()
-            .all(|it| matches!(it, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+            .all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
     };
     let has = |open, close| {
         text.split(open)
             .skip(1)
-            .filter_map(|it| it.split_once(close))
-            .any(|it| it.0.len() > 1 && is_name(it.0))
+            .filter_map(|rest| rest.split_once(close))
+            .any(|(name, _)| name.len() > 1 && is_name(name))
     };
     has("${", '}')
         || has("$(", ')')
@@ -53,10 +53,10 @@ impl Mistake {
     pub fn in_identity(text: &str) -> Self {
         let text = strip_bom(text).trim();
         let bare = without_comment(text).trim_matches(QUOTES).trim();
-        let mut digits = text.split(|it: char| !it.is_ascii_hexdigit());
+        let mut digits = text.split(|letter: char| !letter.is_ascii_hexdigit());
         if bare.is_empty() || bare.starts_with("# ") || is_variable(bare) {
             Self::GuessableIdentity
-        } else if bare != text || text.len() > 64 && digits.any(|it| it.len() == 64) {
+        } else if bare != text || text.len() > 64 && digits.any(|run| run.len() == 64) {
             Self::DecoratedIdentity
         } else {
             Self::None
@@ -96,7 +96,7 @@ impl Mistake {
             ),
         };
         if self != Self::DecoratedIdentity
-            && !data_dir.is_some_and(|it| it.join(STORE_FILE).exists())
+            && !data_dir.is_some_and(|directory| directory.join(STORE_FILE).exists())
         {
             return Err(problem);
         }

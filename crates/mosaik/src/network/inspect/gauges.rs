@@ -105,7 +105,10 @@ pub(super) fn values(report: &Report) -> Values {
         let lags = producer.consumers.iter().map(|flow| flow.lag);
         (&producer.stream, lags.max().unwrap_or(0))
     });
-    let consumers = report.consumers.iter().map(|it| (&it.stream, it.unread));
+    let consumers = report
+        .consumers
+        .iter()
+        .map(|consumer| (&consumer.stream, consumer.unread));
     for (stream, lag) in producers.chain(consumers) {
         let id = stream.id.short().to_string();
         raise(key(STREAM_LAG, "stream", id), lag as f64);
@@ -120,8 +123,8 @@ pub(super) fn values(report: &Report) -> Values {
     for topic in report
         .groups
         .iter()
-        .filter_map(|it| it.topic.as_ref())
-        .filter(|it| it.exists)
+        .filter_map(|group| group.topic.as_ref())
+        .filter(|topic| topic.exists)
     {
         for (name, value) in [
             (TOPIC_BYTES, topic.bytes),

@@ -22,7 +22,8 @@ use {
 
 /// Added to the time that a group normally takes to form, before it counts as having no leader.
 const FORMING_GRACE: Duration = Duration::from_secs(10);
-/// A voter that has been disconnected for less time may only be reconnecting.
+/// How long a voter must be disconnected to count as missing. Until then, it may only be
+/// reconnecting.
 const MISSING_AFTER_MS: u64 = 2_000;
 
 pub(super) fn report(groups: &Groups, discovery: &Discovery, report: &mut Report) {
@@ -157,7 +158,8 @@ pub(super) fn diagnose(
     let voters = group.voters().count();
     if let Some(why) = &group.halted {
         let remedy = "Remove the cause, which the node's log names, and restart the node.";
-        // These messages come from the program, and may quote its data.
+        // Leave out the messages of panics and decoding errors, which come from the program and may
+        // quote its data.
         let detail = match &status.halted {
             Some(Halted::Panicked { index, .. }) => {
                 format!("the state machine panicked at command {index}")

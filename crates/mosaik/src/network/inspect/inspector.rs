@@ -110,7 +110,7 @@ fn tickets(local: &Subsystems) -> Vec<TicketReport> {
     let has_file = local.discovery.access().is_some();
     let tokens = me
         .tickets_of(Jwt::CLASS)
-        .filter(|it| !has_file || !crate::credentials::is_credential(it.data()))
+        .filter(|ticket| !has_file || !crate::credentials::is_credential(ticket.data()))
         .map(|ticket| {
             let Ok(Unproven { claims, .. }) = Unproven::read(ticket.data()) else {
                 return report!(TicketReport {

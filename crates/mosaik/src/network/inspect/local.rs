@@ -72,8 +72,8 @@ impl LocalNode {
     }
 }
 
-/// Replaces the problems of a node of another release. That node takes this release's nodes for lost, and
-/// would advise a recovery.
+/// Replaces the problems of a node of another release. That node wrongly counts this release's
+/// nodes as lost, and would advise a recovery.
 fn with_release_problem(mut report: Report) -> Report {
     if let Some(other) = control::other_release_of(&report) {
         report.problems = vec![problems::incompatible_peer(other, &report.network)];

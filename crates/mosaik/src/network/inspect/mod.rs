@@ -1,7 +1,7 @@
 //! Inspection: what a running node is doing, and what is wrong with it.
 //!
-//! A [`Report`] is read-only, and contains names and counts but no payloads or keys. There are three
-//! ways to get one:
+//! A [`Report`] is read-only, and contains names and counts but no payloads or keys. There are
+//! three ways to get one:
 //!
 //! | from | with | allowed |
 //! |---|---|---|

@@ -24,21 +24,24 @@ use {
 };
 
 /// How long items may wait for a consumer.
-const SLOW_MS: u64 = 5_000;
-/// How long a call may run before it is pointed out, unless calls to its function take that long.
+const SLOW_CONSUMER_MS: u64 = 5_000;
+/// How long a call may run before it is reported, or twice the function's longest call if that is
+/// longer.
 const LONG_CALL_MS: u64 = 5_000;
 /// A long call is an error after this time, or a third of its timeout if that is longer.
-const HUNG_MS: u64 = 10_000;
-/// A caller that gives up sooner than this may just have a short timeout.
-const ABANDONED_MS: u64 = 900;
+const HUNG_CALL_MS: u64 = 10_000;
+/// How long an abandoned call must have run to count as an error. A caller that gives up sooner may
+/// just have a short timeout.
+const ABANDONED_CALL_MS: u64 = 900;
 /// How long a refusal counts as a problem. Peers retry at least once a minute.
-const REFUSAL_MS: u64 = 80_000;
-/// A ticket is about to expire in the last tenth of its lifetime, but no earlier than this.
-const EXPIRING_MAX_MS: u64 = 24 * 3_600_000;
+const RECENT_REFUSAL_MS: u64 = 80_000;
+/// The longest warning before a ticket expires. Shorter tickets are reported in the last tenth of
+/// their lifetime.
+const EXPIRY_WARNING_MAX_MS: u64 = 24 * 3_600_000;
 /// The lifetime that is assumed for a ticket that does not state it.
-const USUAL_LIFETIME_MS: u64 = 3_600_000;
+const DEFAULT_LIFETIME_MS: u64 = 3_600_000;
 /// How long a consumer or caller may wait for peers.
-const WAITING_MS: u64 = 10_000;
+const PEER_WAIT_MS: u64 = 10_000;
 const MAX_LISTED: usize = 4;
 const MAX_INCOMPATIBLE_PEERS: usize = 16;
 
@@ -122,7 +125,7 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
         report.problems.push(problem);
     }
     let is_alone = discovery.catalog().signed_peers_count() == 0;
-    let mut others = discovery.incompatible_peers(Duration::from_millis(REFUSAL_MS));
+    let mut others = discovery.incompatible_peers(Duration::from_millis(RECENT_REFUSAL_MS));
     others.sort_by_key(|(other, is_vouched)| (!is_vouched, other.peer));
     for (other, _) in others.into_iter().take(MAX_INCOMPATIBLE_PEERS) {
         let mut problem = incompatible_peer(other, &report.network);
@@ -146,11 +149,11 @@ pub(super) fn of_node(discovery: &Discovery, status: &NetworkStatus, report: &mu
             detail,
             remedy,
         );
-        // A node that the seed leads to may be the only one that runs.
+        // Report no error if the seed leads to a node, which may be the only one that runs.
         let is_cut_off = seed.peers.is_empty() && is_alone;
         report
             .problems
-            .push(problem.error_if(is_cut_off && report.uptime_ms >= WAITING_MS));
+            .push(problem.error_if(is_cut_off && report.uptime_ms >= PEER_WAIT_MS));
     }
     if let Some(relay) = status.failed_relays.first() {
         let detail = format!("{}: {}", relay.url, relay.problem.as_deref().unwrap_or("?"));
@@ -184,8 +187,8 @@ fn ticket(ticket: &TicketReport, all: &[TicketReport]) -> Option<Problem> {
             remedy,
         ));
     }
-    let lifetime = ticket.lifetime_ms.unwrap_or(USUAL_LIFETIME_MS);
-    (left.unsigned_abs() < (lifetime / 10).min(EXPIRING_MAX_MS)).then(|| {
+    let lifetime = ticket.lifetime_ms.unwrap_or(DEFAULT_LIFETIME_MS);
+    (left.unsigned_abs() < (lifetime / 10).min(EXPIRY_WARNING_MAX_MS)).then(|| {
         let detail = format!("it expires in {span}");
         warning(problem_kind::EXPIRING_TICKET, &subject, detail, remedy)
     })
@@ -207,7 +210,7 @@ pub(super) fn of_refusals(discovery: &Discovery, report: &mut Report) {
             warning(kind, &refusal.subject, detail, remedy).involving(vec![refusal.peer])
         };
         let problem = match cause {
-            _ if refusal.ago_ms >= REFUSAL_MS => None,
+            _ if refusal.ago_ms >= RECENT_REFUSAL_MS => None,
             Cause::TheirType | Cause::OurType if is_same => {
                 let remedy =
                     "Run both sides with compatible types, or give each type its own name.";
@@ -238,18 +241,19 @@ fn has_only_current_tokens(entry: &PeerEntry) -> bool {
         .is_some_and(|first| first > chrono::Utc::now())
 }
 
-/// Returns whether no other peer provides what this node could not get from a refused one.
+/// Returns whether this node has no other peer for the stream or function that the refusal
+/// concerns.
 fn lacks_service(refusal: &RefusalReport, report: &Report) -> bool {
     let id = refusal.subject.id;
     match &*refusal.class {
         "stream" => report
             .consumers
             .iter()
-            .any(|it| it.stream.id == id && it.producers.is_empty()),
+            .any(|consumer| consumer.stream.id == id && consumer.producers.is_empty()),
         "function" => report
             .callers
             .iter()
-            .any(|it| it.function.id == id && it.unserved > 0),
+            .any(|caller| caller.function.id == id && caller.unserved > 0),
         _ => true,
     }
 }
@@ -273,7 +277,7 @@ pub(super) fn of_activity(report: &mut Report) {
             .problems
             .iter()
             .any(|problem| problem.subject == wait.subject);
-        if is_unusual && !is_explained && wait.for_ms >= WAITING_MS {
+        if is_unusual && !is_explained && wait.for_ms >= PEER_WAIT_MS {
             let remedy = "Start one on another node, or check the name and the required tickets.";
             let problem = warning(kind, &wait.subject, wait.detail.clone(), remedy);
             report.problems.push(problem);
@@ -283,7 +287,7 @@ pub(super) fn of_activity(report: &mut Report) {
 
 fn producer(producer: &ProducerReport) -> Option<Problem> {
     let slowest = producer.consumers.iter().max_by_key(|flow| flow.lag)?;
-    (producer.blocked_ms >= SLOW_MS).then(|| {
+    (producer.blocked_ms >= SLOW_CONSUMER_MS).then(|| {
         let peer = slowest.peer.short();
         let lag = slowest.lag;
         let blocked = time(producer.blocked_ms);
@@ -300,13 +304,13 @@ fn producer(producer: &ProducerReport) -> Option<Problem> {
 
 fn consumer(consumer: &ConsumerReport) -> Option<Problem> {
     let unread = consumer.unread;
-    let is_late = consumer.delay_ms >= SLOW_MS;
+    let is_late = consumer.delay_ms >= SLOW_CONSUMER_MS;
     let detail = if is_late {
         format!(
             "{unread} items unread for up to {}",
             time(consumer.delay_ms)
         )
-    } else if consumer.is_full && consumer.behind_ms >= SLOW_MS {
+    } else if consumer.is_full && consumer.behind_ms >= SLOW_CONSUMER_MS {
         format!("it has not caught up for {}", time(consumer.behind_ms))
     } else {
         return None;
@@ -329,7 +333,7 @@ fn consumer(consumer: &ConsumerReport) -> Option<Problem> {
 fn handler(handler: &HandlerReport) -> Option<Problem> {
     let oldest = handler.oldest_ms.unwrap_or_default();
     let is_long = oldest >= LONG_CALL_MS.max(handler.longest_ms.saturating_mul(2));
-    let is_hung = is_long && oldest >= HUNG_MS.max(handler.oldest_timeout_ms.unwrap_or(0) / 3);
+    let is_hung = is_long && oldest >= HUNG_CALL_MS.max(handler.oldest_timeout_ms.unwrap_or(0) / 3);
     let detail = match handler.abandoned {
         _ if is_long => format!(
             "a call has run for {}; {} running",
@@ -348,7 +352,9 @@ fn handler(handler: &HandlerReport) -> Option<Problem> {
         remedy,
     );
     Some(
-        problem.error_if(is_hung || handler.abandoned >= 2 && handler.abandoned_ms >= ABANDONED_MS),
+        problem.error_if(
+            is_hung || handler.abandoned >= 2 && handler.abandoned_ms >= ABANDONED_CALL_MS,
+        ),
     )
 }
 
@@ -357,7 +363,10 @@ mod tests {
     use super::*;
 
     fn severity(problem: Option<Problem>) -> &'static str {
-        problem.map_or("none", |it| if it.is_error { "error" } else { "warning" })
+        problem.map_or(
+            "none",
+            |problem| if problem.is_error { "error" } else { "warning" },
+        )
     }
 
     #[test]

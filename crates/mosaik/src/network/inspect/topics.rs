@@ -1,4 +1,5 @@
-//! Reports on topics, and diagnoses each from its report. These problems do not make a server unready.
+//! Reports on topics, and diagnoses each from its report. These problems do not make a server
+//! unready.
 
 use {
     super::{
@@ -15,7 +16,8 @@ use {
 const MAX_NAMED: usize = 8;
 const STALLED_AFTER_MS: u64 = 60_000;
 
-/// Adds a group to `report`. Each topic of a shared log gets an entry as if it had a group of its own.
+/// Adds a group to `report`. Each topic of a shared log gets an entry as if it had a group of its
+/// own.
 pub(super) fn report(group: &Overview, mut described: GroupReport, report: &mut Report) {
     // A topic's own group shows only as that topic, and not at all once the topic has moved.
     let is_own = group.shared.topics.get().is_some() && group.shared.shared_log().is_none();
@@ -51,7 +53,7 @@ fn diagnose(group: &mut GroupReport, problems: &mut Vec<Problem>) {
     group.can_lose = group
         .can_lose
         .min(Some(copies.count().saturating_sub(1) as u32));
-    // Followers would repeat the leader, or report an old state.
+    // Only the leader reports problems. Followers would repeat them, or report an old state.
     if group.role != "leader" {
         return;
     }
@@ -158,10 +160,10 @@ fn stalled_groups_and_incomplete_copies_reach_the_problems_and_the_metrics() {
         .flat_map(|((_, labels), value)| {
             labels
                 .into_iter()
-                .map(move |it| format!("{} {value}", it.value()))
+                .map(move |label| format!("{} {value}", label.value()))
         })
         .collect();
     for expected in ["billing 7", "stalled_consumer_group 1", "incomplete_copy 1"] {
-        assert!(gauges.iter().any(|it| it == expected), "{gauges:?}");
+        assert!(gauges.iter().any(|gauge| gauge == expected), "{gauges:?}");
     }
 }

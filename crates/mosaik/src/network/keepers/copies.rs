@@ -27,9 +27,9 @@ pub(super) struct Notes {
     pub(super) groups: BTreeMap<GroupId, Note>,
     /// Whether the store's files may have the bytes of a dropped object.
     pub(super) needs_scrub: bool,
-    /// The latest drop that has been erased from each shared log. The registry's record would not
-    /// do, because a restored directory has its server's identity. In the file, this follows the
-    /// other fields unless it is empty.
+    /// The latest drop that has been erased from each shared log. The registry's record of this
+    /// server is not enough, because a restored directory has the same identity but older files. In
+    /// the file, this field follows the others unless it is empty.
     #[serde(skip)]
     pub(super) erased_logs: BTreeMap<GroupId, Generation>,
 }
@@ -81,7 +81,7 @@ impl Notes {
     }
 
     /// Rebuilds the notes from the stored registry, so that a keeper that has lost the file does
-    /// not take its copies for dropped ones.
+    /// not mistake its copies for dropped ones.
     fn rebuild(store: &mut DiskStore) -> io::Result<Self> {
         let objects = stored_registry(store)?.directory.objects.into_iter();
         let notes = Self {
@@ -168,8 +168,8 @@ impl Copies {
             .map_or(Generation::ADOPTED, |(_, generation)| generation)
     }
 
-    /// Forgets the closed groups of a node without a data directory, where a copy ends with its
-    /// member.
+    /// On a node without a data directory, forgets the groups that have been closed, because their
+    /// copies were only in memory.
     pub(super) fn forget_closed(&self, groups: &Groups) {
         if !self.is_durable {
             self.notes

@@ -80,7 +80,7 @@ pub(super) fn start(
     )
 }
 
-/// Returns the running groups that are under keepers.
+/// Returns the running groups whose votes belong to keepers.
 fn kept(groups: &Groups) -> Vec<Overview> {
     kept_of(groups, &Scope::All)
 }

@@ -59,7 +59,8 @@ impl<T: Body> Datum for Message<T> {
 }
 
 /// A request as a server receives it. Decoding never fails, so that the server can say why it
-/// refuses the request. An appended field makes a request unknown, because it may change the meaning.
+/// refuses the request. An appended field makes a request unknown, because it may change the
+/// meaning.
 pub(crate) struct Received<T, const MAX_BYTES: usize = { usize::MAX }>(
     Result<T, BoundedDecodeError>,
 );

@@ -33,7 +33,8 @@ pub(crate) fn full_prefix((pattern, max): (String, u64)) -> Refusal {
     )
 }
 
-/// `who` has no rule for keepers, and so cannot handle a protected collection's key.
+/// Refuses a protected collection, because `who` has no rule for keepers and so cannot handle its
+/// key.
 pub(crate) fn unguarded(who: &str) -> Refusal {
     Refusal::rejected(
         format!(
@@ -83,8 +84,8 @@ impl<E> From<Refused> for request::Refusal<E> {
     }
 }
 
-/// Raises or withdraws a problem. A final refusal is raised at once, and any other when it has
-/// lasted.
+/// Raises or withdraws a problem. A final refusal is raised at once, and any other after
+/// [`PROBLEM_DELAY`].
 pub(super) fn show(group: &Overview, kind: &'static str, is_error: bool, refusal: Option<Refusal>) {
     let Some(mut troubled) = group.shared.kept.as_ref().map(|kept| kept.troubled.lock()) else {
         return;

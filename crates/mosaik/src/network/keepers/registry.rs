@@ -60,9 +60,9 @@ pub(crate) fn stored_registry(store: &mut DiskStore) -> io::Result<State> {
 pub(super) struct Registry {
     pub(super) state: watch::Sender<State>,
     pub(super) changes: Changes,
-    /// Announces a level that is in the log, but in no snapshot yet.
+    /// Signals a raise of the feature level that is in the log, but in no snapshot yet.
     pub(super) raised: Arc<Notify>,
-    /// Set once a snapshot has had a later level.
+    /// Set once a snapshot has had a feature level that this process does not support.
     pub(super) lacks: Option<LacksLevel>,
 }
 

@@ -83,7 +83,8 @@ impl Role {
         }
     }
 
-    /// Returns the ticket that shows this role to peers, and proves nothing.
+    /// Returns the ticket that advertises this role to peers. Any node can make one, so it proves
+    /// nothing.
     pub(super) fn advert(self) -> Ticket {
         Ticket::new(advert_class(), self.to_string().into())
     }

@@ -41,13 +41,13 @@ pub(super) struct Request {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Reply {
-    /// The servers that are to vote in the group. Empty if the node that replies does not know them, or
-    /// does not hold the group.
+    /// The servers that are to vote in the group. Empty if the node that replies does not know
+    /// them, or does not hold the group.
     pub(crate) keepers: Vec<Digest>,
     /// Whether the group has been founded or adopted.
     pub(crate) exists: bool,
     pub(crate) refusal: Option<Refusal>,
-    /// Has a generation if the keepers have the group.
+    /// The server's cluster and epoch, with the group's generation if the keepers have the group.
     pub(crate) stamp: Option<Stamp>,
     /// Whether the generation in the request has been dropped.
     pub(crate) is_dropped: bool,
@@ -81,7 +81,8 @@ pub(crate) enum Order {
         objects: String,
         tag: Option<String>,
     },
-    /// The feature of [`Level::PRETENDED`](mosaik_state::cluster::Level::PRETENDED). It changes nothing.
+    /// The feature of [`Level::PRETENDED`](mosaik_state::cluster::Level::PRETENDED). It changes
+    /// nothing.
     Pretend,
 }
 

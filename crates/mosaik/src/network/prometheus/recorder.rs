@@ -88,7 +88,9 @@ impl Recorder {
             series.unused_for = if is_used { 0 } else { series.unused_for + 1 };
             series.unused_for <= LINGER_UPKEEPS
         });
-        all.values().map(|it| Arc::clone(&it.value)).collect()
+        all.values()
+            .map(|series| Arc::clone(&series.value))
+            .collect()
     }
 
     /// Returns all metrics in the Prometheus text format.
@@ -108,9 +110,9 @@ impl Recorder {
             write_type_line(&mut page, &shown, None, None, family[0].1.kind());
             for (key, value) in family {
                 // The exporter takes some backslashes for escapes, and passes a pair on unchanged.
-                let labels = key
-                    .labels()
-                    .map(|it| Label::new(it.key().to_owned(), it.value().replace('\\', r"\\")));
+                let labels = key.labels().map(|label| {
+                    Label::new(label.key().to_owned(), label.value().replace('\\', r"\\"))
+                });
                 let key = Key::from_parts(name.clone(), labels.collect::<Vec<_>>());
                 let labels = LabelSet::from_key_and_global(&key, &[].into());
                 value.write(&mut page, &shown, &labels);

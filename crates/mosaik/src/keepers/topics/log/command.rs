@@ -40,11 +40,12 @@ pub(in crate::keepers) enum Command {
     Change(Box<Change>),
 }
 
-/// A change to a shared log's table. `seen` is the position of the registry by which the proposer
-/// has decided.
+/// A change to a shared log's table. `seen` is the registry's position when the proposer decided on
+/// it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::keepers) enum Change {
-    /// Adds a topic, unless the log has its name, or has removed a topic by a later registry.
+    /// Adds a topic, unless the log has its name, or has removed a topic at a later position of the
+    /// registry than `seen`.
     ///
     /// A moving topic's saved state, of `len` bytes, arrives in order over several commands. A new
     /// topic has none.
@@ -62,7 +63,8 @@ pub(in crate::keepers) enum Change {
         labels: Vec<Label>,
         seen: Generation,
     },
-    /// Makes these topics ignore all further commands, so that the log with this number can take over.
+    /// Makes these topics ignore all further commands, so that the log with this number can take
+    /// over.
     Seal(Vec<Key>, u16),
     /// Removes the states of sealed topics. The log remembers where they went.
     Depart(Vec<Key>),

@@ -99,7 +99,8 @@ fn id_of(key: GroupKey) -> GroupId {
     *GroupConfig::new(key, consensus(), &*BLANK, Vec::new()).group_id()
 }
 
-/// Returns a topic's id, which depends only on the name. It is also the id of the topic's own group.
+/// Returns a topic's id, which depends only on the name. It is also the id of the topic's own
+/// group.
 pub(super) fn topic_id(name: &str) -> GroupId {
     id_of(own_key(name))
 }

@@ -73,23 +73,24 @@ impl Site {
         files
     }
 
-    /// Decides which of two stores may write to a moving topic's directory: the one in the later `log`.
-    /// Retires the other, and returns it. Waits for a running write.
+    /// Decides which of two stores may write to a moving topic's directory: the one in the later
+    /// `log`. Retires the other, and returns it. Waits for a running write.
     pub(super) fn claim(&self, key: Key, new: &Arc<Store>, log: Option<u16>) -> Option<Arc<Store>> {
         let mut writers = self.writers.lock();
         if writers.len().is_power_of_two() && !writers.contains_key(&key) {
             writers.retain(|_, (store, _)| store.strong_count() > 0);
         }
-        let rival = writers
+        let previous_writer = writers
             .get(&key)
             .and_then(|(store, log)| Some((store.upgrade()?, *log)));
-        let loser = match rival.filter(|(rival, _)| !rival.is_retired()) {
-            Some((_, theirs)) if theirs > log => Arc::clone(new),
-            rival => {
-                writers.insert(key, (Arc::downgrade(new), log));
-                rival?.0
-            }
-        };
+        let loser =
+            match previous_writer.filter(|(previous_writer, _)| !previous_writer.is_retired()) {
+                Some((_, theirs)) if theirs > log => Arc::clone(new),
+                previous_writer => {
+                    writers.insert(key, (Arc::downgrade(new), log));
+                    previous_writer?.0
+                }
+            };
         drop(writers);
         loser.retire();
         loser.files.close();

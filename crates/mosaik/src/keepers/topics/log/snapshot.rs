@@ -1,9 +1,9 @@
 //! The saved form of a log's table.
 //!
-//! An own group saves its topic's state, after the byte `CLOSED` if it is closed. A shared log saves
-//! the byte `SHARED` and records, each after its length as a little-endian `u64`: the [`Head`], and
-//! for each topic its label with its unwritten records, and then its state. After a split, the byte is
-//! `SPLIT`, and a record with the sealed topics follows the head.
+//! An own group saves its topic's state, after the byte `CLOSED` if it is closed. A shared log
+//! saves the byte `SHARED` and records, each after its length as a little-endian `u64`: the
+//! [`Head`], and for each topic its label with its unwritten records, and then its state. After a
+//! split, the byte is `SPLIT`, and a record with the sealed topics follows the head.
 
 use {
     super::{
@@ -44,8 +44,8 @@ pub(super) enum Snapshot {
 }
 
 impl Snapshot {
-    /// Syncs the files too, because the snapshot replaces the log entries that were the items' only
-    /// durable copy.
+    /// Writes the snapshot, and syncs the topics' files. The snapshot replaces the log entries that
+    /// were the items' only durable copy.
     pub(super) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         match self {
             Self::Own { topic, is_closed } => {
@@ -134,7 +134,7 @@ impl Table {
         self.mark_replaced();
         if let Some(store) = &self.own {
             store.is_parked.store(false, Ordering::Release);
-            // A move takes the state of a closed store for the final one.
+            // Reopen the store first, because a move treats the state of a closed store as final.
             store.is_closed.store(false, Ordering::Release);
             store.replace(state, Vec::new());
             store.is_closed.store(is_closed, Ordering::Release);
@@ -143,7 +143,8 @@ impl Table {
         self.mark_replaced();
     }
 
-    /// Keeps the stores of the topics that remain, because they know which files are intact.
+    /// Replaces the content of a shared log. Reuses the stores of the topics that remain, because
+    /// they know which files are intact.
     fn replace_shared(&self, head: Head, topics: Vec<(Label, Vec<Part>, State)>) {
         self.mark_replaced();
         let (mut remaining, mut added) = (self.content.read().topics.clone(), Vec::new());
@@ -156,7 +157,8 @@ impl Table {
                 Some(store) => {
                     remaining.remove(&label.name);
                     *store.label.lock() = label;
-                    // A move takes the state of a closed store for the final one.
+                    // Reopen the store first, because a move treats the state of a closed store as
+                    // final.
                     store.is_parked.store(false, Ordering::Release);
                     store.is_closed.store(false, Ordering::Release);
                     store.replace(state, tail);

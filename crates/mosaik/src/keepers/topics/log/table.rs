@@ -23,7 +23,7 @@ use {
     tokio::{sync::Notify, time::Instant},
 };
 
-/// Several times the largest state of a topic.
+/// The limit on a moving topic's saved state. It is several times the largest state of a topic.
 const MAX_STATE_BYTES: u64 = 1 << 30;
 
 #[derive(Default)]
@@ -34,8 +34,8 @@ pub(super) struct Content {
     pub(super) arriving: BTreeMap<String, (Label, Vec<u8>)>,
     /// The topics that have been sealed, each with the number of the log that takes it over.
     pub(super) leavers: HashMap<Key, (Label, u16)>,
-    /// The latest position of the registry by which a topic was removed. A server whose registry is
-    /// older could take a dropped topic for a new one.
+    /// The registry's latest position at which a topic was removed. A server whose registry is
+    /// older could mistake a dropped topic for a new one.
     pub(super) horizon: Generation,
     /// How often the content has changed on this server.
     pub(super) revision: u64,
@@ -138,10 +138,10 @@ impl Table {
     pub(super) fn create(&self, label: Label) -> (Arc<Store>, Option<Arc<Store>>) {
         let (id, key) = (topic_id(&label.name), label.key);
         let store = Store::new(&self.site, (self.id, &self.is_current), id, label);
-        let rival = self
-            .site
-            .claim(key, &store, store.is_shared().then_some(self.number));
-        (store, rival)
+        let previous_writer =
+            self.site
+                .claim(key, &store, store.is_shared().then_some(self.number));
+        (store, previous_writer)
     }
 
     /// Returns whether the table has caught up since it was last replaced. Until then, it may be
@@ -307,7 +307,8 @@ impl Table {
         let version = state.version;
         let (store, predecessor) = self.create(label);
         store.replace(state, Vec::new());
-        // Trust the files that the earlier log has synced and verified, so that the server stays ready.
+        // Trust the files that the earlier log has synced and verified, so that the server stays
+        // ready.
         if predecessor.is_some_and(|own| {
             own.is_parked.load(Ordering::Acquire)
                 && own.is_complete()

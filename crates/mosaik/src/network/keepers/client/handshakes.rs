@@ -1,4 +1,4 @@
-//! The rules of handshakes that the protocols share. Each keeps its chosen server by itself.
+//! The rules of handshakes that the protocols share. Each protocol remembers its own chosen server.
 
 use {
     crate::util::{PeerId, inspection::node},
@@ -9,7 +9,8 @@ use {
     },
 };
 
-/// Ranks a server that has answered. It points to the `leader` if that is another of the `servers`.
+/// Ranks a server that has answered. If the `leader` is another of the `servers`, the rank holds
+/// the leader's index.
 pub(crate) fn rank_answer(server: PeerId, leader: Option<Digest>, servers: &[PeerId]) -> Rank {
     match servers.iter().position(|peer| Some(node(peer)) == leader) {
         Some(leader) if servers[leader] != server => Rank::Usable(Some(leader)),
@@ -26,8 +27,9 @@ pub(crate) const fn rank_refusal<E>(refusal: &Refusal<E>) -> Rank {
     }
 }
 
-/// Notes a reply's stamp, and returns whether the handle's data has been replaced. Only a handshake
-/// may find that: any other reply then fails, with the text `replaced`.
+/// Records a reply's stamp, and returns whether the handle's data has been replaced. Only a
+/// handshake may accept replaced data. Any other reply that shows it fails, with the text
+/// `replaced`.
 pub(crate) fn note_stamp(
     history: &mut History,
     stamp: Option<Stamp>,

@@ -44,8 +44,8 @@ const TIMING: Timing = Timing {
     head_start: Duration::from_millis(200),
 };
 const MAX_ASKED: usize = 64;
-/// How long only foreign servers are in reach before that is a refusal.
-const GRACE: Duration = Duration::from_secs(4);
+/// How long the node may reach only foreign servers before its refusal becomes final.
+const FOREIGN_SERVER_GRACE: Duration = Duration::from_secs(4);
 
 pub(crate) struct Locator {
     discovery: Discovery,
@@ -167,7 +167,7 @@ impl Locator {
     /// Returns whether a keeper that is still joining must avoid `cluster`, which matches neither
     /// its pin nor its data. Otherwise, the first cluster to answer would get the writes of the
     /// keeper's own handles.
-    fn is_stranger(&self, cluster: u64) -> bool {
+    fn is_foreign_cluster(&self, cluster: u64) -> bool {
         self.is_joining.load(Ordering::Acquire)
             && !self.is_pinned()
             && advertised_by(&self.discovery.my_info()).is_none_or(|own| own.cluster != cluster)
@@ -175,7 +175,7 @@ impl Locator {
 
     /// Checks the stamp of a server's reply.
     pub(crate) fn accept(&self, stamp: Option<Stamp>) -> Result<(), Distrust> {
-        if stamp.is_some_and(|stamp| self.is_stranger(stamp.cluster)) {
+        if stamp.is_some_and(|stamp| self.is_foreign_cluster(stamp.cluster)) {
             return Err(Distrust::Unidentified);
         }
         let before = {
@@ -231,9 +231,9 @@ impl Locator {
         ))
     }
 
-    /// Removes the servers of other clusters, and moves those of younger ones to the end. Returns
-    /// where these start.
-    fn arrange(&self, servers: &mut Vec<PeerId>) -> (usize, Option<Distrust>) {
+    /// Removes the servers of other clusters, and moves those of younger clusters to the end.
+    /// Returns the index at which the younger ones start, and why any servers were removed.
+    fn order_by_cluster(&self, servers: &mut Vec<PeerId>) -> (usize, Option<Distrust>) {
         let (seen, mut foreign) = (self.handshake_stamp(None), None);
         servers.retain(|peer| {
             let clusters = seen
@@ -259,9 +259,9 @@ impl Locator {
         (servers.partition_point(|peer| !is_younger(peer)), foreign)
     }
 
-    /// Makes handshakes with `servers`, in order, until the best is known. `handshake` gets the
-    /// list into which [`Rank::Usable`] points. Clusters do not matter to a group that `is_exempt`
-    /// from keepers.
+    /// Makes handshakes with `servers`, in order, until the best one is known. `handshake` gets the
+    /// list that [`Rank::Usable`] indexes. For a group that `is_exempt` from keepers, the servers'
+    /// clusters are ignored.
     pub(crate) async fn find<T, F: Future<Output = (Rank, T)>>(
         &self,
         timing: Timing,
@@ -274,13 +274,13 @@ impl Locator {
         if is_joining && !is_exempt {
             servers.retain(|peer| {
                 self.advert(peer)
-                    .is_none_or(|theirs| !self.is_stranger(theirs.cluster))
+                    .is_none_or(|theirs| !self.is_foreign_cluster(theirs.cluster))
             });
         }
-        let has_only_strangers = servers.is_empty() && offered > 0;
+        let has_only_foreign_servers = servers.is_empty() && offered > 0;
         // Until this server has joined its cluster, its gateway's callers reach no server, not even
         // one that states no cluster.
-        if has_only_strangers || is_joining && self.functions.guest().is_some() {
+        if has_only_foreign_servers || is_joining && self.functions.guest().is_some() {
             return Located {
                 answers: Vec::new(),
                 foreign: Some(Refusal::temporary(
@@ -305,7 +305,7 @@ impl Locator {
         let (first_reserve, foreign) = if is_exempt {
             (MAX_ASKED, None)
         } else {
-            self.arrange(&mut servers)
+            self.order_by_cluster(&mut servers)
         };
         let servers = Arc::<[PeerId]>::from(servers);
         let mut search = Search::new(timing, servers.len().min(MAX_ASKED), first_reserve);
@@ -337,8 +337,8 @@ impl Locator {
         answers.sort_by_key(|(peer, _)| (Some(*peer) != chosen, *peer));
         let mut since = self.foreign_since.lock();
         *since = since.filter(|_| best == Rank::Silent || is_exempt);
-        // Invalid credentials of the servers are not final for a node that they have served before.
-        // It waits for their renewal.
+        // A node that the servers have served before waits for them to renew invalid credentials,
+        // so its refusal is not final.
         let is_final =
             foreign.is_some() || access.is_none_or(|access| !access.has_admitted_server());
         let refused = || {
@@ -351,8 +351,9 @@ impl Locator {
             .map(Refusal::from)
             .or_else(refused)
             .filter(|_| best == Rank::Silent);
-        let foreign = foreign
-            .map(|why| why.final_if(is_final && since.get_or_insert(started).elapsed() >= GRACE));
+        let foreign = foreign.map(|why| {
+            why.final_if(is_final && since.get_or_insert(started).elapsed() >= FOREIGN_SERVER_GRACE)
+        });
         // The servers may be restarting with this release or key, so that refusal is not final.
         let incompatible_peer = || {
             let other = (best == Rank::Silent).then(|| self.discovery.incompatible_peer())??;
@@ -364,7 +365,8 @@ impl Locator {
         }
     }
 
-    /// Adds to `text`, which says that nobody was found, how far this node looks, if the node has no peer at all.
+    /// If the node has no peer at all, appends where it looks for peers to `text`, which says that
+    /// nobody was found.
     pub(crate) fn with_reach(&self, text: &str) -> String {
         if self.discovery.catalog().peers_count() > 0 {
             return text.to_owned();
@@ -397,10 +399,10 @@ impl Locator {
         };
         self.is_verified.send_replace(true);
         if let Err(why) = self.accept(reply.stamp) {
-            let own_account = reply
+            let servers_refusal = reply
                 .refusal
                 .filter(|refusal| !refusal.is_final() && reply.keepers.is_empty());
-            return (Rank::Unavailable, Err(own_account.or(Some(why.into()))));
+            return (Rank::Unavailable, Err(servers_refusal.or(Some(why.into()))));
         }
         let rank = match &reply.refusal {
             None => Rank::Preferred,
@@ -411,7 +413,8 @@ impl Locator {
         (rank, Ok(reply))
     }
 
-    /// Returns the first success, or else the most telling reply, of the nodes that may be keepers.
+    /// Asks the nodes that may be keepers. Returns the first success, or else the most informative
+    /// reply.
     pub(super) async fn ask(&self, request: &Request) -> Reply {
         let peers = self
             .caller()

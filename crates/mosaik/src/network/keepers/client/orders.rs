@@ -25,7 +25,7 @@ const TIMING: Timing = Timing {
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-fn silence(locator: &Locator) -> Refusal<NoObject> {
+fn no_answer(locator: &Locator) -> Refusal<NoObject> {
     Refusal::new(
         Kind::Unreachable,
         locator.with_reach("no server answers"),
@@ -82,7 +82,7 @@ impl<E> OrderRoute<'_, E> {
         let reply = self.caller.call_peer(&server, Message(request)).await;
         let Message(reply) = reply.map_err(|error| match error {
             CallError::Application(Message(refusal)) => refusal,
-            error => refusals::not_admitted(&error).unwrap_or_else(|| silence(self.locator)),
+            error => refusals::not_admitted(&error).unwrap_or_else(|| no_answer(self.locator)),
         })?;
         reply.refusal.map_or(Ok(()), Err)?;
         self.locator.accept(reply.stamp)?;
@@ -109,7 +109,7 @@ impl<E> OrderRoute<'_, E> {
                 Err(foreign)
             }
             (Some((server, answer)), _) => Ok((server, answer?)),
-            (None, foreign) => Err(foreign.unwrap_or_else(|| silence(self.locator))),
+            (None, foreign) => Err(foreign.unwrap_or_else(|| no_answer(self.locator))),
         }
     }
 }
@@ -145,6 +145,6 @@ impl<E: ObjectError + Send + Sync> Route for OrderRoute<'_, E> {
         })?)
     }
 
-    /// Every attempt searches anew.
+    /// Does nothing, because every attempt searches for a server again.
     fn disconnect(&mut self, _: PeerId) {}
 }

@@ -31,15 +31,15 @@ use {
 
 /// How often the keepers are asked about a group that works.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-const CONCURRENT: usize = 32;
+const MAX_CONCURRENT: usize = 32;
 
 pub(crate) struct Registrar {
     locator: Arc<Locator>,
     groups: Groups,
     access: Option<Arc<Access>>,
     copies: Copies,
-    /// The generations that private copies may join. Until the keepers have their history, no drop
-    /// applies to them.
+    /// The generations that private copies may join. A copy is *private* if it has a history that
+    /// the keepers lack. No drop applies to it until the keepers have that history.
     invited: Mutex<BTreeMap<GroupId, Note>>,
 }
 
@@ -144,7 +144,7 @@ impl Registrar {
                 .lock()
                 .retain(|id, _| self.groups.has_joined(id));
             stream::iter(kept(&self.groups))
-                .for_each_concurrent(CONCURRENT, |group| self.review(group))
+                .for_each_concurrent(MAX_CONCURRENT, |group| self.review(group))
                 .await;
             tokio::select! {
                 Ok(()) = joins.changed() => {}
@@ -164,7 +164,8 @@ impl Registrar {
         }
     }
 
-    /// Empties a replica of a dropped generation, and notes the generation that it is to have.
+    /// Empties the replica if its generation has been dropped, and records the generation that the
+    /// keepers list.
     async fn follow(&self, group: &Overview, kept: &RoleState, reply: &Reply) -> io::Result<()> {
         let id = *group.config.group_id();
         let listed = reply

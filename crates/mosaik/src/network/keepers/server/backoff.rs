@@ -7,7 +7,8 @@ use {
 };
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(10);
-/// Rounds that keep failing get at most one part in this many of the disk's time.
+/// The pause after a failed round, as a multiple of the round's duration. This limits the share of
+/// the disk's time that failing rounds take.
 const FAILURE_FACTOR: u32 = 10;
 
 /// Returns the error for a group that cannot be erased from until it has caught up.
@@ -15,9 +16,9 @@ pub(super) fn unavailable(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::NotConnected, why)
 }
 
-/// Waits after a round that has taken `spent`, so that frequent drops get at most half of the disk's
-/// time. A round that failed as [`unavailable`] has mostly waited, so its longer pause ends once no
-/// group `is_behind`.
+/// Waits at least as long as the round has taken (`spent`), so that frequent drops get at most half
+/// of the disk's time. The pause is longer after a failure. A round that failed as [`unavailable`]
+/// has mostly waited, so its pause ends early once no group `is_behind`.
 pub(super) async fn after_round(
     spent: Duration,
     failure: Option<&io::Error>,

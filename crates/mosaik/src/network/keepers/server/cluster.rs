@@ -79,8 +79,9 @@ impl Keeper {
         self.confirmed.load(Ordering::Acquire) == identity.epoch.id
     }
 
-    /// Catches up with the registry, begins the epoch of its lineage, and raises a level at which this
-    /// release does not serve. Each step can be repeated, so any server continues after a crash.
+    /// Catches up with the registry, begins the epoch of its lineage, and raises the feature level
+    /// if this release cannot serve at it. Each step can be repeated, so any server continues after
+    /// a crash.
     pub(super) async fn confirm(&self) -> Result<(), Refusal> {
         let starting = || Refusal::temporary("the keepers' registry is starting");
         let before = self.identity().ok_or_else(starting)?;
@@ -93,7 +94,8 @@ impl Keeper {
             .filter(|now| now.epoch.id == before.epoch.id)
             .ok_or_else(starting)?;
         if now.epoch.time == 0 {
-            // A restored pause may have been ended since, and would keep the lost servers from being replaced.
+            // End a pause that a backup has restored. It may have been ended since, and would keep
+            // the lost servers from being replaced.
             if self.is_paused() {
                 self.commit(Command::Roster(Amendment::Pause(0))).await?;
             }
@@ -104,7 +106,7 @@ impl Keeper {
             })
             .await?;
         }
-        self.raise_unasked().await?;
+        self.raise_automatically().await?;
         if self.confirmed.swap(now.epoch.id, Ordering::AcqRel) != now.epoch.id {
             self.locator.join(now.stamp(None));
             self.mention_pending_upgrade();
@@ -132,7 +134,9 @@ impl Keeper {
         self.check_claimed()?;
         match self.identity() {
             None if self.pinned.is_none() => Ok(None),
-            Some(identity) if self.is_confirmed(&identity) && self.conflicts.lock().has_looked => {
+            Some(identity)
+                if self.is_confirmed(&identity) && self.conflicts.lock().has_searched =>
+            {
                 Ok(Some(identity))
             }
             _ => self

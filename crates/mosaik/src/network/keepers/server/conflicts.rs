@@ -1,5 +1,5 @@
-//! Notices servers of another cluster or epoch. Each keeper advertises its own, and calls those
-//! whose adverts differ.
+//! Detects servers of another cluster or epoch. Each keeper advertises its cluster and epoch, and
+//! calls the servers that advertise different ones.
 
 use {
     super::{ClusterId, INTERVAL, Keeper, Refusal, registry::Command},
@@ -20,16 +20,16 @@ use {
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a starting keeper looks for other servers before it serves.
-const FIRST_LOOK: Duration = Duration::from_secs(1);
+const FIRST_SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_ASKED: usize = 64;
 
 #[derive(Default)]
 pub(super) struct ClusterConflicts {
-    pub(super) has_looked: bool,
+    pub(super) has_searched: bool,
     /// The server with the most serious conflict, among those that have a majority.
     found: Option<(Relation, PeerId, Identity)>,
-    /// The time of a later epoch. The registry may be unable to record it while that epoch is in
-    /// contact.
+    /// When a later epoch that has superseded this one began. It is kept here because the registry
+    /// may be unable to record it while that epoch's servers are in contact.
     pub(super) superseded_by: u64,
 }
 
@@ -42,8 +42,7 @@ pub(crate) fn advertised_by(peer: &PeerEntry) -> Option<Identity> {
 }
 
 impl Keeper {
-    /// Returns this node's identity if its registry has a majority. An election does not count
-    /// against that.
+    /// Returns this node's identity if its registry has a majority, even during an election.
     fn identity_with_majority(&self) -> Option<Identity> {
         let status = self.registry.status();
         self.identity().filter(|own| {
@@ -80,16 +79,16 @@ impl Keeper {
         let caller: Caller<(), Identity> = caller.online_when(|when| when.minimum_of(0)).build();
         let mut changed = self.changed.subscribe();
         // A timeout is harmless, because later rounds find the remaining servers.
-        let _ = timeout(FIRST_LOOK, self.node.discovery.settled()).await;
+        let _ = timeout(FIRST_SEARCH_TIMEOUT, self.node.discovery.settled()).await;
         loop {
             if let Some(own) = self.identity() {
-                self.look(own, &caller).await;
+                self.find_conflicts(own, &caller).await;
             }
             drop(timeout(INTERVAL, changed.changed()).await);
         }
     }
 
-    async fn look(&self, own: Identity, caller: &Caller<(), Identity>) {
+    async fn find_conflicts(&self, own: Identity, caller: &Caller<(), Identity>) {
         let peers: Vec<_> = caller.candidates().borrow().keys().copied().collect();
         let others = peers.into_iter().filter(|peer| {
             self.locator
@@ -117,8 +116,8 @@ impl Keeper {
         {
             conflicts.superseded_by = conflicts.superseded_by.max(theirs.epoch.time);
         }
-        if !conflicts.has_looked || conflicts.found != found {
-            (conflicts.has_looked, conflicts.found) = (true, found);
+        if !conflicts.has_searched || conflicts.found != found {
+            (conflicts.has_searched, conflicts.found) = (true, found);
             self.changed.send_replace(());
         }
     }

@@ -1,4 +1,4 @@
-//! Has the registry list objects, correct their descriptions, and give them slots.
+//! Adds objects to the registry, corrects their descriptions, and gives them slots.
 
 use {
     super::{Keeper, Refusal, refusals, registry::Command},
@@ -67,7 +67,8 @@ impl Keeper {
         limit: u32,
         is_tentative: bool,
     ) -> Result<(), Refusal> {
-        // No read may have preceded this. The command would fail without naming the cause.
+        // Check the registry first, because the caller may not have read from it. The command would
+        // fail without naming the cause.
         self.check_registry()?;
         let command = Command::Share {
             topic,
@@ -129,8 +130,8 @@ impl Keeper {
         Err(reached.map_or_else(|| refusals::no_slot(limit), refusals::full_prefix))
     }
 
-    /// Returns whether `peer` could write to a collection that only readers have opened, and so
-    /// must not adopt its types.
+    /// Returns whether to hide a collection from `peer`. A client that could write must not adopt
+    /// the types of a collection that only readers have opened.
     pub(crate) fn hides(&self, group: &GroupId, peer: &PeerEntry) -> bool {
         let object = self.state.borrow().directory.objects.get(group).copied();
         object.is_some_and(|object| object.standing == Standing::Unwritten)

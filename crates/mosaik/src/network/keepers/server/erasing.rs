@@ -35,9 +35,9 @@ use {
 
 /// How long one group may take to save its state.
 pub(super) const COMPACT_TIMEOUT: Duration = Duration::from_mins(2);
-const CONCURRENT: usize = 8;
+const MAX_CONCURRENT: usize = 8;
 /// How long a starting server postpones a purge while it copies its objects.
-const MAX_COPYING: Duration = Duration::from_mins(10);
+const MAX_COPYING_TIME: Duration = Duration::from_mins(10);
 const MAX_SET_ASIDE: usize = 16;
 
 pub(super) fn remove_group(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
@@ -61,8 +61,8 @@ fn remove(store: &mut DiskStore, group: GroupId) -> io::Result<()> {
     remove_directory(&topics.join(group.to_string()))
 }
 
-/// Returns the note that a copy of the object needs. A shared log knows its topics' generations, but
-/// the files of a moved topic are erased by their note.
+/// Returns the note that a copy of the object needs. A shared log knows its topics' generations,
+/// but the files of a moved topic are erased by their note.
 fn wanted_note(state: &State, cluster: u64, object: &GroupId) -> Option<Note> {
     let has_note = state
         .logs
@@ -88,8 +88,8 @@ fn set_aside(directory: &Path) -> io::Result<Vec<String>> {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Starts the thread that rewrites the store. In a pool, the allocator would keep the memory of one
-/// rewrite for each thread.
+/// Starts the one thread that rewrites the store. With a pool of threads, the allocator would keep
+/// the memory of one rewrite for each of them.
 fn scrubber() -> io::Result<mpsc::SyncSender<Job>> {
     let (sender, jobs) = mpsc::sync_channel::<Job>(1);
     thread::Builder::new()
@@ -150,8 +150,8 @@ impl Keeper {
         }
     }
 
-    /// Does what `reconcile` would, if the groups in `scope` need at most their first note.
-    /// Otherwise returns `false`.
+    /// The fast path of `reconcile`: gives new groups in `scope` their first note. Returns `false`
+    /// if a group needs more than that.
     async fn note_new(&self, scope: &Scope) -> io::Result<bool> {
         let (Scope::Only(ids), Some(own)) =
             (scope, self.identity().filter(|_| self.is_caught_up()))
@@ -162,7 +162,8 @@ impl Keeper {
         for id in ids {
             let state = self.state.borrow();
             let wanted = wanted_note(&state, own.cluster, id);
-            // A topic in a shared log has no note, but may have a namesake's tombstone.
+            // A topic in a shared log has no note, but an earlier topic with its name may have left
+            // a tombstone.
             let has_copy =
                 self.copies.stored.lock().contains(id) || self.node.groups.has_joined(id);
             let is_shared = state.group_of(id) != *id;
@@ -246,7 +247,7 @@ impl Keeper {
             let state = self.state.borrow();
             dropped = self.dropped(&state, &joined);
             // Keep the notes of copies that the registry has lost. Until it is adopted, such a copy
-            // could otherwise be taken for an earlier one with a tombstone.
+            // could otherwise be mistaken for an earlier one with a tombstone.
             let mut unknown = self.copies.notes.lock().groups.clone();
             unknown.retain(|id, _| {
                 !dropped.contains(id)
@@ -313,19 +314,19 @@ impl Keeper {
     }
 
     /// Removes the records and files that only have dropped, deleted or expired values.
-    pub(crate) async fn shed(&self, is_purge: bool) -> io::Result<()> {
+    pub(crate) async fn remove_deleted_values(&self, is_purge: bool) -> io::Result<()> {
         self.reconcile().await?;
         let unopened = self.unopened(b"");
         let mut groups = kept(&self.node.groups);
-        // Skip programs' own state machines, which may be unable to save their state. Saving a machine
-        // can pause it, so a backup does not.
+        // Skip programs' own state machines, which may be unable to save their state. Saving a
+        // machine can pause it, so a backup does not.
         groups.retain(|group| {
             group.shared.topics.get().is_some()
                 || matches!(group.config.hosting_mode, HostingMode::Described(_))
                 || is_purge && self.state.borrow().is_machine(group.config.group_id())
         });
         groups.retain(|group| !self.state.borrow().logs.is_moved(group.config.group_id()));
-        let shed = stream::iter(groups).map(|group| async move {
+        let removed = stream::iter(groups).map(|group| async move {
             let label = group.config.subject().label();
             let is_current = group.catch_up().await;
             if !is_current && group.shared.has_history() && !group.shared.is_dropped()
@@ -357,7 +358,8 @@ impl Keeper {
                 })
                 .await
         });
-        shed.buffer_unordered(CONCURRENT)
+        removed
+            .buffer_unordered(MAX_CONCURRENT)
             .collect::<Vec<_>>()
             .await
             .into_iter()
@@ -365,8 +367,8 @@ impl Keeper {
             .collect()
     }
 
-    /// Returns an object that this server has stored, but not opened, as while it starts. Its
-    /// description begins with `prefix`, or it is a shared log.
+    /// Returns an object that this server has stored but not opened yet, as happens during its
+    /// start. Considers the shared logs, and the objects whose description begins with `prefix`.
     pub(crate) fn unopened(&self, prefix: &[u8]) -> Option<GroupId> {
         self.host()?;
         let stored = self.copies.stored.lock().clone();
@@ -416,7 +418,7 @@ impl Keeper {
         let (mut fewest, mut progressed) = (usize::MAX, started);
         while let (behind @ 1.., is_supplied) = self.behind()
             && progressed.elapsed() < RETRY_DELAY
-            && started.elapsed() < MAX_COPYING
+            && started.elapsed() < MAX_COPYING_TIME
         {
             if behind < fewest || is_supplied {
                 (fewest, progressed) = (behind, Instant::now());
@@ -480,9 +482,9 @@ impl Keeper {
     ) -> io::Result<()> {
         // Report a failure only at the end, so that one group cannot keep the others from being
         // purged.
-        let mut shed = self.erase_from_logs().await;
+        let mut removed = self.erase_from_logs().await;
         if is_purge {
-            shed = shed.and(self.shed(true).await);
+            removed = removed.and(self.remove_deleted_values(true).await);
         }
         if !self.reconcile().await? {
             return Ok(());
@@ -513,7 +515,7 @@ impl Keeper {
         self.copies
             .edit(groups, |notes| notes.needs_scrub = false)
             .await?;
-        shed?;
+        removed?;
         if let Err(refusal) = self
             .execute(Command::Erased(self.id, Erased { upto, set_aside }))
             .await

@@ -116,8 +116,8 @@ impl Keeper {
         tokio::join!(confirming, publishing, permitting);
     }
 
-    /// Says which services may use a node's streams and functions. The node keeps the verdicts until a notice has
-    /// another revision, so they must reflect every change that has been acknowledged.
+    /// Returns which services may use a node's streams and functions. The verdicts must reflect
+    /// every acknowledged change, because the node caches them until a notice has another revision.
     pub(super) async fn verdicts(&self, questions: &[Question]) -> Result<Verdicts, Refusal> {
         if questions.len() > MAX_QUESTIONS {
             return Err(Refusal::rejected("the request has too many questions", ""));
@@ -137,7 +137,7 @@ impl Keeper {
         })
     }
 
-    /// Succeeds if the node has no credentials, or `peer` may do what it needs.
+    /// Succeeds if the node has no credentials, or `peer` has the right `need` on `target`.
     pub(crate) async fn permit(
         &self,
         peer: &PeerEntry,

@@ -45,8 +45,8 @@ const PAUSE_PER_OBJECT: Duration = Duration::from_micros(500);
 pub(super) enum Question {
     /// Asks for the server's copies of these placed groups, or of all.
     Groups(Option<BTreeSet<GroupId>>),
-    /// Like `Groups`, from a server that has closed its members. A group is left out until their removal
-    /// has committed.
+    /// Like `Groups`, from a server that has closed its members. A group is left out until their
+    /// removal has committed.
     Departed(BTreeSet<GroupId>),
     /// Asks for the sizes of the server's objects that a limit covers.
     Usage,
@@ -57,8 +57,8 @@ type Answer = BTreeMap<GroupId, Holding>;
 #[derive(Default)]
 pub(super) struct Sizes {
     objects: BTreeMap<GroupId, u64>,
-    /// The size of each group, and of the largest part that a split could not divide, as of one position
-    /// of the registry.
+    /// For each group, its size and that of its largest part that a split cannot divide. Computed
+    /// at the registry's `position`.
     groups: BTreeMap<GroupId, (u64, u64)>,
     position: Option<Generation>,
 }
@@ -94,7 +94,8 @@ pub(super) struct Holdings {
     pub(super) releases: Mutex<Releases>,
 }
 
-/// Returns a server's name, or else the start of its id. Servers of one name get both.
+/// Returns the server's name, or its short id if it has none. A name that several servers share
+/// gets an id suffix.
 fn label(state: &State, server: &Digest) -> String {
     let is_shared = |name: &str| {
         state
@@ -111,7 +112,7 @@ fn label(state: &State, server: &Digest) -> String {
     }
 }
 
-/// Refuses a request for an object that these servers hold. The refusal says nothing about the
+/// Refuses a request for an object that only `holders` have. The refusal says nothing about the
 /// object's content, and makes a client of any release try the next server.
 pub(super) fn elsewhere(state: &State, holders: &[Digest]) -> Refusal {
     let names: Vec<_> = holders.iter().map(|id| label(state, id)).collect();
@@ -131,8 +132,9 @@ impl Keeper {
         }
     }
 
-    /// Returns the servers that clients are to use for a group. These are its holders, unless all are absent
-    /// and this server leads the group, as after a restore. The planner waits for absent holders.
+    /// Returns the servers that clients are to use for a group. These are its holders, unless all
+    /// are absent and this server leads the group, as after a restore. The planner waits for absent
+    /// holders.
     pub(super) fn servers_of(&self, group: &GroupId) -> Vec<Digest> {
         let holders = self.holders(group);
         let leads = || {
@@ -167,8 +169,8 @@ impl Keeper {
         peers
     }
 
-    /// Returns whether this server is to have an object or a group open: it is a holder, or the holders
-    /// may still need its copy.
+    /// Returns whether this server is to have an object or a group open: it is a holder, or the
+    /// holders may still need its copy.
     pub(crate) fn keeps(&self, id: &GroupId) -> bool {
         self.keeps_by(&self.state.borrow(), id)
     }
@@ -210,8 +212,8 @@ impl Keeper {
         }
     }
 
-    /// Like [`Self::check_keeps`], for a collection that may not be listed yet, but belongs with the
-    /// others of its name.
+    /// Like [`Self::check_keeps`], for a collection that may not be listed yet, but belongs with
+    /// the others of its name.
     pub(super) fn check_keeps_described(
         &self,
         group: &GroupId,
@@ -241,9 +243,14 @@ impl Keeper {
         self.holdings.foreign_sizes.lock().clone()
     }
 
-    /// Removes a server's closed member from the groups that this one leads, and returns those that no
-    /// longer have it. A leader could otherwise give that member a vote after it has been erased.
-    fn without(&self, server: &PeerId, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+    /// Removes `server`'s closed member from those of `groups` that this server leads. Returns the
+    /// groups that no longer have that member. A leader could otherwise give the member a vote
+    /// after its copy has been erased.
+    fn remove_departed_member(
+        &self,
+        server: &PeerId,
+        groups: BTreeSet<GroupId>,
+    ) -> BTreeSet<GroupId> {
         let members = self.node.groups.overview_of(&Scope::Only(groups));
         let without = members.into_iter().filter(|group| {
             let status = group.shared.status.lock().clone();
@@ -264,7 +271,7 @@ impl Keeper {
     fn answer_holdings(&self, question: Question, asker: &PeerId) -> Answer {
         let scope = match question {
             Question::Groups(wanted) => wanted.map_or(Scope::All, Scope::Only),
-            Question::Departed(groups) => Scope::Only(self.without(asker, groups)),
+            Question::Departed(groups) => Scope::Only(self.remove_departed_member(asker, groups)),
             Question::Usage => return self.limited_sizes(),
         };
         self.planning.survey.lock().holdings(self, &scope)
@@ -281,7 +288,8 @@ impl Keeper {
         answer
     }
 
-    /// Asks this server and the connected ones for which there is a question. Silent ones are left out.
+    /// Asks this server and each connected one, unless `question` returns `None` for it. Leaves out
+    /// the servers that do not answer.
     pub(super) async fn ask_holdings(
         &self,
         question: impl Fn(&Digest) -> Option<Question>,
@@ -306,7 +314,8 @@ impl Keeper {
         answers.into_iter().flatten().chain(own).collect()
     }
 
-    /// Returns the objects of other servers that have no leader, and at most half of their holders.
+    /// Returns the objects of other servers that have no leader, and of whose holders at most half
+    /// are running.
     pub(crate) async fn stalled_elsewhere(&self) -> Vec<StalledObject> {
         let running = self.running();
         let survivors = |holders: &[Digest]| {
@@ -344,7 +353,8 @@ impl Keeper {
         described.collect()
     }
 
-    /// Fetches the sizes that count towards limits. An object whose holders are silent keeps its last.
+    /// Keeps fetching the sizes that count towards limits. An object whose holders do not answer
+    /// keeps its last known size.
     async fn follow_usage(&self) {
         loop {
             let count = self.holdings.foreign_sizes.lock().len() as u32;

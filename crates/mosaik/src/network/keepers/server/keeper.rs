@@ -43,7 +43,8 @@ use {
 };
 
 const MAX_NAME_CHARS: usize = 64;
-/// After steering many groups, the keeper leaves the processor to those groups for this long.
+/// The pause for each group after a round that has steered many, which leaves the processor to
+/// those groups.
 const PAUSE_PER_GROUP: Duration = Duration::from_micros(100);
 /// How long a server whose store has failed stays up, so that probes and reports show the cause.
 const REPORTING_TIME: Duration = Duration::from_mins(1);
@@ -290,7 +291,7 @@ impl Keeper {
         };
         let new: Vec<_> = groups.iter().copied().filter(is_new).collect();
         for batch in new.chunks(MAX_BATCH) {
-            self.check_room()?;
+            self.check_group_limit()?;
             self.execute(Command::Adopt(batch.to_vec())).await?;
         }
         Ok(())
@@ -302,7 +303,7 @@ impl Keeper {
         let mut changed = self.changed.subscribe();
         // The inputs that affect all groups. No group announces their changes, so each round
         // compares them.
-        let circumstances = || {
+        let global_inputs = || {
             let checks = [
                 self.check_undisputed().is_ok(),
                 self.serving().is_ok(),
@@ -318,11 +319,12 @@ impl Keeper {
                 grants,
             )
         };
-        let (mut sweep, mut known) = (Sweep::default(), circumstances());
-        let mut has_news = move || core::mem::replace(&mut known, circumstances()) != known;
+        let (mut sweep, mut known) = (Sweep::default(), global_inputs());
+        let mut inputs_have_changed =
+            move || core::mem::replace(&mut known, global_inputs()) != known;
         loop {
             self.advertise();
-            if has_news() {
+            if inputs_have_changed() {
                 sweep.restart();
             }
             sweep.again(*self.registry.id());
@@ -365,7 +367,7 @@ impl Keeper {
                     sweep.again(*group.config.group_id());
                 }
             }
-            if has_news() {
+            if inputs_have_changed() {
                 sweep.restart();
             }
             if let Some(pause) = pause {
@@ -408,7 +410,7 @@ impl Keeper {
     }
 
     /// Finds the stored collections that have the group's name and a compatible type, so that this
-    /// keeper's program bootstraps no new one beside them. Clients ask the server instead.
+    /// keeper's program does not bootstrap a new one beside them. Clients ask the server instead.
     fn find_name_conflicts(&self, group: &Overview) {
         let config = &group.config;
         if config.naming.alternatives.is_empty() {
@@ -447,7 +449,7 @@ impl Keeper {
         if group == self.registry.id() {
             return open_if(
                 self.pinned.is_none()
-                    && self.miscount().is_none()
+                    && self.wrong_keeper_count().is_none()
                     && self.location_forbids_founding().is_none(),
             );
         }
@@ -460,8 +462,8 @@ impl Keeper {
         }
     }
 
-    /// Writes what this node knows to the registry. Failures show as problems of the groups that
-    /// wait.
+    /// Keeps writing this node's state to the registry. A failure shows as a problem of the groups
+    /// that wait for the write.
     async fn write(&self, of: u32) {
         let (mut sweep, mut evict_at) = (Sweep::default(), Instant::now());
         loop {
@@ -534,7 +536,7 @@ impl Keeper {
         let scope = sweep.next(&self.node.groups);
         self.claim_seats(&scope).await?;
         let (existing, commands) = self.unrecorded(&scope).await;
-        if self.check_room().is_ok() {
+        if self.check_group_limit().is_ok() {
             self.adopt(&existing).await?;
             futures::future::try_join_all(
                 commands.into_iter().map(|command| self.execute(command)),

@@ -96,8 +96,8 @@ impl Keeper {
         }
     }
 
-    /// Fails unless the cluster has reached `level`. Every feature above [`Level::OLDEST`] must pass
-    /// this gate. Refresh the registry first.
+    /// Fails unless the cluster has reached `level`. Every feature above [`Level::OLDEST`] must
+    /// pass this gate. Refresh the registry first.
     pub(super) fn require_level(&self, level: Level) -> Result<(), Refusal> {
         let current = self.level();
         if current >= level {
@@ -108,10 +108,11 @@ impl Keeper {
         )))
     }
 
-    /// Raises the registry as far as needs no operator: to the lowest level at which this release
-    /// serves, or a new cluster to the newest. Until its first keepers have all enrolled, a cluster has
-    /// never served, and so has no release to go back to. The epoch must have begun.
-    pub(super) async fn raise_unasked(&self) -> Result<(), Refusal> {
+    /// Raises the feature level as far as is safe without an operator: to the lowest level at which
+    /// this release serves, or to the newest in a new cluster. A cluster is new until its first
+    /// keepers have all enrolled. It has then never served, and so has no release to go back to.
+    /// The epoch must have begun.
+    pub(super) async fn raise_automatically(&self) -> Result<(), Refusal> {
         let is_new = self.state.borrow().keepers.is_empty();
         let level = if is_new
             && self.role.keepers() <= Some(self.running().len() as u32)
@@ -162,8 +163,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Takes a snapshot after each raise. An older release that replayed the log would open objects
-    /// before it came to the raise.
+    /// Takes a snapshot after each raise of the level. Otherwise an older release would replay the
+    /// log, and open objects before it reached the raise.
     pub(super) async fn save_levels(&self, raised: &Notify) {
         loop {
             raised.notified().await;

@@ -40,11 +40,12 @@ impl Keeper {
         move |topic, generation| state.borrow().fate(topic, generation) == Fate::Dropped
     }
 
-    /// Waits until this server has applied the commands that remove the log's dropped topics. Returns
-    /// `None` once the log has moved away, and this server has erased its copy.
+    /// Waits until this server has applied the commands that remove the log's dropped topics.
+    /// Returns `None` once the log has moved away, and this server has erased its copy.
     async fn await_removals(&self, id: GroupId) -> Option<Overview> {
         while self.keeps(&id) || self.copies.stored.lock().contains(&id) {
-            // The status shows the commit index of the first read only after the second.
+            // Read twice, because the status shows the first read's commit index only after the
+            // second read.
             if let Some(group) = kept_of(&self.node.groups, &Scope::Only([id].into())).pop()
                 && group.catch_up().await
                 && group.catch_up().await

@@ -1,8 +1,8 @@
 //! Lists the machines that a server's program opens in the registry (ADR 64).
 //!
-//! A new machine is listed before it forms, so that its copies have a generation, and one from before
-//! a drop never joins its successor. A machine that was stored at feature level 1, or was a plain group,
-//! is adopted.
+//! A new machine is listed before it forms, so that its copies have a generation, and one from
+//! before a drop never joins its successor. A machine that was stored at feature level 1, or was a
+//! plain group, is adopted.
 
 use {
     super::{Keeper, Refusal, kept_of, problems::names},
@@ -46,8 +46,8 @@ impl Keeper {
         !group.shared.has_history() && !self.copies.stored.lock().contains(group.config.group_id())
     }
 
-    /// Returns whether `group` is a machine's blank member that does not know its generation yet. Such
-    /// a member must neither bond nor bootstrap.
+    /// Returns whether `group` is a machine's blank member that does not know its generation yet.
+    /// Such a member must neither bond nor bootstrap.
     pub(super) fn awaits_listing(&self, group: &Overview) -> bool {
         if description(group).is_none() || !self.is_blank(group) {
             return false;
@@ -102,7 +102,7 @@ impl Keeper {
     ) -> Result<(), Refusal> {
         for group in kept_of(&self.node.groups, scope) {
             if let Some(description) = description(&group) {
-                // A machine's start is no change that a sweep notices.
+                // Visit the machine again, because a sweep does not notice when it starts.
                 sweep.again(*group.config.group_id());
                 self.list_machine(&group, description).await?;
             }
@@ -155,8 +155,8 @@ impl Keeper {
         active_version(&group).filter(|_| is_current && is_sound)
     }
 
-    /// Names the running servers whose programs have the group open, if there are any. A dormant member
-    /// shows only by the function of the machine `name`.
+    /// Names the running servers whose programs have the group open, if there are any. A dormant
+    /// member is recognized only by the function that it serves for the machine `name`.
     pub(crate) async fn servers_with(&self, id: &GroupId, name: &str) -> Option<String> {
         let function = FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str());
         let is_placed = self.state.borrow().placed(id).is_some();

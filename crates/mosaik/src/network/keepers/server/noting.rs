@@ -11,11 +11,12 @@ use {
 
 /// How often the notes are rewritten, in case a cleaner of temporary files has removed them.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
-/// Each pass covers all keys, so a pause in proportion follows it.
+/// The pause after a pass, for each key. A pass covers all keys, so its cost grows with their
+/// number.
 const PAUSE_PER_KEY: Duration = Duration::from_micros(200);
 
-/// Returns the names of written collections, and the ids of other groups. Only servers create
-/// topics anyway.
+/// Returns the names of written collections, and the ids of other groups. Leaves out topics,
+/// because only servers create them.
 fn keys(state: &State) -> Vec<Digest> {
     let groups = state.origins.keys().filter(|group| {
         let description = state.descriptions.get(*group);

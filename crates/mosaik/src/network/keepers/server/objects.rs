@@ -17,15 +17,15 @@ use {
     tokio::time::{Instant, sleep},
 };
 
-/// How exact an object's time of last use is.
-const TOUCH_MS: u64 = 60_000;
-/// How long an object that was never written outlasts its last use.
-const IDLE_MS: u64 = 5 * TOUCH_MS;
+/// The precision of an object's time of last use.
+const LAST_USE_PRECISION_MS: u64 = 60_000;
+/// How long after its last use an object that was never written is evicted.
+const EVICT_AFTER_MS: u64 = 5 * LAST_USE_PRECISION_MS;
 
 /// The bounds of the pause after each [`WAKING`](crate::groups::WAKING) objects that a server
 /// opens.
-const MIN_PACE: Duration = Duration::from_millis(30);
-const MAX_PACE: Duration = Duration::from_secs(2);
+const MIN_OPENING_PAUSE: Duration = Duration::from_millis(30);
+const MAX_OPENING_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) fn wall_clock() -> u64 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, millis)
@@ -90,7 +90,7 @@ impl Keeper {
         self.is_gated() && self.locator.check(*peer.id()).await.is_ok()
     }
 
-    /// Succeeds if the collection's name is not another's. Takes the name for a write.
+    /// Succeeds unless another collection has this one's name. For a write, also takes the name.
     pub(crate) async fn check_name(
         &self,
         group: &GroupId,
@@ -111,13 +111,13 @@ impl Keeper {
         host.decide(*group, client, intent).await
     }
 
-    /// Notes that an object is in use. An idle handle only keeps an unwritten one from being
-    /// evicted.
+    /// Notes that an object is in use. An idle handle counts only for an unwritten object, to keep
+    /// it from being evicted.
     pub(crate) fn touch(&self, group: &GroupId, is_idle: bool) {
         let object = self.state.borrow().directory.objects.get(group).copied();
         if object.is_some_and(|object| {
             (!is_idle || object.standing == Standing::Unwritten)
-                && object.used_at + TOUCH_MS < wall_clock()
+                && object.used_at + LAST_USE_PRECISION_MS < wall_clock()
         }) {
             self.touched.lock().insert(*group);
         }
@@ -135,7 +135,7 @@ impl Keeper {
         let (now, mut idle) = (wall_clock(), Vec::new());
         for (id, object) in &self.state.borrow().directory.objects {
             if object.standing == Standing::Unwritten
-                && object.used_at.max(self.started_at) + IDLE_MS < now
+                && object.used_at.max(self.started_at) + EVICT_AFTER_MS < now
             {
                 idle.push(*id);
             }
@@ -175,10 +175,10 @@ impl Keeper {
     pub(crate) async fn pace(&self, opened: &Scope) {
         let (groups, deadline) = (
             self.node.groups.overview_of(opened),
-            Instant::now() + MAX_PACE,
+            Instant::now() + MAX_OPENING_PAUSE,
         );
         loop {
-            sleep(MIN_PACE).await;
+            sleep(MIN_OPENING_PAUSE).await;
             let running = self.running();
             let has_met = |group: &Overview| {
                 let expected = self.running_copies(group.config.group_id(), &running);

@@ -31,7 +31,8 @@ pub enum Owner {
 pub struct Offsite {
     /// The location's URL.
     pub location: String,
-    /// A registry is founded only while this is nobody.
+    /// Whose backups the location holds. A registry is founded only while this is
+    /// [`Owner::Nobody`].
     pub owner: Owner,
     /// Whether the cluster may yet lose the location to another one, and so must not serve.
     pub is_tentative: bool,
@@ -146,8 +147,8 @@ impl Keeper {
         })
     }
 
-    /// Returns whether twice N servers or more may start together. They could form two registries, but
-    /// only one would serve.
+    /// Returns whether the backup location picks the cluster, so that 2N or more servers may start
+    /// together. They could form two registries, but only one would serve.
     pub(super) fn location_chooses_cluster(&self) -> bool {
         self.offsite.is_some() && self.has_planner()
     }

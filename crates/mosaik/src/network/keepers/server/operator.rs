@@ -18,8 +18,8 @@ use {
     std::collections::BTreeMap,
 };
 
-/// Marks a refusal that has prevented a change, as opposed to leaving its outcome unknown.
-fn untried(refusal: Refusal) -> Refusal {
+/// Marks a refusal as final, which tells the caller that the change has certainly not happened.
+fn not_attempted(refusal: Refusal) -> Refusal {
     refusal.final_if(true)
 }
 
@@ -162,7 +162,7 @@ impl Keeper {
         time: Duration,
         client: Option<&PeerInfo>,
     ) -> Result<(), Refusal> {
-        self.refresh().await.map_err(untried)?;
+        self.refresh().await.map_err(not_attempted)?;
         self.execute(Command::Roster(Amendment::Pause(millis(time))))
             .await?;
         match millis(time).div_ceil(1_000) {
@@ -226,7 +226,7 @@ impl Keeper {
         added: Option<Digest>,
         retired: Option<Digest>,
     ) -> Result<(), Refusal> {
-        self.check_registry().map_err(untried)?;
+        self.check_registry().map_err(not_attempted)?;
         let inability = match &added {
             Some(spare) => self.inability(spare).await,
             None => None,
@@ -243,9 +243,11 @@ impl Keeper {
                 .get(id)
                 .map(|copies| *copies as usize)
         };
-        // A further holder needs no successor in the list, because the planner moves its groups.
-        let is_further = |id: &Digest| !from.contains(id) && self.state.borrow().is_in_service(id);
-        if let Some(old) = retired.filter(is_further) {
+        // A holder that is not among the keepers needs no successor in their list, because the
+        // planner moves its groups.
+        let is_unlisted_holder =
+            |id: &Digest| !from.contains(id) && self.state.borrow().is_in_service(id);
+        if let Some(old) = retired.filter(is_unlisted_holder) {
             return self.execute(Command::Roster(Amendment::Retire(old))).await;
         }
         if let Some(old) = retired

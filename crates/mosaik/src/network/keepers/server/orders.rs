@@ -16,8 +16,8 @@ use {
 
 impl Keeper {
     /// Succeeds if `client` may give an order that no object's rules cover. Check its grants first:
-    /// without enforced ones, only the rule for keepers tells an operator from any other node. Without
-    /// that rule, every node could be a server anyway.
+    /// without enforced ones, only the rule for keepers tells an operator from any other node.
+    /// Without that rule, every node could be a server anyway.
     pub(crate) async fn check_operator(
         &self,
         client: &PeerInfo,

@@ -143,7 +143,8 @@ impl Probe for Keeper {
         if self.has_planner() {
             report.plan = Some(self.plan());
         } else if self.ready_at.lock().is_some() {
-            // This role has no grace for elections. Its groups report a cause that lasts.
+            // Report nothing once the server has been ready, because this role has no grace period
+            // for elections. Its groups report any cause that lasts.
             return;
         }
         // Report unreadiness as an error, because platforms also pace replacements by a report's

@@ -43,12 +43,13 @@ use {
 };
 
 /// The time between rounds in a steady cluster, and during a repair.
-const CALM_INTERVAL: Duration = Duration::from_secs(1);
+const STEADY_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause that each placed unit adds between two inventories of all servers.
 const PAUSE_PER_UNIT: Duration = Duration::from_micros(200);
-/// Leaves time to close within the 30 s after which most platforms kill a process.
+/// How long a stopping server waits for its votes to move. This leaves time to close within the
+/// 30 s after which most platforms kill a process.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Planning {
@@ -191,7 +192,8 @@ impl Keeper {
         self.planning.survey.lock().has_own_fault()
     }
 
-    /// Returns why the spare could not hold every group, by reports that are newer than this call.
+    /// Returns why the spare could not hold every group. Waits for reports that are newer than this
+    /// call.
     pub(super) async fn inability(&self, spare: &Digest) -> Option<String> {
         if !self.is_automatic() {
             return None;
@@ -280,15 +282,15 @@ impl Keeper {
             let interval = if is_busy {
                 BUSY_INTERVAL
             } else {
-                CALM_INTERVAL
+                STEADY_INTERVAL
             };
-            let interval = interval.max(self.node.groups.pause_after_pass().min(CALM_INTERVAL));
+            let interval = interval.max(self.node.groups.pause_after_pass().min(STEADY_INTERVAL));
             let _ = timeout(interval, self.planning.hurry.notified()).await;
         }
     }
 
-    /// Returns whether this server commits the steps. It takes none before it has looked for conflicting
-    /// clusters.
+    /// Returns whether this server commits the plan's steps. It commits none before it has searched
+    /// for conflicting clusters.
     fn leads_plan(&self) -> bool {
         self.registry.is_leader() && self.serving().is_ok()
     }

@@ -1,4 +1,4 @@
-//! Finds and words the problems of nodes that have a role.
+//! Finds and describes the problems of nodes that have a role.
 
 use {
     super::{Keeper, Refusal, Role, refusals::show},
@@ -43,7 +43,7 @@ impl Keeper {
                 // at a time.
                 let is_error = registry.is_some()
                     && (!super::kept(&self.node.groups).iter().any(has_leader)
-                        || self.miscount().is_some());
+                        || self.wrong_keeper_count().is_some());
                 show(
                     group,
                     problem_kind::WAITING_FOR_KEEPERS,
@@ -60,7 +60,7 @@ impl Keeper {
                     group,
                     problem_kind::NUMBER_OF_KEEPERS,
                     false,
-                    self.other_number(keepers),
+                    self.outdated_role(keepers),
                 );
                 show(group, problem_kind::NOT_KEPT, true, self.host_failure());
                 show(
@@ -121,8 +121,7 @@ impl Keeper {
                 );
             }
             // A keeper that is down is reported once, for the registry. The plan shows a new
-            // server's progress.
-            // The plan also shows the holders that have yet to get their votes.
+            // server's progress, and the holders that have yet to get their votes.
             let placed = self
                 .state
                 .borrow()
@@ -162,8 +161,8 @@ impl Keeper {
         self.host()?.failure()
     }
 
-    /// Reports a restore or recovery until the grants are confirmed. Even a backup without any grant
-    /// may lack revocations.
+    /// Reports a restore or recovery until the grants are confirmed. Even a backup without any
+    /// grant may lack revocations.
     pub(crate) fn restored_grants(&self) -> Option<Refusal> {
         self.access()?.doubted_before()?;
         Some(Refusal::rejected(
@@ -191,7 +190,7 @@ impl Keeper {
     }
 
     /// Returns why the nodes that are present must not found a registry.
-    pub(super) fn miscount(&self) -> Option<Refusal> {
+    pub(super) fn wrong_keeper_count(&self) -> Option<Refusal> {
         let of = self
             .role
             .keepers()
@@ -212,7 +211,8 @@ impl Keeper {
                 peer.fmt_short()
             ),
             None if self.location_chooses_cluster() => return None,
-            // Each server joins one registry, which takes N of them, so fewer than 2N cannot form two.
+            // Each server joins one registry, which takes N of them, so fewer than 2N cannot form
+            // two.
             None if self.has_planner() && peers.len() + 1 < 2 * of as usize => {
                 return None;
             }
@@ -232,7 +232,7 @@ impl Keeper {
         ))
     }
 
-    /// Fails if the other keepers refuse this node. A stranger's refusal does not count.
+    /// Fails if another keeper refuses this node. A refusal by any other node does not count.
     pub(super) fn check_admitted(&self) -> Result<(), Refusal> {
         let refuser = self.registry.status().refused_by.as_ref().map(node);
         match refuser.filter(|keeper| self.state.borrow().keepers.contains(keeper)) {
@@ -324,11 +324,11 @@ impl Keeper {
         );
         let registry = self.registry.shared();
         check_bar(&registry, Bar::StoredElsewhere)?;
-        // Otherwise the seeds are probably the missing servers.
+        // With fewer servers running, the silent seeds are probably just the missing servers.
         if running >= of as usize {
             check_bar(&registry, Bar::SilentSeeds)?;
         }
-        Err(self.miscount().unwrap_or_else(|| match status.lineage {
+        Err(self.wrong_keeper_count().unwrap_or_else(|| match status.lineage {
             Some(_) if status.leader.is_none() && self.are_all_connected(&status) => Refusal::unavailable("the keepers' registry has no leader", "All keepers are connected, and may only be busy. Check their load and disks."),
             Some(_) if status.leader.is_none() => Refusal::unavailable("the keepers' registry has no leader", "Start or reconnect a majority of the keepers. If a majority has lost its data, see `mosaik keeper recover`."),
             lineage if lineage.is_some() || running >= of as usize => Refusal::temporary("the keepers' registry is starting"),
@@ -362,7 +362,7 @@ impl Keeper {
                 "Start or reconnect the nodes that have its data.",
             ));
         }
-        self.check_room()?;
+        self.check_group_limit()?;
         self.check_machine_name(group)?;
         check_bar(&group.shared, Bar::StoredElsewhere)?;
         Err(match self.role {
@@ -393,7 +393,7 @@ impl Keeper {
         ))
     }
 
-    fn other_number(&self, keepers: &[Digest]) -> Option<Refusal> {
+    fn outdated_role(&self, keepers: &[Digest]) -> Option<Refusal> {
         let (role, count) = (self.role, keepers.len());
         (keepers.contains(&self.id) && role.keepers() != Some(count as u32)).then(|| {
             Refusal::unavailable(

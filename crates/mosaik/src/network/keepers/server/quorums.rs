@@ -1,5 +1,5 @@
 //! Keeps a group from serving on one side of a partition while the registry drops its object on the
-//! other (ADR 68). That takes a group whose voters are not the registry's.
+//! other (ADR 68). That can happen only if the group's voters differ from the registry's.
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry},
@@ -13,15 +13,19 @@ use {
     tokio::time::{Instant, timeout},
 };
 
-/// How long groups keep serving without the registry's leader. An election there then pauses none.
-const GRACE: Duration = Duration::from_secs(3);
+/// How long groups keep serving while the registry has no leader, so that its elections do not
+/// pause them.
+const LEADERLESS_GRACE: Duration = Duration::from_secs(3);
 
 /// Returns the time within which a server that is cut off from the registry's majority suspends its
 /// groups. The registry's leader steps down, its followers time out, the grace ends, and `steer`
 /// runs. One more round of that is the margin.
 fn suspension_time() -> Duration {
     let consensus = registry::consensus();
-    2 * consensus.election_timeout + consensus.election_timeout_jitter + GRACE + 3 * INTERVAL
+    2 * consensus.election_timeout
+        + consensus.election_timeout_jitter
+        + LEADERLESS_GRACE
+        + 3 * INTERVAL
 }
 
 fn voters(status: &GroupStatus) -> BTreeSet<Digest> {
@@ -29,7 +33,7 @@ fn voters(status: &GroupStatus) -> BTreeSet<Digest> {
 }
 
 impl Keeper {
-    fn has_registrys_voters(&self, group: &Overview) -> bool {
+    fn has_same_voters_as_registry(&self, group: &Overview) -> bool {
         let own = voters(&group.shared.status.lock());
         own == voters(&self.registry.shared().status.lock())
     }
@@ -42,7 +46,7 @@ impl Keeper {
         );
         let mut led_at = self.led_at.lock();
         *led_at = has_leader.then_some(now).or(*led_at);
-        led_at.is_some_and(|at| now < at + GRACE)
+        led_at.is_some_and(|at| now < at + LEADERLESS_GRACE)
     }
 
     /// Fails if the group could have a majority that knows nothing of a drop.
@@ -51,7 +55,7 @@ impl Keeper {
             let (id, state) = (group.config.group_id(), self.state.borrow());
             state.directory.objects.contains_key(id) || state.logs.all.contains_key(id)
         };
-        if self.has_had_leader() || !has_objects() || self.has_registrys_voters(group) {
+        if self.has_had_leader() || !has_objects() || self.has_same_voters_as_registry(group) {
             return Ok(());
         }
         Err(Refusal::unavailable(
@@ -72,7 +76,7 @@ impl Keeper {
             return Some(servers);
         }
         match kept_of(&self.node.groups, &Scope::Only([group].into())).first() {
-            Some(group) if self.has_registrys_voters(group) => None,
+            Some(group) if self.has_same_voters_as_registry(group) => None,
             Some(group) => Some(voters(&group.shared.status.lock())),
             None => Some(BTreeSet::new()),
         }

@@ -23,15 +23,16 @@ use {
     tokio::time::Instant,
 };
 
-/// A cause is logged if two checks in a row find it, which leaves out most elections.
+/// The time between two checks. A cause is logged only if two checks in a row find it, which leaves
+/// out most elections.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
-/// About the most causes in groups that are logged at one time.
+/// The approximate limit on the groups' causes that are logged at one time.
 const MAX_LOGGED: usize = 64;
 const ELECTION_GRACE: Duration = Duration::from_secs(10);
 const START_CHECKS: u32 = 10;
-/// The errors that a client or a stranger can cause on all servers at once, and that no restart
-/// changes.
-const NOT_THE_SERVERS: [&str; 16] = [
+/// The errors that leave a server ready. A client or any other node can cause them on all servers
+/// at once, and a restart does not help.
+const IGNORED_FOR_READINESS: [&str; 16] = [
     problem_kind::MISPLACED_DATA,
     problem_kind::LOST_COMMANDS,
     problem_kind::INCOMPATIBLE_COMMANDS,
@@ -84,9 +85,9 @@ impl Keeper {
         self.started_blank && self.ready_at.lock().is_none()
     }
 
-    /// Returns why the server is unready apart from its own groups. The cluster must have been
-    /// whole once since this process started, because platforms stop the next machine when this one
-    /// is ready.
+    /// Returns why the server is unready, apart from its own groups. The whole cluster must have
+    /// been complete once since this process started, because platforms stop the next machine when
+    /// this one is ready.
     fn cause_in_cluster(&self) -> Option<String> {
         if self.is_stopping() {
             return Some("the server is stopping".to_owned());
@@ -180,7 +181,8 @@ impl Keeper {
         })
     }
 
-    /// Returns the node's own causes, and about `limit` of its groups.
+    /// Returns why the server is not ready: the node's own causes, and about `limit` from its
+    /// groups. Each cause follows a prefix that names its group, if it has one.
     pub(super) fn causes(&self, limit: usize) -> impl Iterator<Item = (String, String)> {
         let listed = self
             .check_rule()
@@ -205,7 +207,7 @@ impl Keeper {
         Record::of(state, group, self.started_at, wall_clock())
     }
 
-    /// Returns whether a group waits for the client that has brought it.
+    /// Returns whether an adopted group still waits for the client that has its data.
     pub(super) fn waits_for_client(
         &self,
         id: &GroupId,
@@ -219,8 +221,8 @@ impl Keeper {
         is_brought && state.origins.get(id) == Some(&None) && !self.adopts(id)
     }
 
-    /// Returns whether a group is moving to this server or away from it, so that this copy's state says
-    /// nothing about the server. First readiness waits for the arriving ones.
+    /// Returns whether a group is moving to this server or away from it, so that this copy's state
+    /// says nothing about the server. First readiness waits for the arriving ones.
     fn is_in_transit(&self, group: &Overview) -> bool {
         let (shared, id) = (&group.shared, group.config.group_id());
         let Some(kept) = shared
@@ -284,7 +286,7 @@ impl Keeper {
         let errors = status
             .problems
             .into_iter()
-            .filter(|problem| problem.is_error && !NOT_THE_SERVERS.contains(&&*problem.kind));
+            .filter(|problem| problem.is_error && !IGNORED_FOR_READINESS.contains(&&*problem.kind));
         let stopped = status
             .halted
             .map(|halted| halted.to_string())

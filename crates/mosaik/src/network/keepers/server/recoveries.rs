@@ -1,7 +1,8 @@
 //! Keeps the copies from before a group's recovery from serving.
 //!
 //! Lost keepers that return may follow the recovered registry, and still have a majority of another
-//! group among themselves. In a spread cluster, a recovery also changes its objects' stamps (ADR 72).
+//! group among themselves. In a spread cluster, a recovery also changes its objects' stamps
+//! (ADR 72).
 
 use {
     super::{Keeper, Refusal, kept_of, registry::Command},
@@ -31,8 +32,9 @@ impl Keeper {
         ))
     }
 
-    /// Returns the generation for the stamps of a copy. Fails between the recovery of its group and
-    /// the registry's record of that, when clients could not tell that the data has gone back.
+    /// Returns the generation for the stamps of a copy. Fails after a recovery of its group until
+    /// the registry has recorded it, because clients could not tell that the data has been rolled
+    /// back.
     pub(super) fn stamped_generation(
         &self,
         object: &GroupId,
@@ -69,12 +71,13 @@ impl Keeper {
                     .recoveries
                     .get(&group)
                     .is_some_and(|(keeper, then)| *keeper == self.id && count < *then);
-                let is_news = state.origins.contains_key(&group)
+                let is_unrecorded = state.origins.contains_key(&group)
                     && state.holders(&group).contains(&self.id)
                     && (count > state.recoveries(&group) || has_merged)
                     // A restored server recovers groups of which it is no holder.
                     || state.misses_recovery(&group, count);
-                (is_news && state.fate(&group, self.copies.generation(&group)) != Fate::Dropped)
+                (is_unrecorded
+                    && state.fate(&group, self.copies.generation(&group)) != Fate::Dropped)
                     .then_some(Command::Recovered {
                         group,
                         keeper: self.id,

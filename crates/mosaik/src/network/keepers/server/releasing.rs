@@ -1,8 +1,8 @@
 //! Erases this server's copies of the groups that have moved to other servers (ADR 70).
 //!
-//! Once a group's holders confirm their copies, the server *releases* its own: whatever has opened the
-//! group closes it, or a machine's member becomes dormant. The holders then remove that member, which
-//! could otherwise regain its vote, and confirm again. Only then is the copy erased.
+//! Once a group's holders confirm their copies, the server *releases* its own: the code that opened
+//! the group closes it, or a machine's member becomes dormant. The holders then remove that member,
+//! which could otherwise regain its vote, and confirm again. Only then is the copy erased.
 
 use {
     super::{
@@ -27,9 +27,9 @@ use {
 
 /// The most groups in one round.
 const BATCH: usize = 256;
-/// How long a released copy waits for the second confirmation. After that, it is opened again, because its
-/// group may need it.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a released copy waits for the second confirmation. After that, it is opened again,
+/// because its group may need it.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Release {
     member: Arc<Overview>,
@@ -124,7 +124,8 @@ impl Keeper {
         }
     }
 
-    /// Returns the released copies whose members have stopped. A program's own handle keeps its replica.
+    /// Returns the released copies whose members have stopped. A program's own handle keeps its
+    /// replica.
     fn closed(&self) -> BTreeMap<GroupId, Holding> {
         let (state, mut releases) = (self.state.borrow(), self.holdings.releases.lock());
         releases.0.retain(|id, _| !state.assigns(&self.id, id));
@@ -143,7 +144,8 @@ impl Keeper {
         state.descriptions.contains_key(topic) && !self.keeps_by(&state, topic)
     }
 
-    /// Removes the files of the `unwanted` topics, unless an open log has them, as after a split. Blocks.
+    /// Removes the files of the `unwanted` topics, unless an open log has them, as after a split.
+    /// Blocks.
     fn remove_topics(
         &self,
         directory: &Path,
@@ -159,8 +161,8 @@ impl Keeper {
             .try_for_each(|(_, path)| remove_directory(path))
     }
 
-    /// Removes the files of the topics in these released logs, and of any others that have left this
-    /// server. Blocks.
+    /// Removes the files of the topics in these released logs, and of any others that have left
+    /// this server. Blocks.
     fn remove_items(&self, directory: &Path, released: &[&dyn HeldTopics]) -> io::Result<()> {
         let own: BTreeSet<_> = released.iter().flat_map(|log| log.topics()).collect();
         released
@@ -172,14 +174,15 @@ impl Keeper {
         })
     }
 
-    /// Returns whether the registry is current and all logs are open. A log that is not open yet could have
-    /// topics in the directories that are to be removed.
-    async fn knows_its_topics(&self) -> bool {
+    /// Returns whether the registry is current and all logs are open. Until then, a directory that
+    /// seems unused may belong to a topic of a log that is not open yet.
+    async fn knows_all_topics(&self) -> bool {
         self.barrier().await.is_ok() && self.unopened(b"").is_none()
     }
 
-    /// Removes the files of the topics that a split has moved to a log which this server never had. That
-    /// happens to a server that follows the old log without holding it. Returns whether there were no such files.
+    /// Removes the files of the topics that a split has moved to a log which this server never had.
+    /// That happens to a server that follows the old log without holding it. Returns whether there
+    /// were no such files.
     async fn erase_split_off(self: &Arc<Self>) -> io::Result<bool> {
         let groups = &self.node.groups;
         let stored = groups.with_store(|store| topic_directories(store.directory()));
@@ -190,7 +193,7 @@ impl Keeper {
         let blank_copies: BTreeMap<_, _> = left
             .map(|(topic, _)| (self.state.borrow().group_of(&topic), Holding::default()))
             .collect();
-        if blank_copies.is_empty() || !self.knows_its_topics().await {
+        if blank_copies.is_empty() || !self.knows_all_topics().await {
             return Ok(blank_copies.is_empty());
         }
         let ask = |logs| Question::Groups(Some(logs));
@@ -228,7 +231,8 @@ impl Keeper {
                 .collect(),
         );
         let erased = groups.with_store(move |store| {
-            // The files go first, because only the group leads to them after a crash.
+            // Remove the files before the group, because after a crash they can only be found
+            // through the group.
             let logs: Vec<_> = members
                 .iter()
                 .filter_map(|member| member.shared.shared_log())
@@ -264,7 +268,7 @@ impl Keeper {
             logs.for_each(|log| log.close_files());
         })
         .await;
-        let mut surplus = if self.knows_its_topics().await {
+        let mut surplus = if self.knows_all_topics().await {
             self.surplus(&closed, Question::Departed).await
         } else {
             BTreeSet::new()
@@ -285,7 +289,8 @@ impl Keeper {
         };
         let mut releases = self.holdings.releases.lock();
         let ended = releases.0.extract_if(.., |id, release| {
-            release.is_erasing || closed.contains_key(id) && release.since.elapsed() >= PATIENCE
+            release.is_erasing
+                || closed.contains_key(id) && release.since.elapsed() >= CONFIRMATION_TIMEOUT
         });
         let has_ended = ended.count() > 0;
         drop(releases);
@@ -298,7 +303,7 @@ impl Keeper {
 
     pub(super) async fn release_copies(self: &Arc<Self>) {
         let mut had_failed = false;
-        // The registry's position when no topic that has left had files here.
+        // The registry's position at the latest check that found no files of departed topics.
         let mut clean_at = None;
         loop {
             sleep(INTERVAL + self.node.groups.pause_after_pass()).await;

@@ -19,7 +19,8 @@ use {
     std::sync::Arc,
 };
 
-/// Several times the number of calls that one peer may make.
+/// The limit on concurrent requests. It is several times the number of calls that one peer may
+/// make.
 const MAX_CONCURRENT: usize = 8_192;
 
 /// Opens collections from their descriptions. The server implements this.
@@ -92,8 +93,8 @@ impl Keeper {
                 return Ok(reply.deferring(refusal));
             }
         }
-        // Under grants, only servers say which groups exist, and none takes its content from a
-        // client.
+        // With grants, only servers may say which groups exist, and no group takes its content from
+        // a client.
         let is_trusted = self.access().is_none_or(|access| access.trusts(client));
         request
             .existing
@@ -201,8 +202,8 @@ impl Keeper {
         })
     }
 
-    /// Returns whether a copy with this `root` began apart from this node's, or `None` unless both
-    /// have a history.
+    /// Returns whether a copy with this `root` has a history separate from this node's. Returns
+    /// `None` unless both have a history.
     fn is_private(&self, id: &GroupId, root: Option<Digest>) -> Option<bool> {
         let own = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()?;
         Some(own.shared.root()? != root?)
@@ -267,7 +268,7 @@ impl Keeper {
         self.check_group(&group)
     }
 
-    pub(super) fn check_room(&self) -> Result<(), Refusal> {
+    pub(super) fn check_group_limit(&self) -> Result<(), Refusal> {
         if self.state.borrow().origins.len() < MAX_GROUPS {
             return Ok(());
         }
@@ -279,8 +280,9 @@ impl Keeper {
 }
 
 impl Reply {
-    /// Leaves the answer to an object's holders. Clients go on to the next server after a
-    /// reply without keepers, and use what it has `named` only if no holder answers.
+    /// Returns a reply that sends the client on to the object's holders. After a reply without
+    /// keepers, a client tries the next server, and uses the reply's `named` only if no holder
+    /// answers.
     fn deferring(self, refusal: Refusal) -> Self {
         Self {
             stamp: self.stamp,

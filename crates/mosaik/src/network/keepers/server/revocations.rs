@@ -1,5 +1,5 @@
-//! Has a server's revocations stored at its backup location, and repeats them after a restore or
-//! recovery. The tool reads and writes the location.
+//! Lets the tool store a server's revocations at its backup location, and repeat them after a
+//! restore or recovery. The tool reads and writes the location.
 
 use {
     super::{Keeper, Refusal, registry::Command},
@@ -26,7 +26,8 @@ impl Rights {
         keeper.access().map(|_| Self(Arc::clone(keeper)))
     }
 
-    /// Returns the id of the epoch and the revision of its grants, unless they may lack revocations.
+    /// Returns the id of the epoch and the revision of its grants, unless they may lack
+    /// revocations.
     pub fn revision(&self) -> Option<(u64, u64)> {
         let state = self.0.state.borrow();
         let revision = (state.directory.epoch.id, state.grants.revision);
@@ -40,15 +41,15 @@ impl Rights {
             .then(|| Revocations::of(&state.grants))
     }
 
-    /// Returns the id of the epoch that the data has been restored or recovered from, until the grants are
-    /// confirmed.
+    /// Returns the id of the epoch that the data has been restored or recovered from, until the
+    /// grants are confirmed.
     pub fn restored_from(&self) -> Option<u64> {
         let state = self.0.state.borrow();
         state.doubted_before().and(state.directory.previous_epoch())
     }
 
-    /// Repeats the `last` revocations of the epoch that the data is [from](Self::restored_from). Returns
-    /// whether they are at least as recent as the data, and so complete for that epoch.
+    /// Repeats the `last` revocations of the epoch that the data is [from](Self::restored_from).
+    /// Returns whether they are at least as recent as the data, and so complete for that epoch.
     pub async fn repeat(&self, last: &Revocations) -> Result<bool, Refused> {
         let is_complete = self.0.state.borrow().grants.revision <= last.revision;
         for change in self.missing(last) {
@@ -88,14 +89,14 @@ impl Rights {
 }
 
 impl Keeper {
-    /// Returns whether the registry's state has begun the epoch of its lineage, and so tells whether the
-    /// grants are in doubt.
+    /// Returns whether the registry has begun the epoch of its lineage. Only then does its state
+    /// tell whether the grants may have been rolled back.
     pub(super) fn has_begun_epoch(&self) -> bool {
         self.identity().is_some_and(|own| own.epoch.time != 0)
     }
 
-    /// Waits until the backup location, if there is one, has every revocation so far. Grants that are in
-    /// doubt are stored only once they are confirmed.
+    /// Waits until the backup location, if there is one, has every revocation so far. Grants that
+    /// may have been rolled back are stored only once they are confirmed.
     pub(crate) async fn await_stored_revocations(&self) -> Result<(), Refusal> {
         let Some(mut offsite) = self.offsite.clone() else {
             return Ok(());

@@ -32,7 +32,7 @@ use {
     tokio::time::{Instant, sleep, timeout},
 };
 
-const ROUND: Duration = Duration::from_secs(5);
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a server runs before it is given groups, so that one that keeps crashing gets none.
 const PROBATION: Duration = Duration::from_secs(8);
@@ -101,7 +101,7 @@ impl Keeper {
             })
         });
         for round in 0..usize::MAX {
-            sleep(ROUND).await;
+            sleep(ROUND_INTERVAL).await;
             for handover in spreader.plan(round).await.unwrap_or_default() {
                 if !spreader.hand_over(handover).await {
                     break;

@@ -47,7 +47,8 @@ pub(super) struct Survey {
     sweep: Sweep,
     keepers: Vec<Digest>,
     groups: BTreeMap<GroupId, Surveyed>,
-    /// The placed groups that this server is to hold, and the machines of which it is a dormant member.
+    /// The placed groups that this server is to hold, and the machines of which it is a dormant
+    /// member.
     assigned: BTreeSet<GroupId>,
     dormant: BTreeSet<GroupId>,
 }
@@ -62,7 +63,7 @@ impl Survey {
         self.update_assigned(keeper, &scope);
         self.dormant
             .retain(|id| matches!(&scope, Scope::Only(ids) if !ids.contains(id)));
-        let mut news = Vec::new();
+        let mut updates = Vec::new();
         for group in keeper.node.groups.overview_with_dormant(&scope) {
             // Skip a group that the program has closed. One that has halted still needs a copy.
             let has_ended = *group.shared.ended.borrow();
@@ -88,10 +89,10 @@ impl Survey {
             if surveyed.facts.is_passing {
                 self.sweep.again(id);
             }
-            news.push((id, surveyed));
+            updates.push((id, surveyed));
         }
         scope.retain(&mut self.groups, |_, _| false);
-        self.groups.extend(news);
+        self.groups.extend(updates);
     }
 
     fn update_assigned(&mut self, keeper: &Keeper, scope: &Scope) {
@@ -261,7 +262,8 @@ impl Keeper {
         let (id, shared) = (group.config.group_id(), &group.shared);
         let mut surveyed = self.survey(group, holders, before);
         let facts = &mut surveyed.facts;
-        // A member that has not been given these holders could still return a vote to an earlier one.
+        // A member that has not been given these holders could still return a vote to an earlier
+        // one.
         let is_steered = are_same(&shared.listed_keepers(), holders);
         let is_settled = is_steered
             && facts.is_copied

@@ -1,4 +1,4 @@
-//! Chooses which source supplies each group, and which its topics' files.
+//! Chooses which source supplies each group, and which source supplies the files of its topics.
 
 use {
     super::wire::{Offer, Offered, Selection},
@@ -35,7 +35,8 @@ impl Choice {
             }
         }
         let groups = all.into_iter().filter_map(|(id, copies)| {
-            // The earlier holders of a name that was dropped and created again may still lead theirs.
+            // Prefer the live generation. If a name was dropped and created again, its earlier
+            // holders may still lead the dropped copy.
             let (server, copy) = *copies.iter().max_by_key(|(_, copy)| {
                 let generation = copy.note.map_or(Generation::ADOPTED, |note| note.1);
                 let is_live = state.fate(&id, generation) != Fate::Dropped;

@@ -1,9 +1,9 @@
 //! Backs up a spread cluster as one cut, although no server has every group (ADR 72).
 //!
-//! The server that makes the backup is its *coordinator*, and each server in service is a `source`. The
-//! sources hold their groups still at one moment, and freeze their stores. The coordinator makes its
-//! `choice` among the copies, and `writing` turns those into an ordinary backup. Verifying that is left
-//! to the caller.
+//! The server that makes the backup is its *coordinator*, and each server in service is a `source`.
+//! The sources hold their groups still at one moment, and freeze their stores. The coordinator
+//! makes its `choice` among the copies, and `writing` turns those into an ordinary backup.
+//! Verifying that is left to the caller.
 
 mod choice;
 mod source;
@@ -40,11 +40,11 @@ use {
     wire::{Reply, Request, Step},
 };
 
-/// How often a backup begins, if its sources fail while they send their copies.
-const ATTEMPTS: usize = 3;
-/// How often the sources are held, while a group is outside the cut. The pauses add up to more than
-/// an election takes.
-const HOLDS: usize = 6;
+/// The most attempts at a backup whose sources fail while they send their copies.
+const MAX_ATTEMPTS: usize = 3;
+/// The most attempts to hold the sources while a group is outside the cut. The pauses between them
+/// add up to more than an election takes.
+const MAX_HOLDS: usize = 6;
 const HOLD_PAUSE: Duration = Duration::from_secs(1);
 /// How long the sources may take to hold still. The rest of a hold is for the release to arrive.
 const HOLD_TIMEOUT: Duration = MAX_HOLD.saturating_sub(Duration::from_millis(300));
@@ -52,7 +52,8 @@ const HOLD_TIMEOUT: Duration = MAX_HOLD.saturating_sub(Duration::from_millis(300
 const QUICK_TIMEOUT: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a backup waits for another one, and then for a source to prepare.
-const WAIT_TIMEOUT: Duration = source::SHED_TIMEOUT.saturating_add(Duration::from_secs(30));
+const WAIT_TIMEOUT: Duration =
+    source::REMOVE_DELETED_TIMEOUT.saturating_add(Duration::from_secs(30));
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -87,8 +88,9 @@ struct Coordinator<'a> {
 }
 
 impl Keeper {
-    /// Writes all groups of the cluster into a new directory, with the `copied` files of this server's.
-    /// Also returns a line for each group outside the cut. Dropping the future cancels the backup.
+    /// Writes all groups of the cluster into a new directory, with the `copied` files of this
+    /// server's. Also returns a line for each group outside the cut. Dropping the future cancels
+    /// the backup.
     pub(crate) async fn back_up_cluster(
         &self,
         to: &Path,
@@ -116,7 +118,7 @@ impl Keeper {
             let sources = coordinator.sources().into_iter();
             join_all(sources.map(|server| coordinator.dismiss(server))).await;
             match outcome {
-                Err(error @ CutError::Source { .. }) if attempt < ATTEMPTS => {
+                Err(error @ CutError::Source { .. }) if attempt < MAX_ATTEMPTS => {
                     tracing::warn!("the backup begins again: {error}");
                     attempt += 1;
                 }
@@ -146,8 +148,8 @@ impl Coordinator<'_> {
         Err(CutError::Source { server, why })
     }
 
-    /// Repeats a step while the server asks for that. Returns whether the step is done.
-    async fn insist(&self, server: PeerId, step: Step) -> Result<bool, CutError> {
+    /// Repeats a step while the server answers `Wait`. Returns whether the step was done in time.
+    async fn repeat_until_done(&self, server: PeerId, step: Step) -> Result<bool, CutError> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         while Instant::now() < deadline {
             match self.ask(server, step.clone(), QUICK_TIMEOUT).await? {
@@ -180,7 +182,8 @@ impl Coordinator<'_> {
         self.dismiss(server).await;
     }
 
-    /// Reserves the servers in the order of their ids, so that two backups never wait for each other.
+    /// Reserves the servers in the order of their ids, so that two backups never wait for each
+    /// other.
     async fn reserve(&self) -> Result<(), CutError> {
         let keeper = self.keeper;
         let epoch = keeper.identity().ok_or(CutError::NoRegistry)?.epoch.id;
@@ -193,7 +196,7 @@ impl Coordinator<'_> {
         // A server that is not found fails its first step.
         drop(timeout(QUICK_TIMEOUT, found).await);
         for server in servers {
-            match self.insist(server, Step::Reserve(epoch)).await {
+            match self.repeat_until_done(server, Step::Reserve(epoch)).await {
                 Ok(true) => drop(self.sources.lock().insert(server)),
                 Ok(false) => return Err(CutError::Busy),
                 Err(error) => tracing::warn!("the backup goes on without {error}"),
@@ -203,7 +206,7 @@ impl Coordinator<'_> {
     }
 
     async fn await_ready(&self, server: PeerId) {
-        let error = match self.insist(server, Step::Renew).await {
+        let error = match self.repeat_until_done(server, Step::Renew).await {
             Ok(true) => return,
             Ok(false) => {
                 let why = format!("not ready within {WAIT_TIMEOUT:?}");
@@ -214,8 +217,8 @@ impl Coordinator<'_> {
         self.give_up(server, &error).await;
     }
 
-    /// Holds all sources at once. No release is sent before the last hold that counts has begun, so
-    /// the holds that last until their release have that moment in common.
+    /// Holds all sources at once. Releases are sent only after every source has answered its hold
+    /// or timed out. So there is one moment at which all the sources that count were held.
     async fn hold(&self) -> Choice {
         let holds = self.sources().into_iter().map(|server| async move {
             let reply = self.ask(server, Step::Hold, HOLD_TIMEOUT).await;
@@ -240,11 +243,12 @@ impl Coordinator<'_> {
         Choice::new(offers, &self.keeper.state.borrow())
     }
 
-    /// Holds the sources until the cut covers every group, apart from those that come or go meanwhile.
+    /// Holds the sources until the cut covers every group, apart from those that come or go
+    /// meanwhile.
     async fn cut(&self) -> Choice {
         let state = &self.keeper.state;
         let mut lasting: Vec<_> = state.borrow().origins.keys().copied().collect();
-        for _ in 1..HOLDS {
+        for _ in 1..MAX_HOLDS {
             let choice = self.hold().await;
             lasting.retain(|id| state.borrow().origins.contains_key(id));
             let mut wanted = lasting.iter().chain([self.keeper.registry.id()]);
@@ -256,7 +260,8 @@ impl Coordinator<'_> {
         self.hold().await
     }
 
-    /// Passes the chosen copies on, one source after the other. Ends early if the writer has failed.
+    /// Passes the chosen copies to the writer, one source after the other. Ends early if the writer
+    /// has failed.
     async fn fetch(
         &self,
         choice: &Choice,

@@ -38,9 +38,10 @@ use {
 /// How long a reservation outlasts the coordinator's latest request.
 const LEASE: Duration = Duration::from_secs(15);
 /// How long a source may take to remove deleted values.
-pub(super) const SHED_TIMEOUT: Duration = Duration::from_mins(2);
+pub(super) const REMOVE_DELETED_TIMEOUT: Duration = Duration::from_mins(2);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
-/// Only one page is under way at a time, so that commits on the same connection wait little.
+/// The size of a page. Only one is under way at a time, so that commits on the same connection wait
+/// little.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The lineage and term of each group that this server leads.
@@ -60,15 +61,15 @@ struct Session {
     coordinator: PeerId,
     renewed_at: Mutex<Instant>,
     is_ready: AtomicBool,
-    /// The topics that each group has had during the session. A frozen log may still need the files of
-    /// a topic that has left it since.
+    /// The topics that each group has had during the session. A frozen log may still need the files
+    /// of a topic that has left it since.
     topics: Mutex<BTreeMap<GroupId, BTreeSet<GroupId>>>,
-    /// The latest turn, and what it has left for the next.
+    /// The sequence number of the latest request, and the stage that it has left for the next one.
     stage: Mutex<(u64, Stage)>,
 }
 
 impl Session {
-    fn begin_turn(&self, turn: u64) -> io::Result<Stage> {
+    fn begin_request(&self, turn: u64) -> io::Result<Stage> {
         let (latest, stage) = &mut *self.stage.lock();
         if turn <= *latest {
             return Err(io::Error::other("the request is late"));
@@ -77,7 +78,7 @@ impl Session {
         Ok(core::mem::take(stage))
     }
 
-    fn end_turn(&self, turn: u64, next: Stage) -> io::Result<()> {
+    fn end_request(&self, turn: u64, next: Stage) -> io::Result<()> {
         let (latest, stage) = &mut *self.stage.lock();
         if turn != *latest {
             return Err(io::Error::other("a later request has begun"));
@@ -134,8 +135,12 @@ impl Source {
             return pending().await;
         };
         let prepared = async {
-            let shed = timeout(SHED_TIMEOUT, self.keeper.shed(false)).await;
-            if let Err(why) = shed.map_err(io::Error::from).flatten() {
+            let removed = timeout(
+                REMOVE_DELETED_TIMEOUT,
+                self.keeper.remove_deleted_values(false),
+            )
+            .await;
+            if let Err(why) = removed.map_err(io::Error::from).flatten() {
                 tracing::warn!("the backup may contain values that were deleted: {why}");
             }
             let _files = self.keeper.item_files.write().await;
@@ -219,9 +224,9 @@ impl Source {
             _ if !session.is_ready.load(Ordering::Acquire) => return Ok(Reply::Wait),
             Step::Renew => {}
             step => {
-                let stage = session.begin_turn(turn)?;
+                let stage = session.begin_request(turn)?;
                 let (next, reply) = Box::pin(self.advance(&session, stage, step)).await?;
-                return session.end_turn(turn, next).map(|()| reply);
+                return session.end_request(turn, next).map(|()| reply);
             }
         }
         Ok(Reply::Done)
@@ -288,7 +293,8 @@ impl Source {
         join_all(confirmed).await.into_iter().flatten().collect()
     }
 
-    /// After a failed hold, the copies are still of use for the groups that have no better one.
+    /// Freezes the store unless the hold has, and describes its copies. Even after a failed hold,
+    /// they are of use for the groups that have no better copy.
     async fn offer(
         &self,
         session: &Session,

@@ -12,7 +12,7 @@ use {
 pub(super) struct Request {
     /// A random id for one attempt at a backup.
     pub(super) backup: Digest,
-    /// Grows with each request, so that a source can refuse one that arrives late.
+    /// The request's sequence number, by which a source refuses a request that arrives late.
     pub(super) turn: u64,
     pub(super) step: Step,
 }

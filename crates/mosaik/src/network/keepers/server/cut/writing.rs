@@ -39,7 +39,7 @@ impl Read for Pages {
     }
 }
 
-/// Makes another server's hard state the `owner`'s, who may then open the group. Like every member that
+/// Rewrites another server's hard state so that `owner` may open the group. Like every member that
 /// starts from a backup, the owner takes a new incarnation, and so inherits no vote (ADR 8).
 fn adopt(stored: Bytes, owner: PeerKey) -> io::Result<Bytes> {
     let hard = HardState::decode(stored);
@@ -48,8 +48,8 @@ fn adopt(stored: Bytes, owner: PeerKey) -> io::Result<Bytes> {
     Ok(hard.encode())
 }
 
-/// Keeps the backup from filling a disk, which may be the server's own. Blocks.
-fn check_room(to: &Path, content_bytes: u64) -> io::Result<()> {
+/// Fails if the backup would fill the target's disk, which may be the server's own. Blocks.
+fn check_free_space(to: &Path, content_bytes: u64) -> io::Result<()> {
     let needed = (content_bytes / 4)
         .saturating_mul(5)
         .saturating_add(2 * DiskOptions::DEFAULT.journal_bytes);
@@ -65,7 +65,8 @@ fn check_room(to: &Path, content_bytes: u64) -> io::Result<()> {
 }
 
 impl Keeper {
-    /// Returns the files that describe the stored groups, with each group as its source describes it.
+    /// Returns the files that describe the stored groups, with each group as its source describes
+    /// it.
     fn describe_copies(&self, choice: &Choice) -> io::Result<[(&'static str, Vec<u8>); 2]> {
         let mut notes = Notes {
             groups: self.copies.notes.lock().groups.clone(),
@@ -100,7 +101,7 @@ impl Keeper {
         let groups = choice.groups.keys().copied().collect();
         let owner = PeerKey(*self.id.as_bytes());
         let assembled = self.node.groups.with_store(move |store| {
-            check_room(&to, bytes)?;
+            check_free_space(&to, bytes)?;
             let current = Some(Bytes::new());
             let parts = Parts {
                 exports: &mut Pages { queue, current },
