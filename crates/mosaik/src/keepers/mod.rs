@@ -24,7 +24,7 @@
 pub(crate) mod admin;
 mod calls;
 mod collections;
-mod errands;
+mod forwarding;
 mod object;
 mod server;
 mod topics;

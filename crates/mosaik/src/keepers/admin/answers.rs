@@ -12,7 +12,7 @@ use {
         keepers::{
             calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
             collections::CollectionServer,
-            errands::ForwardedRequest,
+            forwarding::ForwardedRequest,
             object::{Details, Error, Object, ObjectState, rule_names},
             topics,
         },

@@ -6,7 +6,7 @@ use {
     crate::{
         keepers::{
             calls::{Asker, Call, ObjectRef, Outlet, Piece},
-            errands::{Finding, ForwardedRequest, unexpected},
+            forwarding::{Finding, ForwardedRequest, unexpected},
             object::{Details, Error, Object, ObjectState},
         },
         util::GroupId,

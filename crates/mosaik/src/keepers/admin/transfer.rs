@@ -18,7 +18,7 @@ use {
         keepers::{
             calls::Piece,
             collections::Stored,
-            errands::interrupted,
+            forwarding::interrupted,
             object::{Details, Error, Object, ObjectState, Selection},
             topics,
         },

@@ -3,7 +3,7 @@
 use {
     super::{TopicServer, log::Log},
     crate::{
-        keepers::errands::{Finding, ForwardedRequest, unexpected},
+        keepers::forwarding::{Finding, ForwardedRequest, unexpected},
         peer::PeerInfo,
         topics::{
             state::{Rules, root},

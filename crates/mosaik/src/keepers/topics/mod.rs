@@ -39,7 +39,7 @@ mod store;
 mod throttle;
 
 use {
-    super::{Server, errands::Forwarder},
+    super::{Server, forwarding::Forwarder},
     crate::{
         discovery::Discovery,
         functions::Functions,

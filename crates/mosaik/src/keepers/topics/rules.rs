@@ -4,7 +4,7 @@ use {
     super::{TopicServer, log::topic_id, replica::Replica},
     crate::{
         keepers::{
-            errands::{Finding, ForwardedRequest, unexpected},
+            forwarding::{Finding, ForwardedRequest, unexpected},
             object,
         },
         peer::PeerInfo,
