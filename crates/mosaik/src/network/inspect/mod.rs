@@ -19,16 +19,16 @@
 
 pub(super) mod gauges;
 mod groups;
-mod inspector;
 mod local;
 mod problems;
 pub(super) mod remote;
+mod report;
 mod stopped;
 mod topics;
 
 #[doc(hidden)]
 pub use crate::util::inspection::problem_kind;
-pub(super) use inspector::report;
+pub(super) use report::report;
 pub use {
     crate::util::inspection::report::{
         CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,
