@@ -28,11 +28,13 @@ pub mod keys;
 mod local;
 #[cfg(feature = "prometheus")]
 pub(crate) mod prometheus;
+mod refused;
 mod relay;
 pub(crate) mod renewal;
 mod shutdown;
 mod status;
 mod store;
+mod subsystems;
 #[cfg(test)]
 mod tests;
 mod ticket_file;

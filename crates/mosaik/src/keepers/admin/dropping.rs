@@ -1,14 +1,19 @@
-//! A server's side of a drop: what goes with an object, who may drop it, and who has erased it.
+//! A server's side of a drop: which topics are dropped with an object, who may drop it, and which
+//! servers have erased it.
 
 use {
     super::{
-        Erasure, Error, Object,
-        answers::{Admin, Asker, POLL, unknown},
+        answers::{Admin, POLL_TIMEOUT, unknown},
         granting,
-        object::Details,
-        wire::{Answer, ObjectRef},
+        wire::Answer,
     },
-    crate::collections::service::wire::MAX_BATCH,
+    crate::{
+        collections::service::wire::MAX_BATCH,
+        keepers::{
+            calls::{Asker, ObjectRef},
+            object::{Details, Erasure, Error, Object},
+        },
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
         MachineDescription, Shard,
@@ -32,7 +37,8 @@ impl Admin {
             .filter_map(|target| self.target(*target).ok())
             .collect();
         let Some((first, details)) = objects.first().cloned() else {
-            // The first attempt may have ended before its wait.
+            // Still wait for absent servers, because the first attempt may have ended before it
+            // did.
             self.keeper.outlast_absent_servers(&BTreeSet::new()).await;
             return Ok(());
         };
@@ -114,8 +120,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Returns a topic's dead letters or a machine's outputs, which the next object of that name must
-    /// not inherit.
+    /// Returns a topic's dead letters or a machine's outputs, which the next object of that name
+    /// must not inherit.
     fn topics_of(&self, owner: &Object, details: &Details) -> Vec<(Object, Details)> {
         let names = match details {
             Details::Topic => vec![owner.name.clone()],
@@ -177,7 +183,7 @@ impl Admin {
         let (mut state, running) = (self.keeper.state.clone(), self.keeper.running());
         let is_done = |state: &State, id: &Digest| state.directory.has_erased(id, upto);
         let is_final = timeout(
-            POLL,
+            POLL_TIMEOUT,
             state.wait_for(|state| {
                 running
                     .iter()

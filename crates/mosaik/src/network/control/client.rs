@@ -15,10 +15,12 @@ use {
         stopped,
     },
     crate::{
-        network::inspect,
         primitives::{Datum, Digest},
-        transport::links::header::VERSION,
-        util::{GroupId, inspection::report::Report},
+        transport::{
+            IncompatiblePeer,
+            links::{Mismatch, header::VERSION},
+        },
+        util::{GroupId, PeerId, inspection::report::Report},
     },
     core::time::Duration,
     futures::{StreamExt, stream},
@@ -32,8 +34,8 @@ use {
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Response timeout when listing all local nodes. It is short, so that a suspended node,
 /// which never answers, does not hold up the listing for long.
-const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
-const CONCURRENT: usize = 64;
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_CONCURRENT: usize = 64;
 
 /// Where a running node is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +88,7 @@ impl Target {
         self.change(asked).await
     }
 
-    /// Has a keeper serve again although a later epoch has superseded its own.
+    /// Makes a keeper serve again although a later epoch has superseded its own.
     pub async fn resume(&self) -> Result<super::KeepersOverview, Refused> {
         self.change(request(message::RESUME, None, None)).await
     }
@@ -96,7 +98,7 @@ impl Target {
         self.exchange(asked).await
     }
 
-    /// Refuses a node of another release, which takes this release's nodes for lost.
+    /// Refuses a node of another release, because it wrongly counts this release's nodes as lost.
     async fn check_release(&self) -> Result<(), Refused> {
         let question = request(message::WIRE_VERSION, None, None);
         // A report is large, so only a node that does not confirm the version is asked for one.
@@ -105,7 +107,7 @@ impl Target {
         }
         let question = request(message::INSPECT, None, None);
         let report: Option<Report> = ask(self, question, RESPONSE_TIMEOUT, &|| true).await?;
-        let other = report.as_ref().and_then(inspect::other_release_of);
+        let other = report.as_ref().and_then(other_release_of);
         other.map_or(Ok(()), |other| Err(Refused::new(other)))
     }
 
@@ -131,11 +133,11 @@ pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
     let sockets = Vec::new();
     let answers = stream::iter(sockets).map(async |socket| {
         let (target, asked) = (Target::Socket(socket), request(message::STATUS, None, None));
-        let answer = ask(&target, asked, SILENCE_OF_ANY, &|| true).await;
+        let answer = ask(&target, asked, LISTING_TIMEOUT, &|| true).await;
         Some(answer.transpose()?.map(|node| (target, node)))
     });
     answers
-        .buffer_unordered(CONCURRENT)
+        .buffer_unordered(MAX_CONCURRENT)
         .filter_map(core::future::ready)
         .collect()
         .await
@@ -162,6 +164,15 @@ pub(in crate::network) async fn inspect(socket: &Path) -> Result<Option<Report>,
     .await
 }
 
+/// Returns the reporting node, if it cannot work with the nodes of this release.
+pub(in crate::network) fn other_release_of(report: &Report) -> Option<IncompatiblePeer> {
+    (report.wire_version != VERSION).then_some(IncompatiblePeer {
+        peer: PeerId::from_bytes(report.node.id.as_bytes()).ok()?,
+        mismatch: Mismatch::of_release(report.wire_version > VERSION),
+        process: Some(report.process),
+    })
+}
+
 /// Returns the live state of a node's groups, or their stored state if the node is stopped.
 #[mosaik_macros::precompiled]
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
@@ -179,7 +190,7 @@ pub async fn back_up(
     to: &Path,
     wanted: impl Fn() -> bool + Send + 'static,
 ) -> Result<BackUp, Refused> {
-    let to = std::path::absolute(to).map_err(|error| named(to, &error))?;
+    let to = std::path::absolute(to).map_err(|error| path_error(to, &error))?;
     let asked = request(message::BACK_UP, None, Some(&to));
     let target = Target::Directory(directory.to_owned());
     let Some(written) = ask(&target, asked, RESPONSE_TIMEOUT, &wanted).await? else {
@@ -225,7 +236,7 @@ fn request(ask: &str, group: Option<GroupId>, path: Option<&Path>) -> Request {
     }
 }
 
-fn named(path: &Path, error: &io::Error) -> Refused {
+fn path_error(path: &Path, error: &io::Error) -> Refused {
     Refused::new(format_args!("{}: {error}", path.display()))
 }
 
@@ -243,7 +254,7 @@ async fn blocking<T: Send + 'static>(
 async fn ask<D: Datum>(
     target: &Target,
     request: Request,
-    silence: Duration,
+    response_timeout: Duration,
     wanted: &(impl Fn() -> bool + Send),
 ) -> Result<Option<D>, Refused> {
     use super::socket::{NAME, Socket};
@@ -272,13 +283,13 @@ async fn ask<D: Datum>(
                 place.display()
             )));
         }
-        Err(error) => return Err(named(place, &error)),
+        Err(error) => return Err(path_error(place, &error)),
     };
     let talk = async {
         message::write(&mut stream, Kind::Done, &request).await?;
         loop {
             let next = Arrived::read(&mut stream, message::ANSWER_BYTES);
-            let arrived = timeout(silence, next).await??;
+            let arrived = timeout(response_timeout, next).await??;
             match arrived.kind {
                 // Returning closes the connection, which makes the node cancel the request.
                 Kind::Working if !wanted() => {

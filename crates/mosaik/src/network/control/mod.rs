@@ -26,8 +26,11 @@ mod stopped;
 mod verify;
 
 use {
-    super::{inspect::Inspector, keepers::Keeper, store::Opened},
-    crate::transport::{links::Links, tasks::Tasks},
+    super::{keepers::Keeper, store::Opened, subsystems::Subsystems},
+    crate::{
+        transport::{links::Links, tasks::Tasks},
+        util::inspection::report::Report,
+    },
     std::sync::Arc,
 };
 
@@ -40,6 +43,7 @@ pub use {
             offsite::{Membership, Offsite, Owner},
             revocations::Rights,
         },
+        refused::Refused,
     },
     backup::BackUp,
     client::{Target, back_up, recover, restore, running, status},
@@ -53,34 +57,24 @@ pub use {
     verify::Verified,
 };
 pub(super) use {
-    client::{inspect, listed},
+    client::{inspect, listed, other_release_of},
     listed::Listed,
 };
-
-/// An error message for the operator.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Refused(pub String);
-
-impl Refused {
-    fn new(why: impl core::fmt::Display) -> Self {
-        Self(why.to_string())
-    }
-}
 
 /// Starts the control server, which runs until the network closes.
 pub(super) fn start(
     links: &Links,
-    inspector: &Arc<Inspector>,
+    subsystems: &Arc<Subsystems>,
+    #[cfg_attr(not(unix), expect(unused_variables))] report: fn(&Subsystems) -> Report,
     disk: Option<Opened>,
     #[cfg_attr(not(unix), expect(unused_variables))] keeper: Option<Arc<Keeper>>,
 ) {
-    let (tasks, groups) = (links.tasks(), &inspector.groups);
+    let (tasks, groups) = (links.tasks(), &subsystems.groups);
     if let Some(disk) = &disk {
         tasks.spawn(revival::run(
             disk.directory.clone(),
             groups.clone(),
-            inspector.discovery.clone(),
+            subsystems.discovery.clone(),
         ));
         tasks.spawn(settings::report_other_settings(
             groups.clone(),
@@ -94,7 +88,8 @@ pub(super) fn start(
             network: *links.network_id(),
             local: links.local_id(),
             groups: groups.clone(),
-            inspector: Arc::clone(inspector),
+            subsystems: Arc::clone(subsystems),
+            report,
             disk,
             keeper,
         },

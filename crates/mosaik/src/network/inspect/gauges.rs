@@ -4,8 +4,11 @@
 //! are labelled with their ids, as in all other metrics. A topic's name is no secret.
 
 use {
-    super::{Inspector, Report},
-    crate::util::{inspection::plan::Plan, late, meter},
+    super::Report,
+    crate::{
+        network::subsystems::Subsystems,
+        util::{inspection::plan::Plan, late, meter},
+    },
     chrono::Utc,
     core::time::Duration,
     metrics::Label,
@@ -78,12 +81,12 @@ impl Drop for Exported {
 }
 
 /// Refreshes the gauges whenever the program has a metrics recorder.
-pub(in crate::network) async fn export(inspector: Arc<Inspector>) {
+pub(in crate::network) async fn export(subsystems: Arc<Subsystems>) {
     let mut exported = Exported(Values::new());
     loop {
         tokio::time::sleep(INTERVAL).await;
         if late::has_recorder() {
-            exported.replace(values(&inspector.report()));
+            exported.replace(values(&super::report(&subsystems)));
         }
     }
 }
@@ -102,7 +105,10 @@ pub(super) fn values(report: &Report) -> Values {
         let lags = producer.consumers.iter().map(|flow| flow.lag);
         (&producer.stream, lags.max().unwrap_or(0))
     });
-    let consumers = report.consumers.iter().map(|it| (&it.stream, it.unread));
+    let consumers = report
+        .consumers
+        .iter()
+        .map(|consumer| (&consumer.stream, consumer.unread));
     for (stream, lag) in producers.chain(consumers) {
         let id = stream.id.short().to_string();
         raise(key(STREAM_LAG, "stream", id), lag as f64);
@@ -117,8 +123,8 @@ pub(super) fn values(report: &Report) -> Values {
     for topic in report
         .groups
         .iter()
-        .filter_map(|it| it.topic.as_ref())
-        .filter(|it| it.exists)
+        .filter_map(|group| group.topic.as_ref())
+        .filter(|topic| topic.exists)
     {
         for (name, value) in [
             (TOPIC_BYTES, topic.bytes),

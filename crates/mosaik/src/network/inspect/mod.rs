@@ -1,7 +1,7 @@
 //! Inspection: what a running node is doing, and what is wrong with it.
 //!
-//! A [`Report`] is read-only, and contains names and counts but no payloads or keys. There are three
-//! ways to get one:
+//! A [`Report`] is read-only, and contains names and counts but no payloads or keys. There are
+//! three ways to get one:
 //!
 //! | from | with | allowed |
 //! |---|---|---|
@@ -19,18 +19,16 @@
 
 pub(super) mod gauges;
 mod groups;
-mod inspector;
 mod local;
 mod problems;
 pub(super) mod remote;
+mod report;
 mod stopped;
 mod topics;
 
-pub(super) use local::other_release_of;
-
 #[doc(hidden)]
 pub use crate::util::inspection::problem_kind;
-pub(super) use inspector::Inspector;
+pub(super) use report::report;
 pub use {
     crate::util::inspection::report::{
         CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,
