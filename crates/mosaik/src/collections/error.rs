@@ -279,7 +279,8 @@ impl<T> Error<T> {
             CommandError::Overloaded(_) => Self::Overloaded(item),
             CommandError::NotAllowed(_) => Self::NotAllowed(item),
             CommandError::Halted(_, why) => Self::Halted(item, why),
-            CommandError::Unknown { .. } | CommandError::NoResult(_) => Self::Unknown(item),
+            // `Unknown` and `NoResult`. This answer is also safe for any later variant.
+            _ => Self::Unknown(item),
         }
     }
 }

@@ -50,6 +50,15 @@ impl fmt::Display for Holder {
 }
 
 impl Holder {
+    /// Returns the text that keeps the ids of this holder's commands apart from those of others.
+    pub(crate) fn id_scope(&self) -> String {
+        match self {
+            Self::Service(name) => format!("service {name}"),
+            Self::Admin(name) => format!("admin {name}"),
+            Self::Server => String::new(),
+        }
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         match self {
             Self::Server => Ok(()),

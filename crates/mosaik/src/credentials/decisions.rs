@@ -3,13 +3,20 @@
 
 use {
     super::{Access, Holder, Version, refusals::Refusals},
-    crate::{peer::PeerEntry, tickets::Denial, util::PeerId, util::texts::DENIED},
+    crate::{
+        peer::PeerEntry,
+        tickets::Denial,
+        util::{PeerId, texts::DENIED},
+    },
     core::{fmt, time::Duration},
     mosaik_primitives::Digest,
-    mosaik_state::cluster::{
-        MachineDescription,
-        grants::{Amount, Grant, Grants, Need, Right, Target, option},
-        registry::State,
+    mosaik_state::{
+        cluster::{
+            MachineDescription,
+            grants::{Amount, Grant, Grants, Need, Right, Target, option},
+            registry::State,
+        },
+        request::{Kind, Refusal},
     },
     parking_lot::{Mutex, RwLock},
     std::{collections::BTreeMap, sync::OnceLock},
@@ -37,6 +44,17 @@ pub(crate) enum Refused {
         remedy: String,
         cause: Cause,
     },
+}
+
+impl<E> From<Refused> for Refusal<E> {
+    fn from(why: Refused) -> Self {
+        match why {
+            Refused::Unconfirmed | Refused::Restored(_) => Self::temporary(why.to_string()),
+            Refused::Denied { detail, remedy, .. } => {
+                Self::new(Kind::Denied, format!("{DENIED}{detail}"), &remedy)
+            }
+        }
+    }
 }
 
 /// The cause of a denial. A finding is withdrawn when its cause has ended.

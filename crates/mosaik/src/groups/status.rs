@@ -30,6 +30,20 @@ pub enum Role {
     Stopped,
 }
 
+impl Role {
+    /// Returns the name that reports and the tool show.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Joining => "joining",
+            Self::Follower => "follower",
+            Self::Candidate => "candidate",
+            Self::Leader => "leader",
+            Self::Merging => "merging",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
 impl From<consensus::RoleName> for Role {
     fn from(role: consensus::RoleName) -> Self {
         use consensus::RoleName;

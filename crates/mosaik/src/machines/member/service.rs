@@ -346,10 +346,10 @@ impl Service {
         let holder = self.discovery.access().zip(client);
         let holder = holder.and_then(|(access, client)| Some(access.holder(client)?.0));
         // Ids belong to a service, and sessions to a node, so that nobody gets another's outcomes.
-        let (owner, sender) = match holder {
-            Some(Holder::Service(name)) => (format!("service {name}"), Some(name)),
-            Some(Holder::Admin(name)) => (format!("admin {name}"), None),
-            Some(Holder::Server) | None => (String::new(), None),
+        let owner = holder.as_ref().map_or_default(Holder::id_scope);
+        let sender = match holder {
+            Some(Holder::Service(name)) => Some(name),
+            _ => None,
         };
         let peer = self.id_of(client);
         // A merge submits the batches of a losing fork again, which must not count as late ones.

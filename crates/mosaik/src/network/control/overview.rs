@@ -4,7 +4,7 @@ use {
     super::OtherSettings,
     crate::{
         discovery::Discovery,
-        groups::{GroupMember, GroupStatus, Overview, Role, Standing, Stored},
+        groups::{GroupMember, GroupStatus, Overview, Standing, Stored},
         transport::IncompatiblePeer,
         util::{
             GroupId, NetworkId, PeerId,
@@ -156,17 +156,6 @@ fn digest(peer: &PeerId) -> Digest {
     Digest::from_bytes(*peer.as_bytes())
 }
 
-const fn role(role: Role) -> &'static str {
-    match role {
-        Role::Joining => "joining",
-        Role::Follower => "follower",
-        Role::Candidate => "candidate",
-        Role::Leader => "leader",
-        Role::Merging => "merging",
-        Role::Stopped => "stopped",
-    }
-}
-
 const fn standing(standing: Standing) -> &'static str {
     match standing {
         Standing::Voter => "voter",
@@ -254,7 +243,7 @@ impl GroupOverview {
             name: group.config.subject().name,
             min_voters: group.config.consensus().min_voters,
             is_observer: group.is_observer,
-            role: role(status.role).to_owned(),
+            role: status.role.name().to_owned(),
             committed: Some(status.committed.as_u64()),
             applied: Some(group.shared.progress.borrow().committed.as_u64()),
             ..Self::new(id, &status, member)

@@ -2,14 +2,13 @@
 
 use {
     crate::{
-        credentials::Refused,
         functions::CallError,
         groups::Overview,
         transport::close::functions::NotAllowed,
-        util::{inspection::report::Problem, report, texts::DENIED},
+        util::{inspection::report::Problem, report},
     },
     core::time::Duration,
-    mosaik_state::request::{self, Kind, NoObject},
+    mosaik_state::request::{self, NoObject},
     tokio::time::Instant,
 };
 
@@ -71,17 +70,6 @@ pub(crate) fn stopping() -> Refusal {
 /// Refuses a question that only the cluster's servers may ask.
 pub(super) fn not_a_server() -> Refusal {
     Refusal::offline("the caller is not connected as a server of this cluster")
-}
-
-impl<E> From<Refused> for request::Refusal<E> {
-    fn from(why: Refused) -> Self {
-        match why {
-            Refused::Unconfirmed | Refused::Restored(_) => Self::temporary(why.to_string()),
-            Refused::Denied { detail, remedy, .. } => {
-                Self::new(Kind::Denied, format!("{DENIED}{detail}"), &remedy)
-            }
-        }
-    }
 }
 
 /// Raises or withdraws a problem. A final refusal is raised at once, and any other after

@@ -202,7 +202,7 @@ impl Keeper {
             PlanState::Manual => Some(
                 "Restart each server with the role server:N, and run `mosaik cluster upgrade`.",
             ),
-            PlanState::Steady | PlanState::Moving | PlanState::Paused => None,
+            _ => None,
         };
         let wait = remedy
             .filter(|_| self.leads(registry))
