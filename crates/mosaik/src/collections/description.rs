@@ -117,7 +117,7 @@ pub(crate) fn validators(
     known: &[Arc<dyn TicketValidator>],
 ) -> Result<Vec<Arc<dyn TicketValidator>>, Refusal> {
     let find = |signature: &Digest| {
-        known.iter().find(|it| it.signature() == *signature).cloned().ok_or_else(|| {
+        known.iter().find(|validator| validator.signature() == *signature).cloned().ok_or_else(|| {
                 Refusal::rejected(
                     format!("the server lacks the collection's validator {}", signature.short()),
                     "Give every server that rule with --validator. A custom validator needs `Server::with_validator`.",
@@ -174,7 +174,12 @@ impl Description {
 
     /// Says how this collection differs from `other`, which has the same name.
     pub(crate) fn difference(&self, other: &Self) -> String {
-        let voters = |it: &Self| (it.consensus.min_voters, it.consensus.max_voters);
+        let voters = |description: &Self| {
+            (
+                description.consensus.min_voters,
+                description.consensus.max_voters,
+            )
+        };
         if self.of != other.of {
             format!("as a {}, not as a {}", self.of, other.of)
         } else if voters(self) != voters(other) {

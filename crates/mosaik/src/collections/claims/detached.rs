@@ -73,7 +73,9 @@ impl QueueLease {
             Action::Done => (Some(Ending::Done), None),
             Action::Release => (Some(Ending::Released), None),
             Action::Retry(delay, why) => {
-                let next = delay.map_or(Next::AfterBackoff, |it| Next::AfterMillis(delay_ms(it)));
+                let next = delay.map_or(Next::AfterBackoff, |delay| {
+                    Next::AfterMillis(delay_ms(delay))
+                });
                 (Some(Ending::Failed(next)), why)
             }
             Action::Reject(why) => (Some(Ending::Failed(Next::Never)), Some(why)),
@@ -85,7 +87,7 @@ impl QueueLease {
             key: self.key.clone(),
             token: self.token,
             attempt: 0,
-            error: error.map(|it| clip(&it, MAX_ERROR_BYTES).into()),
+            error: error.map(|text| clip(&text, MAX_ERROR_BYTES).into()),
         };
         let renewal = QueueOperation::Renew {
             claim: self.command,

@@ -112,7 +112,7 @@ impl<P: OrderedKey> Grant<P> {
                     .read()
                     .state
                     .claimed(claim)
-                    .is_some_and(|it| it.is_same(item))
+                    .is_some_and(|claimed| claimed.is_same(item))
         })
     }
 
@@ -123,7 +123,7 @@ impl<P: OrderedKey> Grant<P> {
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
         match &self.queue {
             Source::Replica(shared) => {
-                let remarked = remark.map(|it| shared.remarking(it));
+                let remarked = remark.map(|remark| shared.remarking(remark));
                 Either::Left(
                     remarked
                         .as_ref()
@@ -207,7 +207,10 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
     async fn unless_ended(mut self, lease: Duration) -> Option<Self> {
         if self.asked.elapsed() > lease / 2 {
             (self.asked, self.on_drop) = (Instant::now(), Some(Ending::Released));
-            let is_renewed = self.renew(lease).await.is_ok_and(|it| it.applied());
+            let is_renewed = self
+                .renew(lease)
+                .await
+                .is_ok_and(|version| version.applied());
             if !is_renewed || self.asked.elapsed() >= lease {
                 return None;
             }

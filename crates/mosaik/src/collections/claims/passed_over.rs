@@ -20,7 +20,9 @@ pub(crate) struct PassedOver {
 impl PassedOver {
     fn waits_in(&self, state: &impl Served) -> bool {
         let key = self.item.key();
-        state.get(key).is_some_and(|it| it.is_same(&self.item))
+        state
+            .get(key)
+            .is_some_and(|stored| stored.is_same(&self.item))
             && state.attempts_at(key) == self.attempts
     }
 }
@@ -29,7 +31,7 @@ impl<S: Served> Store<S> {
     /// Notes that a worker cannot decode `item`, which is free in `state`.
     pub(in crate::collections) fn pass_over(&self, item: &Item, state: &S) {
         let mut known = self.passed_over.lock();
-        if !known.as_ref().is_some_and(|it| it.waits_in(state)) {
+        if !known.as_ref().is_some_and(|job| job.waits_in(state)) {
             *known = Some(PassedOver {
                 item: item.clone(),
                 attempts: state.attempts_at(item.key()),
@@ -42,7 +44,7 @@ impl<S: Served> Store<S> {
     /// Returns whether a skipped job has waited for too long, or `None` if none waits.
     pub(in crate::collections) fn is_job_overdue(&self) -> Option<bool> {
         let (content, mut known) = (self.read(), self.passed_over.lock());
-        known.take_if(|it| !it.waits_in(&content.state));
-        known.as_ref().map(|it| it.since.elapsed() >= GRACE)
+        known.take_if(|job| !job.waits_in(&content.state));
+        known.as_ref().map(|job| job.since.elapsed() >= GRACE)
     }
 }

@@ -46,7 +46,10 @@ impl<P: OrderedKey> Jobs for Replicated<Queue<P>> {
     async fn dead_keys(&self) -> Result<Vec<Vec<u8>>, Error<()>> {
         self.refreshed().await?;
         let state = self.store.frozen();
-        Ok(state.dead_letters().map(|it| it.key().to_vec()).collect())
+        Ok(state
+            .dead_letters()
+            .map(|item| item.key().to_vec())
+            .collect())
     }
 }
 
@@ -101,7 +104,7 @@ pub(in crate::collections) async fn for_dead_letters(
                 error
             }
         })?;
-        count += versions.iter().filter(|it| it.applied()).count() as u64;
+        count += versions.iter().filter(|version| version.applied()).count() as u64;
     }
     Ok(count)
 }

@@ -116,7 +116,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = self.shared.encode_key(key);
         let operation = encoded
             .as_ref()
-            .map(|it| QueueOperation::Requeue(Raw(it.nth(0))));
+            .map(|encoded| QueueOperation::Requeue(Raw(encoded.nth(0))));
         self.shared.submit(key.clone(), operation).await
     }
 }

@@ -308,7 +308,10 @@ pub(super) trait Edits {
             }
         }
         // A value that does not fit is a mistake that no retry corrects, so report it first.
-        let compared: Vec<_> = expected.iter().filter_map(|it| it.1.as_ref()).collect();
+        let compared: Vec<_> = expected
+            .iter()
+            .filter_map(|condition| condition.1.as_ref())
+            .collect();
         let has_values = !values.is_empty();
         codec.encode_values(access, &compared)?;
         let (writer, values) = codec.encode_values(access, &values)?;
@@ -351,7 +354,7 @@ pub(super) trait Edits {
         let expected = conditions.iter();
         let operation = KeyedOperation::Transact {
             expected: expected
-                .map(|(key, stored)| (Raw(key), stored.as_ref().map(|it| Raw(it.value()))))
+                .map(|(key, stored)| (Raw(key), stored.as_ref().map(|item| Raw(item.value()))))
                 .collect(),
             changes: changes.collect(),
         };
@@ -362,8 +365,9 @@ pub(super) trait Edits {
     fn is_same(&self, item: &Item, current: &Value, expected: &Value) -> bool {
         let json = |value: &Value| serde_json::to_value(value).ok();
         // JSON objects compare without regard to the order of their members.
-        let is_equal =
-            |it: &Value| it == current || json(it).is_some_and(|it| json(current) == Some(it));
+        let is_equal = |value: &Value| {
+            value == current || json(value).is_some_and(|as_json| json(current) == Some(as_json))
+        };
         let writer = {
             let schemas = &self.access().store.read().schemas;
             schemas

@@ -197,8 +197,8 @@ impl Conversion {
             .schemas
             .iter()
             .next_back()
-            .map(|it| it.fingerprint);
-        if new.schema.is_none() && latest.is_none_or(|it| it == item.schema()) {
+            .map(|schema| schema.fingerprint);
+        if new.schema.is_none() && latest.is_none_or(|latest| latest == item.schema()) {
             return Ok(Moved::new(priority, &key, stored));
         }
         let value = or_as_json(&read_value()?, self.old.of.value_outline(), encode_value)?;

@@ -87,8 +87,8 @@ impl LockTarget {
     /// Fires when a node with credentials may have lost its right to the lock.
     pub(in crate::collections) fn grants(&self) -> Option<watch::Receiver<bool>> {
         let shared = match self {
-            Self::Single(it, _) => it.group.shared(),
-            Self::Named(it, _) => it.group.shared(),
+            Self::Single(replica, _) => replica.group.shared(),
+            Self::Named(replica, _) => replica.group.shared(),
             Self::Remote(remote, _) => return remote.grants(),
         };
         Some(shared.grants()?.are_known.subscribe())

@@ -185,7 +185,8 @@ impl<S: State> Store<S> {
         let mut notes = Notes::new(is_watched);
         core::mem::swap(&mut notes.findings, findings);
         let mut before = None;
-        let standing = |it: &Content<S>| (it.succession.transitions, it.schemas.iter().len());
+        let standing =
+            |content: &Content<S>| (content.succession.transitions, content.schemas.iter().len());
         let stood = standing(&content);
         // Nobody reads a migration's successor yet, and every batch would copy all of its content.
         if command.len() <= LARGE || content.succession.is_arriving() {

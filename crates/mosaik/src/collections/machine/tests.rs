@@ -58,8 +58,8 @@ async fn write_until<S: Served>(writer: &Replicated<S>, condition: impl Fn() -> 
 
 fn accused<S: Served>(member: &Replicated<S>) -> Vec<Digest> {
     let problems = member.status().problems.into_iter();
-    let errors = problems.filter(|it| it.is_error && it.kind == "diverged replica");
-    errors.flat_map(|it| it.peers).collect()
+    let errors = problems.filter(|problem| problem.is_error && problem.kind == "diverged replica");
+    errors.flat_map(|problem| problem.peers).collect()
 }
 
 /// Damages one of three voters and a reader, and then follows the remedy.
@@ -75,12 +75,15 @@ async fn diverge<S: Served + crate::collections::lifecycle::Delete>(
     }
     let writer = &members[1].clone();
     write_until(writer, || writer.status().voters().count() == 3).await;
-    assert!(members.iter().all(|it| accused(it).is_empty()));
+    assert!(members.iter().all(|member| accused(member).is_empty()));
 
     let item = Item::new(0, &[1; 32], &[0; 48]);
     assert!(members[odd].store.content.write().state.add(item));
     let id = Digest::from_bytes(*nodes[odd].local().id().as_bytes());
-    write_until(writer, || members.iter().all(|it| accused(it) == [id])).await;
+    write_until(writer, || {
+        members.iter().all(|member| accused(member) == [id])
+    })
+    .await;
     assert!(nodes.iter().all(|node| !node.inspect().is_healthy()));
 
     let wrong = members.remove(odd);
@@ -104,16 +107,19 @@ async fn diverge<S: Served + crate::collections::lifecycle::Delete>(
             .group
             .execute(tick)
             .await
-            .is_err_and(|it| it.is_surely_not_done())
+            .is_err_and(|error| error.is_surely_not_done())
     );
     wrong.leave().await.expect("the remedy works");
     drop(wrong);
     testkit::future::until("the problem ends without a write", || {
-        members.iter().all(|it| accused(it).is_empty())
+        members.iter().all(|member| accused(member).is_empty())
     })
     .await;
     members.push(open(&nodes[odd], roles[odd], false, &empty).await);
-    write_until(writer, || members.iter().all(|it| accused(it).is_empty())).await;
+    write_until(writer, || {
+        members.iter().all(|member| accused(member).is_empty())
+    })
+    .await;
 }
 
 fn hasher() -> KeyHasher {
@@ -209,7 +215,7 @@ async fn a_stray_predecessor_is_reported_until_it_is_discarded() {
         list.status()
             .problems
             .iter()
-            .any(|it| it.kind == "stray predecessor")
+            .any(|problem| problem.kind == "stray predecessor")
     };
     list.transition(Transition::Seal { after: 0, seal })
         .await

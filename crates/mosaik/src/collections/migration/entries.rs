@@ -144,10 +144,10 @@ pub(super) fn convert_all<Old: Migratable>(
 }
 
 fn keyed(batch: &[Moved]) -> Vec<KeyedOperation<'_>> {
-    let entries = batch.iter().map(|it| Entry {
-        key: Raw(it.item.key()),
-        value: Raw(it.item.value()),
-        ttl: it.ttl,
+    let entries = batch.iter().map(|moved| Entry {
+        key: Raw(moved.item.key()),
+        value: Raw(moved.item.value()),
+        ttl: moved.ttl,
     });
     vec![KeyedOperation::Extend(entries.collect())]
 }
@@ -217,7 +217,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Entries<(P, K, V)>
     /// Jobs of equal priority must stay in the order of their arrival.
     fn in_order(state: &Self::State) -> Vec<&Item> {
         let mut items: Vec<_> = state.items().collect();
-        items.sort_by_cached_key(|item| (Queued::of(item).map(|it| it.since), item.key()));
+        items.sort_by_cached_key(|item| (Queued::of(item).map(|job| job.since), item.key()));
         items
     }
 
@@ -246,16 +246,16 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Entries<(P, K, V)>
     }
 
     fn operations(batch: &[Moved]) -> Operations<'_, Self> {
-        let jobs = batch.iter().map(|it| Pushed {
-            priority: Raw(&it.priority),
-            key: Raw(it.item.key()),
-            value: Raw(it.item.value()),
+        let jobs = batch.iter().map(|moved| Pushed {
+            priority: Raw(&moved.priority),
+            key: Raw(moved.item.key()),
+            value: Raw(moved.item.value()),
         });
-        let tried = batch.iter().filter_map(|it| {
+        let tried = batch.iter().filter_map(|moved| {
             Some(QueueOperation::Adopt {
-                failures: it.failures?,
-                key: Raw(it.item.key()),
-                value: Digest::hash(it.item.value()),
+                failures: moved.failures?,
+                key: Raw(moved.item.key()),
+                value: Digest::hash(moved.item.value()),
                 token: 0,
             })
         });
@@ -286,7 +286,7 @@ macro_rules! values {
             }
 
             fn operations(batch: &[Moved]) -> Operations<'_, Self> {
-                batch.iter().map(|it| $operation(Raw(it.item.value()))).collect()
+                batch.iter().map(|moved| $operation(Raw(moved.item.value()))).collect()
             }
         }
     )*};

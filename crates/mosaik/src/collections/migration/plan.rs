@@ -29,9 +29,11 @@ pub(super) enum Step {
 /// Returns the next step, if the successor alone decides it.
 pub(super) fn begin(new: &Succession, is_empty: bool, old: &GroupId) -> Option<Step> {
     match &new.arrival {
-        Some(it) if it.is_confirmed || it.from != *old && new.has_arrived() => Some(Step::Done),
-        Some(it) if it.from == *old => None,
-        Some(it) if it.source.is_some() => {
+        Some(arrival) if arrival.is_confirmed || arrival.from != *old && new.has_arrived() => {
+            Some(Step::Done)
+        }
+        Some(arrival) if arrival.from == *old => None,
+        Some(arrival) if arrival.source.is_some() => {
             Some(Step::Wait("a migration from another collection has begun"))
         }
         _ if new.handover().is_some() => {
@@ -89,7 +91,7 @@ pub(super) fn next(new: &Succession, id: &GroupId, old: &Succession) -> Step {
             Step::Resolve(seal.id, None)
         }
         // The old collection has been restored or recovered without its seal.
-        (seal, Some(source)) if seal.is_none_or(|it| it.id != source) => {
+        (seal, Some(source)) if seal.is_none_or(|seal| seal.id != source) => {
             Step::Abort(attempt(source))
         }
         (Some(seal), _) => Step::Copy(attempt(seal.id), arrival.copied),

@@ -100,7 +100,9 @@ impl<T> Update<T> {
                 has_missed,
             },
             Self::Changed { version, changes } => {
-                let changes = changes.into_iter().filter_map(|it| it.filter_map(&convert));
+                let changes = changes
+                    .into_iter()
+                    .filter_map(|change| change.filter_map(&convert));
                 let changes = changes.collect();
                 Update::Changed { version, changes }
             }
@@ -350,7 +352,10 @@ impl<S: State> RawUpdate<S> {
             },
             Self::Changed(changes, index) => Update::Changed {
                 version: version(index),
-                changes: changes.iter().filter_map(|it| change(it, &read)).collect(),
+                changes: changes
+                    .iter()
+                    .filter_map(|noted| change(noted, &read))
+                    .collect(),
             },
         }
     }

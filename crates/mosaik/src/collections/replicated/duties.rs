@@ -238,7 +238,7 @@ impl<S: Served> Steward<S> {
     fn show(&mut self, finding: Option<Finding>, is_closed: bool) {
         let kind = finding.as_ref().map(|(kind, ..)| *kind);
         if let Some(before) =
-            core::mem::replace(&mut self.raised, kind).filter(|it| Some(*it) != kind)
+            core::mem::replace(&mut self.raised, kind).filter(|before| Some(*before) != kind)
         {
             self.group.withdraw(before);
         }

@@ -114,7 +114,10 @@ impl<S: State> Gate<S> {
     }
 
     fn unverified(&self) -> Option<watch::Receiver<bool>> {
-        self.keepers.as_ref().filter(|it| !*it.borrow()).cloned()
+        self.keepers
+            .as_ref()
+            .filter(|verified| !*verified.borrow())
+            .cloned()
     }
 
     fn verified(&self) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
@@ -123,7 +126,11 @@ impl<S: State> Gate<S> {
             let Some(mut keepers) = unverified else {
                 return Ok(());
             };
-            let answered = Box::pin(timeout(TIMEOUT, keepers.wait_for(|it| *it))).await;
+            let answered = Box::pin(timeout(
+                TIMEOUT,
+                keepers.wait_for(|is_verified| *is_verified),
+            ))
+            .await;
             answered
                 .map_err(|_| Error::Offline(()))?
                 .map(drop)
@@ -141,7 +148,7 @@ impl<S: State> Gate<S> {
         self.group
             .shared()
             .grants()
-            .and_then(|it| it.refusal(need))
+            .and_then(|grants| grants.refusal(need))
             .map_or(Ok(()), |why| Err(Error::Denied((), why)))
     }
 
@@ -158,7 +165,7 @@ impl<S: State> Gate<S> {
     /// Resolves once [`Self::check_grant`] may answer otherwise than at the time of this call.
     pub(crate) fn regranted(&self) -> impl Future<Output = ()> + Send + Sync + use<S> {
         let shared = self.group.shared();
-        let known = shared.grants().map(|it| it.are_known.subscribe());
+        let known = shared.grants().map(|grants| grants.are_known.subscribe());
         async move {
             if let Some(mut known) = known
                 && known.changed().await.is_ok()
@@ -261,7 +268,7 @@ impl<S: State> Conditions for Gate<S> {
                     .read()
                     .succession
                     .seal
-                    .is_some_and(|it| it.phase != Phase::Pending)
+                    .is_some_and(|seal| seal.phase != Phase::Pending)
             };
             let stopped = async {
                 self.group.ended().await;

@@ -302,7 +302,7 @@ impl<S: State> Replicated<S> {
         for (operation, tag) in encoded {
             let operation = postcard::from_bytes(operation)
                 .ok()
-                .filter(|it| !S::Merge::grants(it))?;
+                .filter(|operation| !S::Merge::grants(operation))?;
             let [command] = self.tagged_commands(operation, tag).ok()?.try_into().ok()?;
             commands.push(command);
         }

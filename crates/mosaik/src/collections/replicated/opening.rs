@@ -104,7 +104,7 @@ impl Opening {
         self.config
             .migration
             .as_ref()
-            .map_or_else(Vec::new, |it| it.predecessors(self.store))
+            .map_or_else(Vec::new, |migration| migration.predecessors(self.store))
     }
 
     fn naming<S: Served>(&self, description: &str, schema: &Schema, role: Role) -> Naming {
@@ -169,9 +169,9 @@ fn earlier_descriptions(description: &str) -> Vec<String> {
         "u8", "u16", "u32", "u64", "i32", "i64", "text", "struct", "enum",
     ]
     .map(|of| format!("{kind}{of}"));
-    let common = CollectionType::common().map(|it| it.to_string());
+    let common = CollectionType::common().map(|common| common.to_string());
     common
-        .filter(|it| it.starts_with(kind))
+        .filter(|description| description.starts_with(kind))
         .chain(plain)
         .chain(first)
         .collect()
@@ -301,7 +301,7 @@ impl<S: Served> Blueprint<S> {
             group
                 .shared()
                 .grants()
-                .map_or(verified, |it| it.are_known.subscribe())
+                .map_or(verified, |grants| grants.are_known.subscribe())
         });
         let gate = Arc::new(Gate {
             store: Arc::clone(&store),

@@ -44,7 +44,7 @@ async fn series_last_as_long_as_their_stream_group_or_network() {
         };
         let series = page.lines().filter(is_ours);
         series
-            .map(|it| it.split_once(' ').unwrap().0.to_owned())
+            .map(|line| line.split_once(' ').unwrap().0.to_owned())
             .collect()
     };
     let settles_at = async |expected: &BTreeSet<String>| {
@@ -70,7 +70,11 @@ async fn series_last_as_long_as_their_stream_group_or_network() {
 
     drop(idle);
     expected.retain(|series| !series.contains("stream=") && !series.contains("group="));
-    assert!(expected.iter().any(|it| it.contains("producers_active")));
+    assert!(
+        expected
+            .iter()
+            .any(|series| series.contains("producers_active"))
+    );
     settles_at(&expected).await;
 
     network.close().await;

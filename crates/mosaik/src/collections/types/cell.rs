@@ -67,7 +67,7 @@ impl<T: Value> Cell<T, WRITER> {
             .and_then(|()| Encoded::default().value(&value));
         let operation = encoded
             .as_ref()
-            .map(|it| SingleOperation::Write(Raw(it.nth(0))));
+            .map(|encoded| SingleOperation::Write(Raw(encoded.nth(0))));
         self.shared.submit(value, operation)
     }
 
@@ -97,9 +97,9 @@ impl<T: Value> Cell<T, WRITER> {
         let exchange =
             self.shared
                 .exchange(Place::Only, stored.as_ref(), current.as_ref(), new.as_ref());
-        let operation = exchange.as_ref().map(|it| SingleOperation::Exchange {
-            expected: it.expected.as_deref().map(Raw),
-            new: it.new.as_deref().map(Raw),
+        let operation = exchange.as_ref().map(|exchange| SingleOperation::Exchange {
+            expected: exchange.expected.as_deref().map(Raw),
+            new: exchange.new.as_deref().map(Raw),
         });
         self.shared.submit((current, new), operation)
     }

@@ -274,7 +274,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .and_then(|key| self.overwriting(key, &value));
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::Insert(entry(it, 0)));
+            .map(|encoded| KeyedOperation::Insert(entry(encoded, 0)));
         self.shared.submit((key, value), operation)
     }
 
@@ -297,11 +297,11 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .shared
             .encode_key(&key)
             .and_then(|key| self.overwriting(key, &value));
-        let operation = encoded.as_ref().map(|it| {
+        let operation = encoded.as_ref().map(|encoded| {
             let ttl = Some(millis(ttl));
             KeyedOperation::Insert(Entry {
                 ttl,
-                ..entry(it, 0)
+                ..entry(encoded, 0)
             })
         });
         self.shared.submit((key, value), operation)
@@ -316,7 +316,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let encoded = self.shared.encode_key(key);
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
+            .map(|encoded| KeyedOperation::SetTtl(Raw(encoded.nth(0)), ttl.map(millis)));
         self.shared.submit(key.clone(), operation)
     }
 
@@ -440,8 +440,8 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .try_fold(Encoded::default(), |encoded, (key, value)| {
                 self.overwriting(keys.append(encoded, key)?, value)
             });
-        let operation = encoded.as_ref().map(|it| {
-            let each = (0..entries.len()).map(|nth| entry(it, nth));
+        let operation = encoded.as_ref().map(|encoded| {
+            let each = (0..entries.len()).map(|nth| entry(encoded, nth));
             KeyedOperation::Extend(each.collect())
         });
         self.shared.submit_some(entries, operation)
@@ -472,7 +472,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let encoded = self.shared.encode_removed(&keys);
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));
+            .map(|keys| KeyedOperation::RemoveMany(keys.iter().map(Raw).collect()));
         self.shared.submit_some(keys, operation)
     }
 }
@@ -499,8 +499,8 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
         delta: i64,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<K, V> {
         let encoded = self.shared.encode_key(&key);
-        let operation = encoded.as_ref().map(|it| KeyedOperation::Add {
-            key: Raw(it.nth(0)),
+        let operation = encoded.as_ref().map(|encoded| KeyedOperation::Add {
+            key: Raw(encoded.nth(0)),
             delta,
             of: state::Integer {
                 is_signed: V::IS_SIGNED,

@@ -105,7 +105,7 @@ impl<T: Value> Once<T, WRITER> {
         let encoded = Encoded::default().value(&value);
         let operation = encoded
             .as_ref()
-            .map(|it| SingleOperation::Write(Raw(it.nth(0))));
+            .map(|encoded| SingleOperation::Write(Raw(encoded.nth(0))));
         self.shared.submit(value, operation)
     }
 

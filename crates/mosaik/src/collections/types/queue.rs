@@ -212,13 +212,21 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     /// Returns the highest priority of any entry.
     pub fn max_priority(&self) -> Option<P> {
         let content = self.shared.store.read();
-        content.state.order.get_max().map(|((it, _), _)| it.clone())
+        content
+            .state
+            .order
+            .get_max()
+            .map(|((priority, _), _)| priority.clone())
     }
 
     /// Returns the lowest priority of any entry.
     pub fn min_priority(&self) -> Option<P> {
         let content = self.shared.store.read();
-        content.state.order.get_min().map(|((it, _), _)| it.clone())
+        content
+            .state
+            .order
+            .get_min()
+            .map(|((priority, _), _)| priority.clone())
     }
 
     /// Iterates over a snapshot of the entries, the lowest priority first.
@@ -264,13 +272,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     + 'static
     + use<P, K, V, CAP> {
         let encoded = Encoded::default().key(&priority);
-        let encoded = encoded.and_then(|it| {
-            self.overwritten(self.shared.keys().append(it, &key)?)?
+        let encoded = encoded.and_then(|encoded| {
+            self.overwritten(self.shared.keys().append(encoded, &key)?)?
                 .value(&value)
         });
         let operation = encoded
             .as_ref()
-            .map(|it| QueueOperation::Insert(pushed(it, 0)));
+            .map(|encoded| QueueOperation::Insert(pushed(encoded, 0)));
         self.shared.submit((priority, key, value), operation)
     }
 
@@ -288,14 +296,15 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     {
         let entries: Vec<(P, K, V)> = items.into_iter().collect();
         let mut keys = self.shared.keys();
-        let encoded = entries
-            .iter()
-            .try_fold(Encoded::default(), |it, (priority, key, value)| {
-                self.overwritten(keys.append(it.key(priority)?, key)?)?
-                    .value(value)
-            });
-        let operation = encoded.as_ref().map(|it| {
-            let each = (0..entries.len()).map(|nth| pushed(it, nth));
+        let encoded =
+            entries
+                .iter()
+                .try_fold(Encoded::default(), |encoded, (priority, key, value)| {
+                    self.overwritten(keys.append(encoded.key(priority)?, key)?)?
+                        .value(value)
+                });
+        let operation = encoded.as_ref().map(|encoded| {
+            let each = (0..entries.len()).map(|nth| pushed(encoded, nth));
             QueueOperation::Extend(each.collect())
         });
         self.shared.submit_some(entries, operation)
@@ -309,10 +318,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
         let encoded = self.shared.encode_key(key);
-        let encoded = encoded.and_then(|it| it.key(&new_priority));
-        let operation = encoded.as_ref().map(|it| QueueOperation::SetPriority {
-            key: Raw(it.nth(0)),
-            priority: Raw(it.nth(1)),
+        let encoded = encoded.and_then(|encoded| encoded.key(&new_priority));
+        let operation = encoded.as_ref().map(|encoded| QueueOperation::SetPriority {
+            key: Raw(encoded.nth(0)),
+            priority: Raw(encoded.nth(1)),
         });
         self.shared.submit(key.clone(), operation)
     }
@@ -331,10 +340,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .shared
             .encode_key(key)
             .and_then(|key| self.overwritten(key));
-        let encoded = encoded.and_then(|it| it.value(&new_value));
-        let operation = encoded.as_ref().map(|it| QueueOperation::SetValue {
-            key: Raw(it.nth(0)),
-            value: Raw(it.nth(1)),
+        let encoded = encoded.and_then(|encoded| encoded.value(&new_value));
+        let operation = encoded.as_ref().map(|encoded| QueueOperation::SetValue {
+            key: Raw(encoded.nth(0)),
+            value: Raw(encoded.nth(1)),
         });
         self.shared.submit(key.clone(), operation)
     }
@@ -410,7 +419,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = self.shared.encode_removed(&keys);
         let operation = encoded
             .as_ref()
-            .map(|it| QueueOperation::RemoveMany(it.iter().map(Raw).collect()));
+            .map(|keys| QueueOperation::RemoveMany(keys.iter().map(Raw).collect()));
         self.shared.submit_some(keys, operation)
     }
 
@@ -431,7 +440,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = from.and_then(|from| Ok((from, encode(range.end_bound())?)));
         let operation = encoded.as_ref().map(|(from, to)| {
             let (from, to) = (from.as_ref(), to.as_ref());
-            QueueOperation::RemoveRange(from.map(|it| Raw(it.nth(0))), to.map(|it| Raw(it.nth(0))))
+            QueueOperation::RemoveRange(
+                from.map(|bound| Raw(bound.nth(0))),
+                to.map(|bound| Raw(bound.nth(0))),
+            )
         });
         self.shared.submit((), operation)
     }

@@ -163,7 +163,7 @@ impl<T: Key> Set<T, WRITER> {
         let encoded = self.shared.encode_key(&value);
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::Insert(entry(it.nth(0))));
+            .map(|encoded| KeyedOperation::Insert(entry(encoded.nth(0))));
         self.shared.submit(value, operation)
     }
 
@@ -176,11 +176,11 @@ impl<T: Key> Set<T, WRITER> {
         ttl: Duration,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
         let encoded = self.shared.encode_key(&value);
-        let operation = encoded.as_ref().map(|it| {
+        let operation = encoded.as_ref().map(|encoded| {
             let ttl = Some(millis(ttl));
             KeyedOperation::Insert(Entry {
                 ttl,
-                ..entry(it.nth(0))
+                ..entry(encoded.nth(0))
             })
         });
         self.shared.submit(value, operation)
@@ -195,7 +195,7 @@ impl<T: Key> Set<T, WRITER> {
         let encoded = self.shared.encode_key(value);
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
+            .map(|encoded| KeyedOperation::SetTtl(Raw(encoded.nth(0)), ttl.map(millis)));
         self.shared.submit(value.clone(), operation)
     }
 
@@ -216,7 +216,7 @@ impl<T: Key> Set<T, WRITER> {
             });
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::Extend(it.iter().map(entry).collect()));
+            .map(|encoded| KeyedOperation::Extend(encoded.iter().map(entry).collect()));
         self.shared.submit_some(values, operation)
     }
 
@@ -246,7 +246,7 @@ impl<T: Key> Set<T, WRITER> {
         let encoded = self.shared.encode_removed(&values);
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));
+            .map(|encoded| KeyedOperation::RemoveMany(encoded.iter().map(Raw).collect()));
         self.shared.submit_some(values, operation)
     }
 }

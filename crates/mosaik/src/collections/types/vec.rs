@@ -243,7 +243,7 @@ impl<T: Value> Vec<T, WRITER> {
         let encoded = values.iter().try_fold(Encoded::default(), Encoded::value);
         let operation = encoded
             .as_ref()
-            .map(|it| ListOperation::Extend(it.iter().map(Raw).collect()));
+            .map(|encoded| ListOperation::Extend(encoded.iter().map(Raw).collect()));
         self.shared.submit_some(values, operation)
     }
 
@@ -285,10 +285,10 @@ impl<T: Value> Vec<T, WRITER> {
         position: InsertPosition,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
         let encoded = Encoded::default().value(&value);
-        let operation = encoded.as_ref().map(|it| match position {
-            InsertPosition::Back => ListOperation::PushBack(Raw(it.nth(0))),
-            InsertPosition::Front => ListOperation::PushFront(Raw(it.nth(0))),
-            InsertPosition::At(index) => ListOperation::Insert(index, Raw(it.nth(0))),
+        let operation = encoded.as_ref().map(|encoded| match position {
+            InsertPosition::Back => ListOperation::PushBack(Raw(encoded.nth(0))),
+            InsertPosition::Front => ListOperation::PushFront(Raw(encoded.nth(0))),
+            InsertPosition::At(index) => ListOperation::Insert(index, Raw(encoded.nth(0))),
         });
         self.shared.submit(value, operation)
     }

@@ -103,7 +103,7 @@ impl World {
                         .skip(offset as usize)
                         .take(1 + self.pick(8));
                     let operations: Vec<_> = batch
-                        .map(|it| ListOperation::PushBack(Raw(it.value())))
+                        .map(|item| ListOperation::PushBack(Raw(item.value())))
                         .collect();
                     match operations.len() as u64 {
                         0 => (
@@ -132,8 +132,9 @@ impl World {
 
     fn check(&self) -> Result<(), &'static str> {
         let [old, new] = &self.collections;
-        let holds = |it: &Content<List>, writes: &[Vec<Vec<u8>>]| {
-            it.state
+        let holds = |content: &Content<List>, writes: &[Vec<Vec<u8>>]| {
+            content
+                .state
                 .items()
                 .map(Item::value)
                 .eq(writes.iter().flatten().map(Vec::as_slice))

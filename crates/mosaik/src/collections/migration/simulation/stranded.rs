@@ -87,7 +87,7 @@ fn types(world: &mut World) -> Result<(), &'static str> {
         }
         if programs
             .iter()
-            .all(|it| content.schemas.mismatch(it).is_none())
+            .all(|schema| content.schemas.mismatch(schema).is_none())
         {
             return Err("neither program is told");
         }

@@ -93,13 +93,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = Encoded::default()
             .key(priority)
             .and_then(|encoded| self.shared.keys().append(encoded, key));
-        let encoded = encoded.and_then(|it| match evict {
-            Some(_) => self.overwritten(it)?.value(value),
-            None => it.value(value),
+        let encoded = encoded.and_then(|encoded| match evict {
+            Some(_) => self.overwritten(encoded)?.value(value),
+            None => encoded.value(value),
         });
-        let operation = encoded.as_ref().map(|it| match evict {
-            Some(end) => QueueOperation::InsertEvicting(pushed(it, 0), end),
-            None => QueueOperation::InsertIfAbsent(pushed(it, 0)),
+        let operation = encoded.as_ref().map(|encoded| match evict {
+            Some(end) => QueueOperation::InsertEvicting(pushed(encoded, 0), end),
+            None => QueueOperation::InsertIfAbsent(pushed(encoded, 0)),
         });
         self.shared.submit((), operation).await
     }

@@ -152,7 +152,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 
     fn is_skipped(&self, item: &Item) -> bool {
         let skipped = self.shared.reader.skipped.0.lock();
-        skipped.get(item.key()).is_some_and(|it| it.is_same(item))
+        skipped
+            .get(item.key())
+            .is_some_and(|known| known.is_same(item))
     }
 
     pub(in crate::collections) fn pass_over(&self, item: &Item, why: &Unreadable) {
