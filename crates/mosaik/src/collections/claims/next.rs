@@ -103,7 +103,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let token = self.shared.token;
         let terms = Terms {
             lease,
-            policy,
+            policy: policy.0,
             token,
         };
         Search::run(

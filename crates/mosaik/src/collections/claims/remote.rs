@@ -45,7 +45,7 @@ impl Remote {
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         let terms = Terms {
             lease,
-            policy,
+            policy: policy.0,
             token: self.token,
         };
         // A search would release the job of a cancelled call, although a repeat may have it.
@@ -79,7 +79,7 @@ impl Remote {
             let take = Take {
                 author: self.author(),
                 lease: millis(terms.lease),
-                policy: terms.policy.0,
+                policy: terms.policy,
                 skipped: self.skipped().lock().clone(),
                 worker: self.worker(),
                 id: self.lease_id.map(LeaseId::bytes),

@@ -5,11 +5,12 @@
 //! search, and the job is released only if there is no such call.
 
 use {
-    super::{Claim, Ending, RetryPolicy},
+    super::{Claim, Ending},
     crate::{
         collections::{
-            Error, Key, OrderedKey, Token, Value, replicated::release::release_with_retry,
-            state::Item,
+            Error, Key, OrderedKey, Token, Value,
+            replicated::release::release_with_retry,
+            state::{Item, Policy},
         },
         transport::tasks::{CLEANUP_TIMEOUT, Tasks},
         util::leases::{MAX_PARKED, parking_time},
@@ -42,7 +43,7 @@ pub(super) type Outcome<P, K, V> = Result<Option<(Claim<P, K, V>, Item)>, Error<
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Terms {
     pub(super) lease: Duration,
-    pub(super) policy: RetryPolicy,
+    pub(super) policy: Policy,
     pub(super) token: Option<Token>,
 }
 

@@ -42,6 +42,8 @@ pub(super) struct Batcher {
 
 struct Waiting<T> {
     operation: T,
+    /// Checks a write again if the server finds its [`Write::known_types`] out of date.
+    replacing: Option<Arc<Replacing>>,
     deadline: Instant,
     answer: oneshot::Sender<Result<Answer, Fault>>,
 }
@@ -80,11 +82,8 @@ pub(super) trait Operation: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Removes what makes a server refuse the operation with [`Fault::OutdatedTypes`], and returns
-    /// the check that must take its place.
-    fn take_replacing(&mut self) -> Option<Arc<Replacing>> {
-        None
-    }
+    /// Removes what makes a server refuse the operation with [`Fault::OutdatedTypes`].
+    fn forget_known_types(&mut self) {}
 }
 
 impl Operation for Read {
@@ -117,9 +116,8 @@ impl Operation for Write {
         self.claim.is_some()
     }
 
-    fn take_replacing(&mut self) -> Option<Arc<Replacing>> {
+    fn forget_known_types(&mut self) {
         self.known_types = None;
-        self.replacing.take()
     }
 
     fn bytes(&self) -> usize {
@@ -183,6 +181,15 @@ impl Batcher {
         self: &Arc<Self>,
         operation: T,
     ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<T> {
+        self.send_replacing(operation, None)
+    }
+
+    /// Like [`Self::send`], with the check of a write that replaces values.
+    pub(super) fn send_replacing<T: Operation>(
+        self: &Arc<Self>,
+        operation: T,
+        replacing: Option<Arc<Replacing>>,
+    ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<T> {
         let (answer, answered) = oneshot::channel();
         let mut lane = T::lane(self).lock();
         let has_room = lane.waiting.len() < MAX_WAITING && lane.bytes < MAX_WAITING_BYTES;
@@ -190,6 +197,7 @@ impl Batcher {
             lane.bytes += operation.bytes();
             lane.waiting.push_back(Waiting {
                 operation,
+                replacing,
                 deadline: self.deadline(),
                 answer,
             });
@@ -255,7 +263,8 @@ impl<T: Operation> Sender<T> {
     async fn recheck(batch: &mut Vec<Waiting<T>>) -> bool {
         let mut checks = Vec::with_capacity(batch.len());
         for waiting in batch.iter_mut() {
-            let check = waiting.operation.take_replacing().map(Replacing::recheck);
+            waiting.operation.forget_known_types();
+            let check = waiting.replacing.take().map(Replacing::recheck);
             checks.push(OptionFuture::from(check));
         }
         let verdicts = join_all(checks).await;

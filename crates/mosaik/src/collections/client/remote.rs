@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Excerpt,
+        Excerpt, Replacing,
         batches::Batcher,
         connection::{Calls, Connection, RETRY_DELAY},
         handshakes::{self, Migrating},
@@ -47,6 +47,8 @@ pub(in crate::collections) struct Remote {
     pub(in crate::collections) write_id: Option<WriteId>,
     /// The id of a claim or a verdict, to which `write_id` does not apply.
     pub(in crate::collections) lease_id: Option<LeaseId>,
+    /// Set in a handle for one write that replaces values.
+    pub(super) replacing: Option<Arc<Replacing>>,
 }
 
 impl Deref for Remote {
@@ -141,6 +143,7 @@ impl Remote {
             batcher: Arc::new(Batcher::new(connection, Arc::new(handshakes))),
             write_id: None,
             lease_id: None,
+            replacing: None,
         }
     }
 
@@ -150,6 +153,7 @@ impl Remote {
             batcher: Arc::clone(&self.batcher),
             write_id: self.write_id,
             lease_id: self.lease_id,
+            replacing: self.replacing.clone(),
         }
     }
 
@@ -206,6 +210,7 @@ impl Remote {
             batcher: Arc::new(self.batcher.with_timeout(timeout)),
             write_id: self.write_id,
             lease_id: self.lease_id,
+            replacing: self.replacing.clone(),
         }
     }
 
@@ -336,21 +341,23 @@ impl Remote {
                 bytes: encoded.len(),
                 max: MAX_OPERATION_BYTES,
             }),
-            Ok(encoded) => Ok(self.batcher.send(Write {
-                author: self.author(),
-                operation: encoded.into(),
-                id: if claim.is_some() {
-                    self.lease_id.map(LeaseId::bytes)
-                } else {
-                    self.write_id
-                },
-                known_types: self.replacing.as_ref().map(|replacing| replacing.stamp),
-                replacing: self.replacing.clone(),
-                tag: None,
-                claimed_in: claim.as_ref().and_then(|(.., history)| *history),
-                claim: claim.map(|(number, key, _)| (number, key)),
-                wants_item,
-            })),
+            Ok(encoded) => {
+                let write = Write {
+                    author: self.author(),
+                    operation: encoded.into(),
+                    id: if claim.is_some() {
+                        self.lease_id.map(LeaseId::bytes)
+                    } else {
+                        self.write_id
+                    },
+                    known_types: self.replacing.as_ref().map(|replacing| replacing.stamp),
+                    tag: None,
+                    claimed_in: claim.as_ref().and_then(|(.., history)| *history),
+                    claim: claim.map(|(number, key, _)| (number, key)),
+                    wants_item,
+                };
+                Ok(self.batcher.send_replacing(write, self.replacing.clone()))
+            }
             Err(error) => Err(Error::Encoding((), error)),
         };
         let replacing = self.replacing.clone();

@@ -9,7 +9,6 @@ use {
     crate::collections::{
         Error, Value, Version,
         error::WriteRejection,
-        reading::ContentAccess,
         service::wire::{MAX_BATCH, Read},
         state::Item,
     },
@@ -81,10 +80,10 @@ impl Remote {
 
     /// Returns a handle for the one write that `replacing` describes.
     pub(in crate::collections) fn with_replacing(&self, replacing: Arc<Replacing>) -> Self {
-        self.with(ContentAccess {
+        Self {
             replacing: Some(replacing),
-            ..self.access.clone()
-        })
+            ..self.clone()
+        }
     }
 
     /// Returns whether a write of `V` needs [`Self::replaced`].

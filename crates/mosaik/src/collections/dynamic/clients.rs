@@ -228,19 +228,16 @@ impl DynamicMapClient {
 
     /// Removes all entries.
     pub async fn clear(&self) -> Result<Version, Error<()>> {
-        self.commit(self.access().clone(), KeyedOperation::Clear)
+        self.commit(self.remote.clone(), KeyedOperation::Clear)
             .await
     }
 
     async fn send(
-        &self,
-        writer: Writer,
+        writer: Remote,
         operation: KeyedOperation<'_>,
         wants_item: bool,
     ) -> Result<(Version, Option<Item>), Error<()>> {
-        let answer = self
-            .remote
-            .with(writer)
+        let answer = writer
             .send(postcard::to_stdvec(&operation), None, wants_item)
             .await?;
         // The write has been committed, so a malformed answer must not invite a retry.
@@ -250,6 +247,12 @@ impl DynamicMapClient {
 }
 
 impl Edits for DynamicMapClient {
+    type Handle = Remote;
+
+    fn handle(&self, writer: Writer) -> Remote {
+        self.remote.with(writer)
+    }
+
     fn access(&self) -> &Writer {
         &self.remote
     }
@@ -274,17 +277,17 @@ impl Edits for DynamicMapClient {
         self.remote.get(key).await
     }
 
-    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>> {
+    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Remote, Error<()>> {
         let value_of = |item: &Item| Some(item.clone());
         check_replaced(&self.remote, &self.codec, writer, keys, value_of).await
     }
 
     async fn commit(
         &self,
-        writer: Writer,
+        writer: Remote,
         operation: KeyedOperation<'_>,
     ) -> Result<Version, Error<()>> {
-        Ok(self.send(writer, operation, false).await?.0)
+        Ok(Self::send(writer, operation, false).await?.0)
     }
 
     async fn commit_and_get(
@@ -292,7 +295,7 @@ impl Edits for DynamicMapClient {
         writer: Writer,
         operation: KeyedOperation<'_>,
     ) -> Result<(Version, Option<Item>), Error<()>> {
-        self.send(writer, operation, true).await
+        Self::send(self.handle(writer), operation, true).await
     }
 }
 
@@ -361,10 +364,7 @@ impl DynamicCellClient {
         let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
         let value_of = |item: &Item| Some(item.clone());
         let writer = check_replaced(&self.remote, &self.codec, writer, &[&[]], value_of).await?;
-        self.remote
-            .with(writer)
-            .write(SingleOperation::Write(Raw(&value[0])))
-            .await
+        writer.write(SingleOperation::Write(Raw(&value[0]))).await
     }
 
     /// Removes the value.
@@ -386,7 +386,7 @@ impl DynamicQueueClient {
     queue_writes!(remote);
 
     /// Encodes jobs, and fails if replacing those with their keys would erase something.
-    async fn encode_jobs(&self, jobs: &[(Value, Value)]) -> Result<(Writer, Vec<Pair>), Error<()>> {
+    async fn encode_jobs(&self, jobs: &[(Value, Value)]) -> Result<(Remote, Vec<Pair>), Error<()>> {
         self.remote.connected().await?;
         let (writer, jobs) = self.codec.encode_entries(&self.remote, jobs)?;
         let keys: Vec<_> = jobs.iter().map(|[key, _]| &key[..]).collect();

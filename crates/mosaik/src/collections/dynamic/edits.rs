@@ -139,7 +139,7 @@ macro_rules! queue_writes {
                 .iter()
                 .map(|[key, value]| pushed(&priority, key, value));
             let operation = QueueOperation::Extend(jobs.collect());
-            self.$jobs.with(writer).change(operation).await
+            writer.change(operation).await
         }
 
         /// Adds a job unless its key is in the queue, see
@@ -181,6 +181,10 @@ pub(super) use {map_writes, queue_writes};
 
 /// The writes of a map, in terms of the few steps that differ with and without a replica.
 pub(super) trait Edits {
+    /// The handle that commits one write.
+    type Handle;
+
+    fn handle(&self, writer: Writer) -> Self::Handle;
     fn access(&self) -> &Writer;
 
     fn codec(&self) -> &Codec;
@@ -200,11 +204,15 @@ pub(super) trait Edits {
     async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>>;
 
     /// Fails if replacing the values of `keys` would erase something. Returns the handle to write with.
-    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>>;
+    async fn check_replaced(
+        &self,
+        writer: Writer,
+        keys: &[&[u8]],
+    ) -> Result<Self::Handle, Error<()>>;
 
     async fn commit(
         &self,
-        writer: Writer,
+        writer: Self::Handle,
         operation: KeyedOperation<'_>,
     ) -> Result<Version, Error<()>>;
 
@@ -250,7 +258,8 @@ pub(super) trait Edits {
             [key] => KeyedOperation::Remove(Raw(key)),
             keys => KeyedOperation::RemoveMany(keys.iter().map(|key| Raw(key)).collect()),
         };
-        self.commit(self.access().clone(), operation).await
+        self.commit(self.handle(self.access().clone()), operation)
+            .await
     }
 
     async fn exchange(
@@ -405,7 +414,7 @@ pub(super) trait Edits {
                 new: new.map(|new| Raw(new)),
             },
         };
-        self.commit(writer, operation).await
+        self.commit(self.handle(writer), operation).await
     }
 
     async fn increase(

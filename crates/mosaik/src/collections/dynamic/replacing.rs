@@ -27,16 +27,16 @@ pub(super) fn may_erase<S: State>(access: &ContentAccess<S>) -> bool {
         && access.mismatch_of_values().is_none()
 }
 
-/// Fails if a client would erase something by replacing the values of `keys`. Otherwise returns
-/// `writer`, prepared to check again if the server finds its types out of date. `value_of` returns
-/// an item in the form that a map stores.
+/// Fails if a client would erase something by replacing the values of `keys`. Otherwise returns a
+/// handle that writes as `writer`, and checks again if the server finds its types out of date.
+/// `value_of` returns an item in the form that a map stores.
 pub(super) async fn check_replaced(
     remote: &Remote,
     codec: &Arc<Codec>,
     writer: Writer,
     keys: &[&[u8]],
     value_of: fn(&Item) -> Option<Item>,
-) -> Result<Writer, Error<()>> {
+) -> Result<Remote, Error<()>> {
     let replacing = remote.describe_replacing(keys, {
         let codec = Arc::clone(codec);
         move |remote, item| codec.check_replaceable(remote, value_of(item))
@@ -45,9 +45,10 @@ pub(super) async fn check_replaced(
         let stored = remote.get_all(keys).await?;
         codec.check_replaceable(remote, stored.iter().filter_map(value_of))?;
     }
-    Ok(Writer {
-        replacing,
-        ..writer
+    let writer = remote.with(writer);
+    Ok(match replacing {
+        Some(replacing) => writer.with_replacing(replacing),
+        None => writer,
     })
 }
 

@@ -3,7 +3,8 @@
 use {
     super::{
         Migratable,
-        entries::{Converter, Moved, convert_all},
+        entries::{Converter, convert_all},
+        export::{Export, Moved},
         plan::{self, Step},
     },
     crate::{
@@ -18,8 +19,7 @@ use {
                 succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
             },
         },
-        util::texts,
-        util::{GroupId, inspection::problem_kind},
+        util::{GroupId, inspection::problem_kind, texts},
     },
     core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt},
@@ -300,7 +300,7 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
                 offset,
                 count: batch.len() as u64,
                 schema: schema.declared(),
-                operations: New::operations(batch),
+                operations: New::State::operations(batch),
             });
             return copied.await;
         }

@@ -24,10 +24,7 @@ use {
     std::sync::Arc,
 };
 
-pub(super) use {
-    entries::{Converter, Moved},
-    migrator::run,
-};
+pub(super) use {entries::Converter, export::Moved, migrator::run};
 
 /// A collection whose content can be [migrated](CollectionConfig::migrating_from). Every kind implements this.
 #[expect(private_bounds, reason = "the bound seals the trait")]

@@ -8,7 +8,6 @@ use {
     super::{
         Key, Mismatch, Token, Unreadable, Value,
         claims::Cancelled,
-        client::Replacing,
         machine::Store,
         recovery_notice::RecoveryNotice,
         replicated::versions::OlderTypes,
@@ -85,8 +84,6 @@ pub(crate) struct ContentAccess<S> {
     pub(super) is_lossy: bool,
     /// The encoded remark that follows this handle's operations.
     pub(super) remark: Option<bytes::Bytes>,
-    /// Set in a client's handle for one write that replaces values.
-    pub(super) replacing: Option<Arc<Replacing>>,
 }
 
 impl<S: State> ContentAccess<S> {
@@ -97,7 +94,6 @@ impl<S: State> ContentAccess<S> {
             token: None,
             is_lossy: false,
             remark: None,
-            replacing: None,
         }
     }
 

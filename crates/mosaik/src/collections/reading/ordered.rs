@@ -3,10 +3,9 @@
 //! The sorted index is built by the first range query and updated by later ones, never by writes.
 
 use {
-    super::{try_key, unreadable::Place},
+    super::{ContentAccess, try_key, unreadable::Place},
     crate::collections::{
         Changes, Key, Map, OrderedKey, Set, Unreadable, Value,
-        replicated::Replicated,
         state::{Item, State, Table, Tabled},
         value::Encoded,
     },
@@ -31,7 +30,7 @@ struct Order<K> {
 #[derive(Default)]
 pub(crate) struct IndexCache(Mutex<Option<Box<dyn Any + Send>>>);
 
-impl<S: State + Tabled> Replicated<S> {
+impl<S: State + Tabled> ContentAccess<S> {
     fn in_order<K: OrderedKey>(&self) -> OrdMap<K, Item> {
         // Move the index out of the cache while updating it, so that a panic in the key type's
         // code cannot leave a half-updated index behind.

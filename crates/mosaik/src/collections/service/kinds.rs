@@ -4,29 +4,25 @@ use {
     super::wire::{STANDING, Take},
     crate::{
         collections::{
-            self, Cell, Lock, Locks, Map, Once, OrderedKey, Set, Token, UnboundedPriorityQueue,
+            OrderedKey, Token,
             locks::turns::View,
-            migration::export::{self, Sink},
+            migration::export::Export,
             state::{
                 CellKind, Item, Keyed, Lease, Leases, List, MapKind, OnceKind, Queue,
-                QueueOperation, Queued, Raw, SetKind, Single, State, snapshot::Content,
+                QueueOperation, Raw, SetKind, Single, snapshot::Content,
             },
         },
         util::GroupId,
     },
     mosaik_primitives::Digest,
-    std::io,
 };
 
 type Items<'a> = Box<dyn Iterator<Item = &'a Item> + Send + 'a>;
 
 /// A collection's state, as clients read it. The defaults are for the kinds to which a method does
 /// not apply.
-pub(crate) trait Served: State {
+pub(crate) trait Served: Export {
     const IS_LOCK: bool = false;
-
-    /// Returns the commands that recreate the content. Blocks.
-    fn export(content: &Content<Self>, id: GroupId, sink: Sink<'_>) -> io::Result<()>;
 
     fn get(&self, _key: &[u8]) -> Option<&Item> {
         None
@@ -72,39 +68,19 @@ pub(crate) trait Served: State {
     }
 }
 
-/// Implements `export` through a handle of the same kind, whose types do not matter.
-macro_rules! export {
-    ($handle:ty) => {
-        export!($handle, |item| Some((&[], item.value())));
-    };
-    ($handle:ty, $split:expr) => {
-        fn export(content: &Content<Self>, id: GroupId, sink: Sink<'_>) -> io::Result<()> {
-            export::run::<$handle>(content, id, $split, sink)
-        }
-    };
-}
+impl Served for List {}
 
-impl Served for List {
-    export!(collections::Vec<u8>);
-}
-
-impl Served for Single<OnceKind> {
-    export!(Once<u8>);
-}
+impl Served for Single<OnceKind> {}
 
 impl Served for Single<CellKind> {
-    export!(Cell<u8>);
-
     fn get(&self, _: &[u8]) -> Option<&Item> {
         self.item.as_ref()
     }
 }
 
 macro_rules! keyed {
-    ($($kind:ty => $handle:ty),*) => {$(
+    ($($kind:ty),*) => {$(
         impl Served for Keyed<$kind> {
-            export!($handle);
-
             fn get(&self, key: &[u8]) -> Option<&Item> {
                 self.table.get(key)
             }
@@ -116,11 +92,9 @@ macro_rules! keyed {
     )*};
 }
 
-keyed!(MapKind => Map<u8, u8>, SetKind => Set<u8>);
+keyed!(MapKind, SetKind);
 
 impl<P: OrderedKey> Served for Queue<P> {
-    export!(UnboundedPriorityQueue<P, u8, u8>, |item| Queued::of(item).map(|job| (job.priority, job.value)));
-
     fn get(&self, key: &[u8]) -> Option<&Item> {
         self.table.get(key)
     }
@@ -162,8 +136,6 @@ impl<P: OrderedKey> Served for Queue<P> {
 }
 
 impl Served for Lease {
-    export!(Lock);
-
     const IS_LOCK: bool = true;
 
     fn get(&self, _: &[u8]) -> Option<&Item> {
@@ -190,8 +162,6 @@ impl Served for Lease {
 }
 
 impl Served for Leases {
-    export!(Locks);
-
     const IS_LOCK: bool = true;
 
     fn sight(

@@ -4,7 +4,6 @@ use {
     crate::{
         collections::{
             Error, Mismatch, Token, Version,
-            client::Replacing,
             displaced::{Position, Witness},
             locks::turns::View,
             state::{
@@ -221,9 +220,7 @@ pub(crate) struct Write {
     /// For a write that replaces values, the stamp of the types from which the client has concluded
     /// that it erases nothing.
     pub(crate) known_types: Option<u64>,
-    /// Stays with the client, for the case that `known_types` is out of date.
-    #[serde(skip)]
-    pub(crate) replacing: Option<Arc<Replacing>>,
+
     /// The server derives this from the call's sequence number.
     #[serde(skip)]
     pub(crate) tag: Option<Tag>,
