@@ -117,7 +117,7 @@ pub fn topic(bytes: &[u8]) -> bool {
 /// Decodes the messages of collections' clients, of keepers and of `Cluster`, and applies commands to a registry.
 pub fn servers(bytes: &[u8]) -> bool {
     [
-        crate::collections::service::wire::fuzz(bytes),
+        crate::collections::wire::fuzz(bytes),
         crate::network::keepers::fuzz(bytes),
         crate::keepers::admin::fuzzing::wire(bytes),
     ]

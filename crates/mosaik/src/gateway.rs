@@ -15,7 +15,7 @@ pub use {
 pub use crate::{
     collections::{
         claims::detached::QueueLease,
-        client::pages::{Page, Piece, Pieces},
+        remote::pages::{Page, Piece, Pieces},
         types::lock::LockLease,
     },
     credentials::token::TokenInfo,

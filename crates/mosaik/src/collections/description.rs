@@ -1,12 +1,15 @@
 //! [`Description`]: everything that a server needs to open a collection without its Rust types.
 
 use {
+    super::{
+        machine::Served,
+        replicated::{collection_type::CollectionType, priority::Priority},
+        value::RawKey,
+    },
     crate::{
         collections::{
             CollectionConfig, StoreId,
-            dynamic::{CollectionType, Priority, RawKey},
             replicated::{Blueprint, Opening},
-            service::Served,
             state::{
                 CellKind, KeyHasher, Keyed, Lease, Leases, List, MapKind, OnceKind, Schema,
                 SetKind, Single,

@@ -385,3 +385,7 @@ impl WriteRejection {
         }
     }
 }
+
+pub(super) fn invalid(reason: impl fmt::Display) -> Error<()> {
+    Error::Invalid((), reason.to_string())
+}

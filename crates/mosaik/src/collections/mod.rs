@@ -104,32 +104,26 @@ pub mod client;
 mod config;
 mod definition;
 pub(crate) mod description;
-mod displaced;
 pub mod dynamic;
 mod error;
-mod handle;
-mod keys;
-mod lifecycle;
 mod locks;
 pub(crate) mod machine;
 mod metrics;
 mod migration;
 mod reading;
-mod recovery_notice;
-mod replacing;
+pub(crate) mod remote;
 pub(crate) mod replicated;
-pub(crate) mod service;
 pub(crate) mod shared_keys;
 mod site;
 #[cfg(test)]
 mod tests;
 mod token;
-mod transaction;
 mod type_names;
 pub(crate) mod types;
 mod value;
 mod version;
 mod when;
+pub(crate) mod wire;
 
 #[doc(hidden)]
 pub use locks::holding::Holding;
@@ -142,15 +136,14 @@ pub use {
         CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef, ReaderOf,
         WriterDef, WriterOf,
     },
-    displaced::Displaced,
     error::{Error, Mismatch},
     migration::Migratable,
-    reading::{
-        unreadable::Unreadable,
+    reading::unreadable::Unreadable,
+    replicated::{
+        displaced::Displaced,
         watch::{Change, Changes, Update},
     },
     token::Token,
-    transaction::Transaction,
     types::{
         cell::{Cell, CellReader, CellWriter},
         lock::{Guard, Lock},
@@ -162,6 +155,7 @@ pub use {
             PriorityQueueWriter, UnboundedPriorityQueue,
         },
         set::{Set, SetReader, SetWriter},
+        transaction::Transaction,
         vec::{Vec, VecReader, VecWriter},
     },
     value::{Integer, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, OrderedKey, Value},

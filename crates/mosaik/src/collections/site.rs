@@ -1,7 +1,7 @@
 //! [`Site`]: what the collections of one node share. Their tasks hold it in place of the `Network`.
 
 use {
-    super::{client::Calls, service::Services},
+    super::{remote::Calls, replicated::service::Services},
     crate::{
         discovery::Discovery,
         functions::Functions,

@@ -2,8 +2,8 @@
 
 use {
     super::error::WriteRejection,
-    crate::primitives::Datum,
-    bytes::BytesMut,
+    crate::primitives::{Datum, encoding::DecodeError},
+    bytes::{Bytes, BytesMut},
     core::hash::Hash,
     mosaik_primitives::{EncodeError, datum::Audience},
 };
@@ -141,5 +141,22 @@ impl Encoded {
     pub(super) fn nth(&self, nth: usize) -> &[u8] {
         let start = nth.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start..self.ends[nth]]
+    }
+}
+
+/// A key that stays encoded.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct RawKey(pub(super) Bytes);
+
+impl Datum for RawKey {
+    type DecodeError = DecodeError;
+    type EncodeError = EncodeError;
+
+    fn encode(&self) -> Result<Bytes, EncodeError> {
+        Ok(self.0.clone())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Ok(Self(Bytes::copy_from_slice(bytes)))
     }
 }

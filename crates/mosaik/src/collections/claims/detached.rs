@@ -5,7 +5,7 @@ use {
     crate::{
         collections::{
             Error, Key, OrderedKey, Token, Value,
-            client::Remote,
+            remote::Remote,
             state::{Next, QueueOperation, timers::millis},
         },
         util::{GroupId, leases::Action},

@@ -2,18 +2,16 @@
 
 pub(crate) mod detached;
 mod next;
-mod passed_over;
 mod remote;
 pub(super) mod repairs;
 mod retry;
 mod search;
 
-pub(crate) use passed_over::PassedOver;
 pub use retry::RetryPolicy;
 use {
     super::{
         Error, Key, OrderedKey, Token, Value, Version,
-        client::Remote,
+        remote::Remote,
         replicated::{Replicated, release::release_in_background},
         state::{Item, Next, Queue, QueueOperation, Remark, timers::millis},
     },
@@ -26,10 +24,6 @@ use {
         work::{MAX_ERROR_BYTES, clip},
     },
     tokio::time::Instant,
-};
-pub(super) use {
-    next::{CANDIDATES, first_candidates},
-    search::Cancelled,
 };
 
 /// How a worker ends its claim.

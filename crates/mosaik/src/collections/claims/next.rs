@@ -3,11 +3,13 @@
 use {
     super::{
         Claim, Ending, Grant, RetryPolicy,
-        search::{Outcome, Search, Terms},
+        search::{Outcome, Search},
     },
     crate::collections::{
         Error, Key, OrderedKey, PriorityQueue, Value, WRITER,
         config::warn_if_split_brain_possible,
+        machine::candidates::{CANDIDATES, first_candidates},
+        reading::cancelled::Terms,
         replicated::Replicated,
         state::{Item, Policy, Queue, QueueOperation, Raw, Remark, timers::millis},
     },
@@ -20,24 +22,6 @@ use {
 };
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How many jobs a worker names in each successive try of one call. Concurrent workers name the
-/// same jobs, and each gets the first one that is left.
-pub(in crate::collections) const CANDIDATES: [usize; 6] = [16, 64, 256, 1_024, 4_096, 4_096];
-/// Size of the candidates' keys at which no more are added.
-const CANDIDATE_BYTES: usize = 256 << 10;
-
-/// Returns the first `count` jobs, or as many as fit in a command.
-pub(in crate::collections) fn first_candidates<'a>(
-    jobs: impl Iterator<Item = &'a Item>,
-    count: usize,
-) -> Vec<Item> {
-    let mut bytes = 0;
-    let fitting = jobs.take(count).take_while(|item| {
-        bytes += item.key().len();
-        bytes <= CANDIDATE_BYTES
-    });
-    fitting.cloned().collect()
-}
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
     /// Claims the free entry with the lowest priority for `lease`, if there is one.

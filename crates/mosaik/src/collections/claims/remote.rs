@@ -4,15 +4,18 @@ use {
     super::{
         Claim, Ending, Grant, RetryPolicy, Source,
         next::RETRY_DELAY,
-        search::{Outcome, Search, Terms},
+        search::{Outcome, Search},
     },
-    crate::collections::{
-        Error, Key, OrderedKey, Value,
-        client::Remote,
-        service::wire::{MAX_SKIPPED, Request, Take},
-        state::{QueueOperation, timers::millis},
+    crate::{
+        collections::{
+            Error, Key, OrderedKey, Value,
+            reading::cancelled::Terms,
+            remote::Remote,
+            state::{QueueOperation, timers::millis},
+            wire::{MAX_SKIPPED, Request, Take},
+        },
+        util::leases::LeaseId,
     },
-    crate::util::leases::LeaseId,
     bytes::Bytes,
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_primitives::Digest,

@@ -4,10 +4,10 @@ use {
     crate::{
         collections::{
             Error, OrderedKey, Progress, Unreadable, Version,
-            client::{Listing, Remote},
+            remote::{Listing, Remote},
             replicated::Replicated,
-            service::wire::{STANDING, Selection},
             state::{Item, Queue, QueueOperation, Raw, Repair},
+            wire::{STANDING, Selection},
         },
         util::progress::DELAY_TOO_LONG,
     },

@@ -8,15 +8,15 @@ use {
     super::{Claim, Ending},
     crate::{
         collections::{
-            Error, Key, OrderedKey, Token, Value,
+            Error, Key, OrderedKey, Value,
+            reading::cancelled::{Cancelled, Terms},
             replicated::release::release_with_retry,
-            state::{Item, Policy},
+            state::Item,
         },
-        transport::tasks::{CLEANUP_TIMEOUT, Tasks},
+        transport::tasks::Tasks,
         util::leases::{MAX_PARKED, parking_time},
     },
     core::{
-        any::Any,
         future::poll_fn,
         pin::Pin,
         sync::atomic::{AtomicBool, Ordering},
@@ -28,9 +28,9 @@ use {
         future::{BoxFuture, MaybeDone, maybe_done},
     },
     parking_lot::Mutex,
-    std::sync::{Arc, Weak},
+    std::sync::Arc,
     sync_wrapper::SyncWrapper,
-    tokio::sync::{Notify, watch},
+    tokio::sync::Notify,
 };
 
 /// How many leases may end on their way to one call before it fails.
@@ -38,33 +38,6 @@ const MAX_LATE: usize = 3;
 
 /// A claim, with its entry as it was stored.
 pub(super) type Outcome<P, K, V> = Result<Option<(Claim<P, K, V>, Item)>, Error<()>>;
-
-/// What two calls must agree on for one to use the other's claim.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Terms {
-    pub(super) lease: Duration,
-    pub(super) policy: Policy,
-    pub(super) token: Option<Token>,
-}
-
-/// The searches of the cancelled calls of a handle and its clones.
-#[derive(Default)]
-pub(in crate::collections) struct Cancelled {
-    /// Each is a [`Parked`], which its task owns.
-    parked: Mutex<Vec<(Terms, Weak<dyn Any + Send + Sync>)>>,
-    /// Each of those tasks holds a receiver.
-    tasks: watch::Sender<()>,
-}
-
-impl Cancelled {
-    /// Waits until every search has been resumed or undone, for up to [`CLEANUP_TIMEOUT`].
-    pub(in crate::collections) async fn settled(&self) {
-        let settled = tokio::time::timeout(CLEANUP_TIMEOUT, self.tasks.closed());
-        if settled.await.is_err() {
-            tracing::warn!("leaving before a cancelled claim was released; its lease will expire");
-        }
-    }
-}
 
 type Work<P, K, V> = MaybeDone<BoxFuture<'static, Outcome<P, K, V>>>;
 

@@ -1,13 +1,13 @@
 //! [`CellClient`]: a cell without a replica.
 
 use {
-    super::{Remote, Watch, client, unreadable},
+    super::client,
     crate::collections::{
         Cell, Error, Value, Version,
-        reading::unreadable::Place,
-        replacing::encode,
-        service::wire::Selection,
+        reading::{replacing::encode, unreadable::Place},
+        remote::{Remote, Watch, unreadable},
         state::{Item, Raw, SingleOperation},
+        wire::Selection,
     },
     core::marker::PhantomData,
 };

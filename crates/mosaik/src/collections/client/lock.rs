@@ -1,11 +1,12 @@
 //! [`LockClient`] and [`LocksClient`]: locks without a replica.
 
 use {
-    super::{Remote, client},
+    super::client,
     crate::{
         collections::{
             Error, Guard, Lock, Locks, MAX_KEY_BYTES,
             locks::target::LockTarget,
+            remote::Remote,
             types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
         },
         util::{

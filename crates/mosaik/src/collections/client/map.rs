@@ -1,16 +1,16 @@
 //! [`MapClient`]: a map without a replica.
 
 use {
-    super::{Listing, Remote, Watch, client, encode_key, unreadable},
+    super::{client, encode_key},
     crate::collections::{
         Error, Integer, Key, Map, Transaction, Unreadable, Value, Version,
         error::WriteRejection,
-        reading::{try_key, unreadable::Place},
-        replacing::Exchange,
-        service::wire::Selection,
+        reading::{replacing::Exchange, try_key, unreadable::Place},
+        remote::{Listing, Remote, Watch, unreadable},
         state::{self, Entry, Item, KeyedOperation, Raw, timers::millis},
         types::map::{Conflicts, entry, exchange_at},
         value::Encoded,
+        wire::Selection,
     },
     core::{marker::PhantomData, time::Duration},
 };

@@ -24,47 +24,25 @@
 //! Nothing is sent until a future is polled. Reads, claims and streams are cancel safe. A cancelled
 //! write may still be committed.
 
-mod batches;
 mod cell;
-mod connection;
-mod handshakes;
 mod lock;
 mod map;
-pub(crate) mod pages;
-mod problems;
 mod queue;
-mod remote;
-mod replacing;
-mod route;
 mod set;
-mod streams;
 
 use {
-    super::{
-        CollectionConfig, Error, Key, StoreId, Unreadable,
-        state::{Keyed, MapKind},
-        value::Encoded,
-    },
+    super::{CollectionConfig, Error, Key, StoreId, value::Encoded},
     crate::network::Network,
 };
 
-pub(crate) use replacing::Replacing;
 pub use {
+    super::remote::{Listing, Watch},
     cell::CellClient,
     lock::{LockClient, LocksClient},
     map::MapClient,
     queue::QueueClient,
     set::SetClient,
-    streams::{Listing, Watch},
 };
-pub(super) use {connection::Calls, remote::Remote};
-
-/// The state of a client's store, whatever the collection's kind. It holds at most one key.
-pub(super) type Excerpt = Keyed<MapKind>;
-
-pub(super) const fn unreadable(why: Unreadable) -> Error<()> {
-    Error::Unreadable((), why)
-}
 
 fn encode_key<K: Key, Q: ToOwned<Owned = K> + ?Sized>(key: &Q) -> Result<Encoded, Error<()>> {
     Ok(Encoded::default().key(&key.to_owned())?)
@@ -105,7 +83,7 @@ macro_rules! client {
         impl<$($generics)*> $client {
             /// Returns the number of entries.
             pub async fn len(&self) -> Result<usize, Error<()>> {
-                let read = $crate::collections::service::wire::Read::Len;
+                let read = $crate::collections::wire::Read::Len;
                 Ok(self.remote.read(read).await?.len as usize)
             }
 

@@ -1,15 +1,16 @@
 //! [`QueueClient`]: a priority queue without a replica.
 
 use {
-    super::{Listing, Remote, Watch, client, encode_key, unreadable},
+    super::{client, encode_key},
     crate::collections::{
         Claim, Error, Key, OrderedKey, PriorityQueue, Progress, RetryPolicy, Value, Version,
         claims::repairs::{Jobs, delays, repairs},
         reading::try_key,
-        service::wire::Selection,
+        remote::{Listing, Remote, Watch, unreadable},
         state::{Item, QueueOperation, Raw, Repair},
         types::queue::pushed,
         value::Encoded,
+        wire::Selection,
     },
     core::{marker::PhantomData, time::Duration},
     mosaik_state::work::Due,

@@ -1,14 +1,15 @@
 //! [`SetClient`]: a set without a replica.
 
 use {
-    super::{Listing, Remote, Watch, client, encode_key, map::keyed},
+    super::{client, encode_key, map::keyed},
     crate::collections::{
         Error, Key, Set, Version,
         reading::try_key,
-        service::wire::Selection,
+        remote::{Listing, Remote, Watch},
         state::{Entry, KeyedOperation, Raw, timers::millis},
         types::set::entry,
         value::Encoded,
+        wire::Selection,
     },
     core::{marker::PhantomData, time::Duration},
 };

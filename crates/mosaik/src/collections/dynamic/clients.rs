@@ -3,7 +3,7 @@
 use {
     super::{
         CollectionType, DynamicClaim, Kind,
-        codec::{Codec, Pair, invalid},
+        codec::{Codec, Pair},
         edits::{Edits, MapChange, Writer, entry, map_writes, queue_writes},
         queue::{self, pushed},
         replacing::check_replaced,
@@ -12,16 +12,18 @@ use {
         collections::{
             CollectionConfig, Error, Progress, RetryPolicy, StoreId, Version,
             claims::{detached::QueueLease, repairs::Jobs},
-            client::{
-                Listing, Remote, Watch, client,
+            client::client,
+            error::invalid,
+            reading::jobs::without_priority,
+            remote::{
+                Listing, Remote, Watch,
                 pages::{Page, Pieces},
             },
-            service::wire::{Selection, Window},
             state::{
                 CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, Repair,
                 SetKind, Single, SingleOperation,
             },
-            types::queue::without_priority,
+            wire::{Selection, Window},
         },
         dynamic::{Shape, Value},
         network::Network,

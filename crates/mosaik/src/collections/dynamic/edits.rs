@@ -1,13 +1,11 @@
 //! The writes of untyped maps and queues, with or without a replica.
 
 use {
-    super::{
-        CollectionType,
-        codec::{Codec, invalid},
-    },
+    super::{CollectionType, codec::Codec},
     crate::{
         collections::{
             Error, Version,
+            error::invalid,
             reading::ContentAccess,
             state::{
                 Edit, Entry, Integer, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis,

@@ -3,19 +3,21 @@
 
 use {
     super::{
-        CollectionType, Kind, Priority, RawKey,
-        codec::{Codec, encode_as, invalid, within},
+        CollectionType, Kind,
+        codec::{Codec, encode_as, within},
         queue,
     },
     crate::{
         collections::{
             CollectionConfig, Error, MAX_VALUE_BYTES, Map, Migratable, PriorityQueue, StoreId,
-            machine::Store,
-            migration::{self, Converter, Migration, Moved},
+            error::invalid,
+            machine::{Store, export::Moved},
+            migration::{self, Converter, Migration},
             reading::{ContentAccess, Reader},
-            replicated::{Blueprint, Opening, Replicated},
+            replicated::{Blueprint, Opening, Replicated, priority::Priority},
             site::Site,
             state::{Item, Keyed, MapKind, Queued, Schema, State},
+            value::RawKey,
         },
         dynamic::Value,
         primitives::Datum,

@@ -7,8 +7,8 @@ use {
     crate::{
         collections::{
             Error,
-            client::Remote,
             reading::ContentAccess,
+            remote::Remote,
             state::{Item, State},
         },
         dynamic::Value,

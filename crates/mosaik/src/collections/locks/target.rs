@@ -1,18 +1,16 @@
 //! [`LockTarget`]: identifies the lock being acquired or held, and how it is reached.
 
 use {
-    super::{disposal::Disposal, turns::View},
+    super::disposal::Disposal,
     crate::{
         collections::{
             Error, Token, Version,
-            client::Remote,
+            machine::Served,
+            remote::Remote,
             replicated::Replicated,
-            service::{
-                Served,
-                wire::{Read, Request},
-            },
             state::{Lease, LeaseOperation, Leases, timers::millis},
             when::Pending,
+            wire::{Read, Request, View},
         },
         transport::tasks::Tasks,
         util::{GroupId, leases::LeaseId},

@@ -6,12 +6,11 @@
 //! of dead waiters costs one delay.
 
 use {
-    crate::collections::state::{
-        Turn,
-        waiters::{AttemptId, REPEAT_INTERVAL},
+    crate::collections::{
+        state::waiters::{AttemptId, REPEAT_INTERVAL},
+        wire::View,
     },
     core::time::Duration,
-    serde::{Deserialize, Serialize},
     tokio::time::Instant,
 };
 
@@ -21,15 +20,6 @@ const GRACE: Duration = Duration::from_secs(1);
 const STAGGER: Duration = Duration::from_millis(100);
 /// How long a waiter that found no room waits before it tries again.
 const FULL_DELAY: Duration = Duration::from_secs(1);
-
-/// What a waiter knows about a lock from a replica.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct View {
-    pub(crate) is_free: bool,
-    pub(crate) turn: Turn,
-    /// The log index of the last command that the replica has applied.
-    pub(crate) version: u64,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -101,7 +91,7 @@ impl Waiter {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use {super::*, crate::collections::state::Turn};
 
     const fn view(is_free: bool, is_listed: bool, behind: Option<u8>) -> View {
         let turn = Turn {

@@ -1,13 +1,12 @@
 //! Tests of replicas that lack a collection's feature level.
 
 use {
-    super::Packed,
+    super::{Packed, Served},
     crate::{
         Digest, Network,
         collections::{
             self, Cell, CollectionConfig, Error, Lock, Locks, Map, Once, PriorityQueue, Set,
             replicated::{Replicated, Role, Typed},
-            service::Served,
             state::{
                 State,
                 snapshot::{Command, encode},

@@ -1,12 +1,10 @@
 //! [`Store`]: a collection's content on this node, shared by its group's task and its handles.
 
 use {
+    super::{notice::Notice, passed_over::PassedOver, ticking::Time},
     crate::{
         collections::{
-            claims::PassedOver,
-            displaced::Notice,
             metrics::Metrics,
-            replicated::ticking::Time,
             state::{
                 Census, Cx, History, Item, Notes, State, Step,
                 merge::{Findings, Journal, Rewriter},

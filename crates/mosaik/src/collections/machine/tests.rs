@@ -1,13 +1,12 @@
 //! Tests of running collections that need to damage a replica, or to commit raw commands.
 
 use {
-    super::*,
+    super::{Served, *},
     crate::{
         Digest, Network,
         collections::{
             CollectionConfig,
             replicated::{Blueprint, Opening, Replicated, Role},
-            service::Served,
             state::{
                 CellKind, Item, KeyHasher, Keyed, LeaseOperation, Leases, List, MapKind, OnceKind,
                 Queue, QueueOperation, Raw, Schema, SetKind, Single, State,
@@ -63,7 +62,7 @@ fn accused<S: Served>(member: &Replicated<S>) -> Vec<Digest> {
 }
 
 /// Damages one of three voters and a reader, and then follows the remedy.
-async fn diverge<S: Served + crate::collections::lifecycle::Delete>(
+async fn diverge<S: Served + crate::collections::replicated::lifecycle::Delete>(
     nodes: &[Network],
     odd: usize,
     empty: S,

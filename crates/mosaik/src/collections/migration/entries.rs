@@ -1,13 +1,11 @@
 //! Converts the entries of each kind of collection, and packs them into operations.
 
 use {
-    super::{
-        Migratable,
-        export::{Export, Moved},
-    },
+    super::Migratable,
     crate::collections::{
         self, Cell, Key, Lock, Locks, Map, Once, OrderedKey, PriorityQueue, Set, Unreadable, Value,
         error::WriteRejection,
+        machine::export::{Export, Moved},
         reading::{ContentAccess, try_key, unreadable::Place},
         replicated::Typed,
         state::{Item, Schema, State},

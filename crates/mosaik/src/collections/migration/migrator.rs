@@ -4,14 +4,16 @@ use {
     super::{
         Migratable,
         entries::{Converter, convert_all},
-        export::{Export, Moved},
         plan::{self, Step},
     },
     crate::{
         collections::{
             Error,
+            machine::{
+                Served,
+                export::{Export, Moved},
+            },
             replicated::{Blueprint, Opening, Replicated, Role},
-            service::Served,
             site::Site,
             state::{
                 Schema, State,

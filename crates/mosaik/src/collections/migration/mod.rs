@@ -4,7 +4,6 @@
 //! and `entries` converts each kind's content. `readers` decides whether the old content may stay.
 
 mod entries;
-pub(super) mod export;
 mod migrator;
 mod plan;
 mod readers;
@@ -24,7 +23,7 @@ use {
     std::sync::Arc,
 };
 
-pub(super) use {entries::Converter, export::Moved, migrator::run};
+pub(super) use {entries::Converter, migrator::run};
 
 /// A collection whose content can be [migrated](CollectionConfig::migrating_from). Every kind implements this.
 #[expect(private_bounds, reason = "the bound seals the trait")]

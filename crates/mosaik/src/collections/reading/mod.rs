@@ -1,29 +1,34 @@
 //! Decodes entries, handling schema evolution and type mismatches.
 
+pub(super) mod cancelled;
+pub(super) mod jobs;
+pub(super) mod keys;
+mod older_types;
 mod ordered;
+pub(super) mod recovery_notice;
+pub(super) mod replacing;
 pub(super) mod unreadable;
-pub(super) mod watch;
 
 use {
     super::{
         Key, Mismatch, Token, Unreadable, Value,
-        claims::Cancelled,
         machine::Store,
-        recovery_notice::RecoveryNotice,
-        replicated::versions::OlderTypes,
         state::{Fingerprint, Item, Schema, State, Tabled},
-        types::queue::Skipped,
         value::Encoded,
     },
     crate::{primitives::shape::Reading, util::reading_of},
+    cancelled::Cancelled,
     core::{
         borrow::Borrow,
         hash::Hash,
         sync::atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    jobs::Skipped,
     mosaik_primitives::datum::may_be_same,
+    older_types::OlderTypes,
     ordered::IndexCache,
     parking_lot::Mutex,
+    recovery_notice::RecoveryNotice,
     std::{collections::BTreeMap, sync::Arc},
     unreadable::{Hidden, Place},
 };

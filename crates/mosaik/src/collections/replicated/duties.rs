@@ -1,13 +1,10 @@
 //! [`Duties`]: what a node does while a handle is open: reporting problems, migrating, and serving clients.
 
 use {
-    super::{Opening, Replicated, Role},
+    super::{Opening, Replicated, Role, service::Registration},
     crate::{
         collections::{
-            reading::ContentAccess,
-            service::{Registration, Served},
-            site::Site,
-            state::succession::Phase,
+            machine::Served, reading::ContentAccess, site::Site, state::succession::Phase,
         },
         groups::{self, Shared},
         util::{

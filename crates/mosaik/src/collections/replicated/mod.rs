@@ -1,20 +1,25 @@
 //! [`Replicated`]: the group and local replica behind every collection handle.
 
+pub(super) mod collection_type;
 mod commands;
+pub(super) mod displaced;
 pub(crate) mod duties;
 mod gate;
+pub(super) mod lifecycle;
 mod opening;
 mod permit;
+pub(super) mod priority;
 pub(super) mod release;
-pub(super) mod ticking;
-pub(super) mod versions;
+pub(super) mod service;
+mod versions;
+pub(super) mod watch;
 mod withheld;
 
 use {
     super::{
         Error, Mismatch, Token, Version, When,
         error::WriteRejection,
-        machine::{Machine, Packed},
+        machine::{Machine, Packed, ticking::Ticker},
         reading::ContentAccess,
         state::{
             State,
@@ -22,6 +27,7 @@ use {
             sessions::{Tag, untagged},
             snapshot::{Command, encode},
             succession::Transition,
+            timers::millis,
         },
     },
     crate::{
@@ -36,7 +42,6 @@ use {
     mosaik_state::cluster::grants::Need,
     permit::Permit,
     std::sync::Arc,
-    ticking::Ticker,
     withheld::Withheld,
 };
 
@@ -196,6 +201,15 @@ impl<S: State> Replicated<S> {
 
     pub(crate) fn len(&self) -> usize {
         self.store.read().state.len()
+    }
+
+    /// Returns whether a lease of length `lease` granted before a group recovery may still be held.
+    pub(crate) fn is_waiting_out(&self, lease: Duration) -> bool {
+        let content = self.store.read();
+        content
+            .state
+            .timers()
+            .is_some_and(|timers| timers.waiting_since(millis(lease)).is_some())
     }
 
     /// Returns how this handle's types conflict with those that other nodes use, if they do.

@@ -1,16 +1,14 @@
 //! [`Blueprint`]: what identifies a collection, and how a replica of it is opened.
 
 use {
-    super::{Gate, Replicated, duties::Duties, permit::Permit, ticking::Ticker},
+    super::{Gate, Replicated, collection_type::CollectionType, duties::Duties, permit::Permit},
     crate::{
         collections::{
             CollectionConfig, StoreId, When,
             config::VERSION,
             description::Order,
-            dynamic::CollectionType,
-            machine::{Machine, Store},
+            machine::{Machine, Served, Store, ticking::Ticker},
             reading::{ContentAccess, Reader},
-            service::Served,
             site::Site,
             state::{Schema, State},
             type_names,

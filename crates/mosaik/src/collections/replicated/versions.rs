@@ -6,30 +6,11 @@
 use {
     super::Replicated,
     crate::{
-        collections::{
-            error::WriteRejection,
-            state::{Fingerprint, Schema, State},
-        },
+        collections::{error::WriteRejection, state::State},
         dynamic::Value,
-        primitives::shape::Reading,
     },
     mosaik_primitives::ShortFmtExt,
-    parking_lot::Mutex,
-    std::{collections::BTreeMap, sync::Arc},
 };
-
-/// A declared type that can read only some of a handle's values.
-#[derive(Clone)]
-struct OlderType {
-    schema: Arc<Schema>,
-    reading: Reading,
-}
-
-/// Caches the comparison with each declared type, together with the stamp of the types at that time.
-#[derive(Default)]
-pub(in crate::collections) struct OlderTypes(
-    Mutex<BTreeMap<Fingerprint, (u64, Option<OlderType>)>>,
-);
 
 impl<S: State> Replicated<S> {
     pub(super) fn check_readable(
@@ -61,26 +42,5 @@ impl<S: State> Replicated<S> {
             }
         }
         Ok(())
-    }
-
-    fn older_type(&self, fingerprint: Fingerprint) -> Option<OlderType> {
-        let ours = self.value_type();
-        let schemas = &self.store.read().schemas;
-        let theirs = schemas.get(fingerprint)?;
-        let mut cache = self.reader.older_types.0.lock();
-        if let Some((stamp, older)) = cache.get(&fingerprint)
-            && *stamp == schemas.stamp()
-        {
-            return older.clone();
-        }
-        // A program whose type is refused must not keep the others from writing.
-        let is_older = theirs.reads(ours).is_err() && schemas.mismatch(theirs).is_none();
-        let reading = theirs.dynamic_reading(ours).filter(|_| is_older);
-        let older = reading.map(|reading| OlderType {
-            schema: Arc::clone(theirs),
-            reading,
-        });
-        cache.insert(fingerprint, (schemas.stamp(), older.clone()));
-        older
     }
 }

@@ -6,10 +6,10 @@
 )]
 
 use {
+    super::handle::{handle, single},
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            handle::{handle, single},
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{CellKind, Item, Raw, Schema, Single, SingleOperation},

@@ -4,16 +4,17 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, StoreId, Token, Version, When,
-            lifecycle::lifecycle,
             locks::{
                 disposal::Disposal,
                 holding::Holding,
                 target::{LockTarget, Sight},
                 turns::{Step, Waiter},
             },
-            recovery_notice::RecoveryNotice,
+            reading::recovery_notice::RecoveryNotice,
             replicated::{
                 Blueprint, Opening, Replicated, Role, Typed,
+                collection_type::LOCK_DESCRIPTION,
+                lifecycle::lifecycle,
                 release::{release_in_background, release_with_retry},
             },
             state::{Lease, LeaseOperation, Raw, Schema, timers},
@@ -33,8 +34,6 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// Stands for the types in a lock's description, and so is part of its identity.
-pub(in crate::collections) const DESCRIPTION: &str = "one holder";
 pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 /// The minimum lease duration. It is long enough for several renewal attempts.
 pub(in crate::collections) const MIN_LEASE: Duration = Duration::from_secs(1);
@@ -105,7 +104,7 @@ impl Typed for Lock {
     type State = Lease;
 
     fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Lease> {
-        let of = (DESCRIPTION.to_owned(), Schema::none());
+        let of = (LOCK_DESCRIPTION.to_owned(), Schema::none());
         Blueprint::new(Opening::new(store, config), of, Lease::default())
     }
 }

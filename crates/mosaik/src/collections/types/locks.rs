@@ -5,9 +5,11 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, Guard, StoreId, When,
-            lifecycle::lifecycle,
             locks::{holding::Holding, target::LockTarget},
-            replicated::{Blueprint, Opening, Replicated, Role, Typed},
+            replicated::{
+                Blueprint, Opening, Replicated, Role, Typed, collection_type::LOCKS_DESCRIPTION,
+                lifecycle::lifecycle,
+            },
             state::{Leases, Schema},
         },
         groups::GroupStatus,
@@ -16,9 +18,6 @@ use {
     },
     core::time::Duration,
 };
-
-/// Stands for the types in the description, and so is part of the identity.
-pub(in crate::collections) const DESCRIPTION: &str = "one holder per name";
 
 /// A set of named locks that share one group, for example one lock per customer order.
 ///
@@ -50,7 +49,7 @@ impl Typed for Locks {
     type State = Leases;
 
     fn blueprint(store: StoreId, config: CollectionConfig) -> Blueprint<Leases> {
-        let of = (DESCRIPTION.to_owned(), Schema::none());
+        let of = (LOCKS_DESCRIPTION.to_owned(), Schema::none());
         Blueprint::new(Opening::new(store, config), of, Leases::default())
     }
 }

@@ -6,14 +6,13 @@
 )]
 
 use {
+    super::handle::handle,
     crate::{
         collections::{
             CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Unreadable, Value,
             Version, WRITER,
             error::WriteRejection,
-            handle::handle,
-            reading::{try_key, unreadable::Place},
-            replacing::Exchange,
+            reading::{replacing::Exchange, try_key, unreadable::Place},
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{
                 self, Entry, Item, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, Schema,

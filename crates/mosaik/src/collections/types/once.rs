@@ -1,11 +1,11 @@
 //! [`Once`]: a replicated value that is written once.
 
 use {
+    super::handle::{handle, single},
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
             config::warn_if_split_brain_possible,
-            handle::{handle, single},
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Item, OnceKind, Raw, Schema, Single, SingleOperation},

@@ -10,14 +10,13 @@ mod admission;
 mod unreadable;
 
 pub use admission::Admission;
-pub(in crate::collections) use unreadable::{Skipped, without_priority};
 use {
+    super::handle::handle,
     crate::{
         collections::{
             CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
             description::Order,
-            handle::handle,
-            reading::unreadable::Place,
+            reading::{jobs::without_priority, unreadable::Place},
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{KeyHasher, Pushed, Queue, QueueOperation, Raw, Schema},
             type_names,

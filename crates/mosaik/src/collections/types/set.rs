@@ -1,10 +1,10 @@
 //! [`Set`]: a replicated set.
 
 use {
+    super::handle::handle,
     crate::{
         collections::{
             CollectionConfig, Error, Key, READER, StoreId, Unreadable, Version, WRITER,
-            handle::handle,
             reading::try_key,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{

@@ -1,10 +1,10 @@
 //! [`Vec`]: a replicated vector.
 
 use {
+    super::handle::handle,
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            handle::handle,
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Item, List, ListOperation, Raw, Schema},

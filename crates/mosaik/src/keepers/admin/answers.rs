@@ -9,7 +9,7 @@ use {
         wire::{Answer, Call, Head, ObjectRef, Piece, Reply, Request, proof},
     },
     crate::{
-        collections::service::wire::is_proof,
+        collections::wire::is_proof,
         discovery::Discovery,
         groups::naming::{ADMIN, ERRANDS, EXPORT, RELAYED_EXPORT},
         keepers::{collections::CollectionServer, errands::Errand, topics},

@@ -8,7 +8,7 @@ use {
         object::Details,
         wire::{Answer, ObjectRef},
     },
-    crate::collections::service::wire::MAX_BATCH,
+    crate::collections::wire::MAX_BATCH,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
         MachineDescription, Shard,

@@ -58,7 +58,7 @@ pub(crate) fn export(bytes: &[u8]) -> bool {
 #[test]
 fn random_messages_and_exports_cause_no_panic() {
     use {
-        crate::{collections::service, network::keepers},
+        crate::{collections, network::keepers},
         mosaik_primitives::prng::Prng,
     };
     // Small numbers select variants and give lengths that fit.
@@ -92,7 +92,7 @@ fn random_messages_and_exports_cause_no_panic() {
         }
         file.extend(&bytes);
         let outcomes = [
-            service::wire::fuzz(&bytes),
+            collections::wire::fuzz(&bytes),
             keepers::fuzz(&bytes),
             wire(&bytes),
             export(&file),

@@ -12,7 +12,7 @@ use {
     crate::{
         collections::{
             CollectionConfig,
-            service::wire::{BATCH_BYTES, MAX_BATCH},
+            wire::{BATCH_BYTES, MAX_BATCH},
         },
         functions::CallError,
         groups::has_history,

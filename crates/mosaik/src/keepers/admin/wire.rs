@@ -3,7 +3,7 @@
 use {
     super::{Erasure, Grants, Object},
     crate::{
-        collections::service::wire::{MAX_BATCH, at_most},
+        collections::wire::{MAX_BATCH, at_most},
         util::{GroupId, PeerId},
     },
     bytes::Bytes,

@@ -5,12 +5,11 @@ use {
         collections::{
             Error,
             description::Visitor,
-            machine::{Machine, Packed},
+            machine::{Machine, Packed, Served, export::Sink},
             replicated::{
                 Blueprint, Replicated, Role,
                 duties::{Finding, error},
             },
-            service::{Served, Sink},
             state::{
                 Notes,
                 snapshot::{Command, Content, encode},

@@ -8,7 +8,7 @@ use {
         topic_names,
     },
     crate::{
-        collections::service::Sink,
+        collections::machine::export::Sink,
         groups::{has_history, replay},
         network::keepers::stored_registry,
         util::GroupId,

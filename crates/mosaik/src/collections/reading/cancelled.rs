@@ -1,0 +1,39 @@
+//! [`Cancelled`]: where a handle parks the searches for a job whose calls were cancelled.
+
+use {
+    crate::{
+        collections::{Token, state::Policy},
+        transport::tasks::CLEANUP_TIMEOUT,
+    },
+    core::{any::Any, time::Duration},
+    parking_lot::Mutex,
+    std::sync::Weak,
+    tokio::sync::watch,
+};
+
+/// What two calls must agree on for one to use the other's claim.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::collections) struct Terms {
+    pub(in crate::collections) lease: Duration,
+    pub(in crate::collections) policy: Policy,
+    pub(in crate::collections) token: Option<Token>,
+}
+
+/// The searches of the cancelled calls of a handle and its clones.
+#[derive(Default)]
+pub(in crate::collections) struct Cancelled {
+    /// Each is a `claims::search::Parked`, which its task owns.
+    pub(in crate::collections) parked: Mutex<Vec<(Terms, Weak<dyn Any + Send + Sync>)>>,
+    /// Each of those tasks holds a receiver.
+    pub(in crate::collections) tasks: watch::Sender<()>,
+}
+
+impl Cancelled {
+    /// Waits until every search has been resumed or undone, for up to [`CLEANUP_TIMEOUT`].
+    pub(in crate::collections) async fn settled(&self) {
+        let settled = tokio::time::timeout(CLEANUP_TIMEOUT, self.tasks.closed());
+        if settled.await.is_err() {
+            tracing::warn!("leaving before a cancelled claim was released; its lease will expire");
+        }
+    }
+}
