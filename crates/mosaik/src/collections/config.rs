@@ -21,7 +21,7 @@ use {
     },
 };
 
-/// Precedes the version in a description.
+/// The text that precedes the version in a description.
 pub(super) const VERSION: &str = ", version ";
 
 /// Settings of a collection. Nodes share a collection only if they open it with the same
@@ -55,8 +55,9 @@ impl CollectionConfig {
 
     /// Sets the consensus settings of the group that replicates the collection.
     ///
-    /// Without servers or seeds, writers on machines that cannot see each other each found the collection, and the losing
-    /// side of the later merge gets an error. A `min_voters` of more than half of all writers prevents that.
+    /// Without servers or seeds, writers on machines that cannot see each other each found the
+    /// collection, and the losing side of the later merge gets an error. A `min_voters` of more
+    /// than half of all writers prevents that.
     #[must_use]
     pub const fn with_consensus(mut self, consensus: ConsensusConfig) -> Self {
         self.consensus = consensus;
@@ -66,9 +67,10 @@ impl CollectionConfig {
     /// Sets the [`min_voters`](ConsensusConfig::min_voters) and
     /// [`max_voters`](ConsensusConfig::max_voters) of the consensus settings.
     ///
-    /// On a network that reaches other machines, a node founds a [`Lock`](super::Lock) without servers only with a data
-    /// directory and this setting, or a `min_voters` above 1. A value of 1 declares this node the only founder; with a
-    /// `max_voters` of 5, it keeps the default's id, so the other nodes need no setting.
+    /// On a network that reaches other machines, a node founds a [`Lock`](super::Lock) without
+    /// servers only with a data directory and this setting, or a `min_voters` above 1. A value of 1
+    /// declares this node the only founder; with a `max_voters` of 5, it keeps the default's id, so
+    /// the other nodes need no setting.
     #[must_use]
     pub const fn with_voters(mut self, min_voters: u32, max_voters: u32) -> Self {
         self.is_with_voters = true;
@@ -96,27 +98,30 @@ impl CollectionConfig {
         self
     }
 
-    /// Exempts the collection from this node's [role](crate::keepers::Role): its writers found it and
-    /// vote, and the promises of keepers do not apply. Set this on all of its nodes that have a role.
+    /// Exempts the collection from this node's [role](crate::keepers::Role): its writers found it
+    /// and vote, and the promises of keepers do not apply. Set this on all of its nodes that have a
+    /// role.
     ///
-    /// Grants do not cover such a collection. Under [credentials](crate::credentials), it therefore opens only with
-    /// a [secret](Self::with_secret), a [ticket rule](Self::require_ticket) or [`without_grants`](Self::without_grants).
+    /// Grants do not cover such a collection. Under [credentials](crate::credentials), it therefore
+    /// opens only with a [secret](Self::with_secret), a [ticket rule](Self::require_ticket) or
+    /// [`without_grants`](Self::without_grants).
     #[must_use]
     pub const fn without_keepers(mut self) -> Self {
         self.is_without_keepers = true;
         self
     }
 
-    /// Lets every service read and write a collection [`without_keepers`](Self::without_keepers). This has no effect
-    /// on other collections, and is not part of the id.
+    /// Lets every service read and write a collection [`without_keepers`](Self::without_keepers).
+    /// This has no effect on other collections, and is not part of the id.
     #[must_use]
     pub const fn without_grants(mut self) -> Self {
         self.is_without_grants = true;
         self
     }
 
-    /// Gives the collection a new identity, for a change that would otherwise keep it, such as a new
-    /// required field. The default is 1, and 0 means the same. See [`migrating_from`](Self::migrating_from).
+    /// Gives the collection a new identity, for a change that would otherwise keep it, such as a
+    /// new required field. The default is 1, and 0 means the same. See
+    /// [`migrating_from`](Self::migrating_from).
     #[must_use]
     pub const fn with_version(mut self, version: u32) -> Self {
         self.version = version;
@@ -133,9 +138,9 @@ impl CollectionConfig {
         }
     }
 
-    /// Fills the collection, of the type `New`, from the one that has the same name, the type `Old` and the
-    /// settings `old`. This happens once, however many nodes open the collection, and any of them continues
-    /// after a crash.
+    /// Fills the collection, of the type `New`, from the one that has the same name, the type `Old`
+    /// and the settings `old`. This happens once, however many nodes open the collection, and any
+    /// of them continues after a crash.
     ///
     /// ```
     /// use mosaik::collections::{CollectionConfig, Map};
@@ -146,14 +151,14 @@ impl CollectionConfig {
     /// );
     /// ```
     ///
-    /// The new collection comes [online](super::When::online) when it has every entry. The old one is
-    /// sealed, and its writes fail with [`Error::Migrated`](super::Error::Migrated). If `convert` fails or
-    /// panics, or gives two entries one key, the old collection stays in use, and
-    /// [`When::unusable`](super::When::unusable) names the entry. `convert` runs at least twice for each
-    /// entry, on a thread that may block, and must give the same result each time.
+    /// The new collection comes [online](super::When::online) when it has every entry. The old one
+    /// is sealed, and its writes fail with [`Error::Migrated`](super::Error::Migrated). If
+    /// `convert` fails or panics, or gives two entries one key, the old collection stays in use,
+    /// and [`When::unusable`](super::When::unusable) names the entry. `convert` runs at least twice
+    /// for each entry, on a thread that may block, and must give the same result each time.
     ///
-    /// If the new collection has a secret or a [ticket rule](Self::require_ticket) that the old one lacks,
-    /// the old content is erased once it has been copied. Otherwise it stays.
+    /// If the new collection has a secret or a [ticket rule](Self::require_ticket) that the old one
+    /// lacks, the old content is erased once it has been copied. Otherwise it stays.
     #[must_use]
     pub fn migrating_from<Old: Migratable, New: Migratable>(
         mut self,
@@ -170,18 +175,21 @@ impl CollectionConfig {
         self
     }
 
-    /// Declares that the [migration](Self::migrating_from) changes what the values mean, as from euros to cents.
+    /// Declares that the [migration](Self::migrating_from) changes what the values mean, as from
+    /// euros to cents.
     ///
-    /// Python handles that state no version otherwise follow a migration if their types fit. They are refused
-    /// after this one, and after all later ones. This has no effect on a migration that is complete.
+    /// Python handles that state no version otherwise follow a migration if their types fit. They
+    /// are refused after this one, and after all later ones. This has no effect on a migration that
+    /// is complete.
     #[must_use]
     pub const fn changing_meaning(mut self) -> Self {
         self.changes_meaning = true;
         self
     }
 
-    /// Lets a [migration](Self::migrating_from) start empty if no node with the old collection is found,
-    /// as in a new installation. Otherwise it waits for one, unless keepers know that there is none.
+    /// Lets a [migration](Self::migrating_from) start empty if no node with the old collection is
+    /// found, as in a new installation. Otherwise it waits for one, unless keepers know that there
+    /// is none.
     ///
     /// **If the old collection's nodes are only down or cut off, its content is left behind.**
     #[must_use]
@@ -204,14 +212,15 @@ impl CollectionConfig {
 
     /// Admits only nodes that have `secret`, as readers and as writers.
     ///
-    /// Without a secret, tickets or grants, every node that the network admits can read and write the
-    /// collection. The secret is never sent, stored or shown, but peers can test guesses against the
-    /// group's id. This call takes some milliseconds; clone the result for further collections.
+    /// Without a secret, tickets or grants, every node that the network admits can read and write
+    /// the collection. The secret is never sent, stored or shown, but peers can test guesses
+    /// against the group's id. This call takes some milliseconds; clone the result for further
+    /// collections.
     ///
     /// Another secret, or none, opens another collection. If a voter in the catalog or this node's
     /// data directory has such a collection, the log and the reports show the problem
-    /// `different secret`. With a text of fewer than 32 characters, the collection never comes online,
-    /// and writes fail with [`Error::Halted`](super::Error::Halted).
+    /// `different secret`. With a text of fewer than 32 characters, the collection never comes
+    /// online, and writes fail with [`Error::Halted`](super::Error::Halted).
     #[must_use]
     pub fn with_secret(mut self, secret: impl Into<Secret>) -> Self {
         let salt = Digest::hash(b"mosaik.collections.secret");
@@ -222,13 +231,14 @@ impl CollectionConfig {
         self
     }
 
-    /// Admits only nodes with a ticket that `validator` accepts, as readers and as writers. If there
-    /// are several validators, each of them must accept a ticket of the node.
+    /// Admits only nodes with a ticket that `validator` accepts, as readers and as writers. If
+    /// there are several validators, each of them must accept a ticket of the node.
     ///
     /// While the members refuse a node, its writes and strong reads fail with
     /// [`Error::NotAllowed`](super::Error::NotAllowed).
     ///
-    /// Without a validator or a secret, any node that knows the collection's id can read and write it.
+    /// Without a validator or a secret, any node that knows the collection's id can read and write
+    /// it.
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.tickets.push(Arc::new(validator));
@@ -254,8 +264,8 @@ impl CollectionConfig {
         !matches!(self.secret, GroupSecret::None)
     }
 
-    /// Warns, once per process, if names are all that a stranger on the internet needs to write.
-    /// A passing client leaves that to the nodes that keep the collection.
+    /// Warns, once per process, if anyone on the internet who knows the names can write. A node
+    /// without a vote leaves the warning to the nodes that keep the collection.
     pub(super) fn warn_if_open_to_internet(&self, site: &Site) {
         static WARNED: Once = Once::new();
         let is_protected = self.has_secret()

@@ -29,7 +29,7 @@ use {
     std::sync::Arc,
 };
 
-/// Leaves room for the longest key and value types that reports show.
+/// The size limit of a description. It fits the longest key and value types that reports show.
 const MAX_BYTES: usize = 20 << 10;
 const EMBED: &str =
     "Open the collection in every keeper's own program, or exempt it with `without_keepers`.";
@@ -42,7 +42,8 @@ pub(crate) enum Order {
 }
 
 impl Order {
-    /// Returns `None` for other types than integers and their `Reverse`, whose `Ord` could do anything.
+    /// Returns `None` for other types than integers and their `Reverse`, whose `Ord` could do
+    /// anything.
     pub(crate) fn of<P: 'static>() -> Option<Self> {
         macro_rules! known {
             ($($integer:ty),*) => {[$(
@@ -72,7 +73,7 @@ pub(crate) struct Description {
     pub(crate) predecessors: Vec<GroupId>,
 }
 
-/// Works with a described collection, whatever its kind.
+/// Receives the blueprint of a described collection, whatever its kind.
 pub(crate) trait Visitor {
     type Output;
 
@@ -145,7 +146,8 @@ impl Description {
         postcard::from_bytes(bytes).map_err(malformed)
     }
 
-    /// Encodes the description with the servers' own values for the settings that are not part of the id.
+    /// Encodes the description with the servers' own values for the settings that are not part of
+    /// the id.
     pub(crate) fn with_own_timing(&self) -> Vec<u8> {
         let own = Self {
             consensus: self.consensus.shared_part(),

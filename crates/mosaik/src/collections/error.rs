@@ -60,7 +60,8 @@ pub enum Error<T> {
     /// The collection has stopped on this node.
     #[error("The collection has stopped on this node: {1}")]
     Halted(T, #[source] Halted),
-    /// The operation depends on a stored value that this program cannot decode, or would replace it.
+    /// The operation depends on a stored value that this program cannot decode, or would replace
+    /// it.
     #[error("{1}")]
     Unreadable(T, Unreadable),
     /// The stored value has fields that this program does not know, and the write could not keep
@@ -76,8 +77,8 @@ pub enum Error<T> {
     /// The text names its node and type. [`Map::lossy`](super::Map::lossy) writes the value anyway.
     #[error("{1}")]
     UnreadableByMember(T, String),
-    /// This node was on the losing side of a [merge](super#merging), which has discarded writes that
-    /// it may have acknowledged. `displaced()` returns those that conflicted.
+    /// This node was on the losing side of a [merge](super#merging), which has discarded writes
+    /// that it may have acknowledged. `displaced()` returns those that conflicted.
     ///
     /// Only the next write or strong read gets this error. It has not run, and can be repeated.
     #[error(
@@ -95,16 +96,16 @@ pub enum Error<T> {
     #[error("{1}")]
     Invalid(T, String),
     /// This node is a [client](crate::keepers::Role::Client), and the keepers refuse to create the
-    /// collection. Also returned without keepers, if a compatible value type has the content under another id. The text
-    /// has the reason and the remedy.
+    /// collection. Also returned without keepers, if a compatible value type has the content under
+    /// another id. The text has the reason and the remedy.
     #[error("The keepers do not keep the collection: {1}")]
     NotKept(T, String),
-    /// The collection is sealed, because its content [moves](super::CollectionConfig::migrating_from)
-    /// or has moved to the group with this id.
+    /// The collection is sealed, because its content
+    /// [moves](super::CollectionConfig::migrating_from) or has moved to the group with this id.
     #[error("The collection is sealed by a migration to group {}: open it with the new types, version, settings and ticket rules, which `mosaik ls` shows", .1.short())]
     Migrated(T, GroupId),
-    /// The [migration](super::CollectionConfig::migrating_from) into this collection has failed. The text
-    /// has the reason.
+    /// The [migration](super::CollectionConfig::migrating_from) into this collection has failed.
+    /// The text has the reason.
     #[error("The migration has failed: {1}")]
     MigrationFailed(T, String),
     /// The servers have reached their [limit](crate::keepers::Server::with_max_bytes) on data, or
@@ -113,7 +114,8 @@ pub enum Error<T> {
         "The servers are full: remove entries, or raise their --max-bytes or the prefix's `mosaik limit`. After millions of writes with ids, wait two minutes"
     )]
     Full(T),
-    /// This node's [credentials](crate::credentials) lack a grant, have expired or have been revoked. The text has the reason and the remedy.
+    /// This node's [credentials](crate::credentials) lack a grant, have expired or have been
+    /// revoked. The text has the reason and the remedy.
     #[error("{1}")]
     Denied(T, String),
     /// Only a gateway's claims get this, because only they have ids.

@@ -58,8 +58,8 @@
 //!
 //! # When voters are missing
 //! A collection that has lost its majority *stalls*: local reads still work, and writes fail with
-//! [`Error::Offline`]. [`When::stalled`], [`Changes::with_stalls`], `status()`, `events()` and the log
-//! report the missing voters and the remedy. See also [`Map::recover`], [`Map::leave`] and
+//! [`Error::Offline`]. [`When::stalled`], [`Changes::with_stalls`], `status()`, `events()` and the
+//! log report the missing voters and the remedy. See also [`Map::recover`], [`Map::leave`] and
 //! [`Map::delete`], which every collection has.
 //!
 //! # Merging
@@ -88,9 +88,9 @@
 //! [`Map::update`], compare-exchange or a [`Transaction`]. A write that would erase them fails with
 //! [`Error::UnknownFields`].
 //!
-//! While the older program is connected as a writer, a value that it cannot decode at all, such as one
-//! with a new enum variant, is refused with [`Error::UnreadableByMember`]. If such a value is stored
-//! anyway, it is [`Unreadable`], and never counts as absent.
+//! While the older program is connected as a writer, a value that it cannot decode at all, such as
+//! one with a new enum variant, is refused with [`Error::UnreadableByMember`]. If such a value is
+//! stored anyway, it is [`Unreadable`], and never counts as absent.
 //!
 //! # Cancel safety
 //! Reads and [claims](PriorityQueue::claim) are cancel safe. Writes, including `pop_front` and
@@ -98,6 +98,9 @@
 //! [`Error::Unknown`]. Those that are an `async fn` submit nothing until they are polled. A
 //! cancelled `leave`, `delete`, `recover` or `remove_member` may also have taken effect, and
 //! `delete` may have removed the content without leaving.
+
+// Each folder uses only those before it: wire, machine, reading, replicated, remote, locks, types,
+// claims, migration, client, dynamic.
 
 pub(crate) mod claims;
 pub mod client;

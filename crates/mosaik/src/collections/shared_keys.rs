@@ -48,7 +48,8 @@ struct MapKeys {
     keep: Duration,
 }
 
-/// Owns its map: with a lifetime here, the compiler takes seconds to prove that the futures are `Send`.
+/// A handler's claim on a key. It owns its map: with a lifetime here, the compiler takes seconds to
+/// prove that the futures are `Send`.
 struct MapClaim {
     keys: MapKeys,
     key: UniqueId,

@@ -1,4 +1,5 @@
-//! [`Site`]: what the collections of one node share. Their tasks hold it in place of the `Network`.
+//! [`Site`]: the parts of a node that its collections share. Their tasks hold it in place of the
+//! `Network`.
 
 use {
     super::{remote::Calls, replicated::service::Services},
@@ -30,13 +31,14 @@ pub(crate) struct Site {
     /// Set if the node is a keeper.
     pub(super) keeper: Weak<keepers::Keeper>,
     pub(super) services: Services,
-    /// The callers of the handles without a replica, while there are any.
+    /// The function callers that handles without a replica share, while any such handle is open.
     pub(super) calls: Mutex<Weak<Calls>>,
 }
 
 impl Site {
-    /// Replaces the log of a collection whose content has been discarded with a snapshot, so that neither
-    /// the disk nor a new member has the old commands. Returns whether that has ended in time.
+    /// Replaces the log of a collection whose content has been discarded with a snapshot, so that
+    /// neither the disk nor a new member has the old commands. Returns whether that has ended in
+    /// time.
     pub(super) async fn forget_commands(&self, collection: GroupId) -> bool {
         let scope = Scope::Only([collection].into());
         let Some(group) = self.groups.overview_of(&scope).pop() else {

@@ -11,7 +11,7 @@ use {
     mosaik_primitives::{ShortFmtExt, stable_type_name},
 };
 
-/// Reports are sent every second, so they omit longer types.
+/// The longest type text in a report. Reports are sent every second, so they omit longer ones.
 const MAX_FULL_BYTES: usize = 8 << 10;
 
 /// Returns the whole text of a shape, if its outline omits something.
@@ -33,8 +33,9 @@ pub(super) fn reported(key: Option<&Shape>, value: Option<&Shape>) -> [String; 2
     [key, value].map(|shape| shape.and_then(full).unwrap_or_default())
 }
 
-/// Returns the descriptions that a collection has for compatible versions of its value type, whose outline is `value`. An
-/// alias, a flattened field or a validated one can make the outline of a struct or enum less precise.
+/// Returns the descriptions that a collection has for compatible versions of its value type, whose
+/// outline is `value`. An alias, a flattened field or a validated one can make the outline of a
+/// struct or enum less precise.
 pub(super) fn alternatives(description: &str, value: &str) -> Vec<String> {
     const FLATTENED: &str = "map from anything to anything";
     const CHANGES: [(&str, &[&str]); 4] = [

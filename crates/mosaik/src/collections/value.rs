@@ -23,8 +23,9 @@ impl<T: Clone + Datum + Sync> Value for T {}
 
 /// A type that can be used as a collection key.
 ///
-/// A handle with a replica compares keys by `Eq`, in reads and in writes. Clients, servers and the tool
-/// compare their encodings, so normalise keys such as the decimals 1.5 and 1.50 if those write too.
+/// A handle with a replica compares keys by `Eq`, in reads and in writes. Clients, servers and the
+/// tool compare their encodings, so normalise keys such as the decimals 1.5 and 1.50 if those write
+/// too.
 ///
 /// `Hash`, `Eq` and decoding must not access the collection, because they run while it is locked.
 pub trait Key: Value + Hash + Eq {}

@@ -74,9 +74,10 @@ impl When {
     }
 
     /// Resolves with the error when a program or a setting must change before the collection comes
-    /// [`online`](Self::online): [`Error::NotKept`], [`Error::Denied`], [`Error::Migrated`], [`Error::MigrationFailed`],
-    /// or [`Error::Halted`] if this node lacks the collection's [feature level](crate::groups::Halted::FeatureLevel),
-    /// or its settings would not protect the collection.
+    /// [`online`](Self::online): [`Error::NotKept`], [`Error::Denied`], [`Error::Migrated`],
+    /// [`Error::MigrationFailed`], or [`Error::Halted`] if this node lacks the collection's
+    /// [feature level](crate::groups::Halted::FeatureLevel), or its settings would not protect the
+    /// collection.
     pub fn unusable(&self) -> impl Future<Output = Error<()>> + Send + Sync + 'static + use<> {
         let (not_kept, migration) = (self.not_kept(), Arc::clone(&self.content).unusable());
         async move {

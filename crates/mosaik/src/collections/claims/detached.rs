@@ -59,7 +59,7 @@ impl QueueLease {
         self.token
     }
 
-    /// Returns whether the claim still held.
+    /// Renews or ends the claim. Returns whether it still held.
     pub(in crate::collections) async fn settle(
         &self,
         action: Action,

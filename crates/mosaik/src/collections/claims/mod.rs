@@ -47,14 +47,14 @@ struct Grant<P: OrderedKey> {
     key: Bytes,
     token: Token,
     attempt: u32,
-    /// The text that a failure carries.
+    /// The error text that is recorded if the claim ends as a failure.
     error: Option<Box<str>>,
 }
 
 #[derive(Clone)]
 enum Source<P: OrderedKey> {
     Replica(Replicated<Queue<P>>),
-    /// With the data in which the claim was granted.
+    /// With the stamp of the cluster's data in which the claim was granted.
     Remote(Remote, Option<Stamp>),
 }
 
@@ -86,8 +86,9 @@ impl<P: OrderedKey> Grant<P> {
         }
     }
 
-    /// Returns the claim's id if it still holds its entry, and otherwise 0, which is never a valid claim
-    /// id. A claim id can be reused for another entry after a merge or recovery. A server checks that itself.
+    /// Returns the claim's id if it still holds its entry, and otherwise 0, which is never a valid
+    /// claim id. A claim id can be reused for another entry after a merge or recovery. For a
+    /// client's claim, the server makes this check.
     fn current(&self) -> u64 {
         let holds = self.replica().is_none_or(|shared| {
             let item = shared.store.read().state.claimed(self.command).cloned();
@@ -174,9 +175,9 @@ impl<P: OrderedKey> Grant<P> {
 /// new job. It can be claimed as soon as this claim ends, whatever the outcome.
 ///
 /// # Cancel safety
-/// Once the future of `done`, `release`, `retry` or `retry_after` has been polled, the claim ends in
-/// that way even if the future is dropped. Dropping it earlier drops the claim, which counts as a
-/// failure; so may cancelling `reject`. `renew` takes effect even if it is never polled.
+/// Once the future of `done`, `release`, `retry` or `retry_after` has been polled, the claim ends
+/// in that way even if the future is dropped. Dropping it earlier drops the claim, which counts as
+/// a failure; so may cancelling `reject`. `renew` takes effect even if it is never polled.
 #[must_use = "dropping a claim counts as a failed attempt"]
 pub struct Claim<P: OrderedKey, K: Key, V: Value> {
     grant: Grant<P>,
@@ -197,8 +198,9 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
         }
     }
 
-    /// Renews a claim that has used half of its lease on the way, and releases it if that comes too late.
-    async fn unless_ended(mut self, lease: Duration) -> Option<Self> {
+    /// Renews a claim that has used half of its lease before reaching the caller. If the renewal
+    /// fails or comes too late, releases the claim and returns `None`.
+    async fn renew_if_late(mut self, lease: Duration) -> Option<Self> {
         if self.asked.elapsed() > lease / 2 {
             (self.asked, self.on_drop) = (Instant::now(), Some(Ending::Released));
             let is_renewed = self
@@ -255,8 +257,8 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
         self.grant.submit(operation, None)
     }
 
-    /// Says why this attempt fails, if the claim then ends as a failure. [`pending`](super::PriorityQueue::pending) shows the
-    /// first 512 bytes of the text.
+    /// Says why this attempt fails, if the claim then ends as a failure.
+    /// [`pending`](super::PriorityQueue::pending) shows the first 512 bytes of the text.
     pub fn with_error(mut self, error: impl Display) -> Self {
         self.grant.error = Some(clip(&error.to_string(), MAX_ERROR_BYTES).into());
         self

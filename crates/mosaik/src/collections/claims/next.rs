@@ -8,7 +8,7 @@ use {
     crate::collections::{
         Error, Key, OrderedKey, PriorityQueue, Value, WRITER,
         config::warn_if_split_brain_possible,
-        machine::candidates::{CANDIDATES, first_candidates},
+        machine::candidates::{CANDIDATE_COUNTS, first_candidates},
         reading::cancelled::Terms,
         replicated::Replicated,
         state::{Item, Policy, Queue, QueueOperation, Raw, Remark, timers::millis},
@@ -53,8 +53,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Entries that this program cannot decode are logged and left for other workers, see
     /// [`unreadable_jobs`](Self::unreadable_jobs).
     ///
-    /// The lease counts from before the request. No job is returned after its lease has ended, so `lease` must
-    /// be longer than a commit takes.
+    /// The lease counts from before the request. No job is returned after its lease has ended, so
+    /// `lease` must be longer than a commit takes.
     ///
     /// A call that fails with [`Error::Unknown`] may still have claimed an entry. That attempt
     /// fails when the lease expires.
@@ -66,7 +66,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// This method is cancel safe. The next call with the same lease and policy, on this handle or
     /// a clone, continues a cancelled one. It may thus return a job whose lease began before the
     /// call. If no call takes the job within a tenth of the lease, or 1 s if that is less, the job
-    /// is [released](Claim::release) and no attempt is counted. Closing the network releases it too.
+    /// is [released](Claim::release) and no attempt is counted. Closing the network releases it
+    /// too.
     pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         self.claim_with(lease, RetryPolicy::default()).await
     }
@@ -80,7 +81,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         lease: Duration,
         policy: RetryPolicy,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
-        // A search outlives a cancelled call, so it must not be the one to get the error.
+        // Take the notice here. A search outlives a cancelled call, so its error could be lost.
         if self.shared.take_notice() {
             return Err(Error::Displaced(()));
         }
@@ -116,7 +117,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         );
         // The job is chosen from the local replica, which may lag.
         self.shared.refreshed().await?;
-        // A worker must not seem to be idle until the first job reveals that it may take none.
+        // Check the grant now. A worker that lacks it would otherwise seem idle until a job
+        // arrives.
         self.shared.gate.check_grant(Need::Work)?;
         if self.is_fenced_out() {
             return Err(Error::Fenced(()));
@@ -158,7 +160,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 
     async fn take(&self, lease: Duration, policy: Policy) -> Outcome<P, K, V> {
-        let mut counts = CANDIDATES.into_iter().peekable();
+        let mut counts = CANDIDATE_COUNTS.into_iter().peekable();
         while let Some(&count) = counts.peek() {
             let candidates = self.candidates(lease, count);
             let operation = QueueOperation::Take {
@@ -215,13 +217,14 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ) -> Result<Claim<P, K, V>, Error<()>> {
         let claiming = async {
             loop {
-                let (updated, regranted) = (self.when().updated(), self.shared.gate.regranted());
+                let (updated, grants_changed) =
+                    (self.when().updated(), self.shared.gate.grants_changed());
                 match self.claim_with(lease, policy).await {
                     Ok(Some(claim)) => return Ok(claim),
                     Ok(None) if !self.is_waiting_out(lease) && !self.has_candidate(lease) => {
                         tokio::select! {
                             () = updated => {}
-                            () = regranted => {}
+                            () = grants_changed => {}
                         }
                     }
                     // A refused claim is itself an update, so waiting for one would not pause.

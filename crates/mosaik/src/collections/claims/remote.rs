@@ -22,7 +22,8 @@ use {
     tokio::{sync::oneshot, time::Instant},
 };
 
-/// Receives the version at which no job was free, unless jobs can become free without a new one.
+/// Receives the version at which no job was free. Receives nothing during the wait after a
+/// recovery, when jobs can become free without a new version.
 type Idle = Option<oneshot::Sender<u64>>;
 
 impl Remote {
@@ -51,7 +52,8 @@ impl Remote {
             policy: policy.0,
             token: self.token,
         };
-        // A search would release the job of a cancelled call, although a repeat may have it.
+        // A claim with an id bypasses `Search`, which would release the job of a cancelled call
+        // although a repeat of the call may have it.
         if self.lease_id.is_some() {
             self.connected().await?;
             return Ok(Box::pin(self.take(terms, idle))
@@ -110,7 +112,7 @@ impl Remote {
                 attempt: answer.attempts,
                 error: None,
             };
-            // A repeat has a lease of unknown age.
+            // Renew the lease if this call may be a repeat, because its age is then unknown.
             if answer.applied || self.lease_id.is_some() && asked.elapsed() > terms.lease / 2 {
                 asked = Instant::now();
                 let renewal = QueueOperation::Renew {

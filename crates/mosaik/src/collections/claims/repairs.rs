@@ -1,4 +1,4 @@
-//! Delays, retries, skips and discards jobs, alike for all four handles of a queue.
+//! Delays, retries, skips and discards jobs. All four handles of a queue share this code.
 
 use {
     crate::{
@@ -16,9 +16,9 @@ use {
 };
 
 /// How many dead letters are changed at a time.
-const BATCH: usize = 256;
+const DEAD_LETTER_BATCH: usize = 256;
 
-/// A queue with or without a replica, by its encoded keys.
+/// A queue with or without a replica, whose jobs are named by their encoded keys.
 pub(in crate::collections) trait Jobs: Sync {
     fn change(
         &self,
@@ -91,7 +91,7 @@ pub(in crate::collections) async fn for_dead_letters(
     operation: fn(Raw<'_>) -> QueueOperation<'_>,
 ) -> Result<u64, Error<()>> {
     let (keys, mut count) = (jobs.dead_keys().await?, 0);
-    for (batch, nth) in keys.chunks(BATCH).zip(0..) {
+    for (batch, nth) in keys.chunks(DEAD_LETTER_BATCH).zip(0..) {
         let mut changes = Vec::new();
         for key in batch {
             changes.push(jobs.change(operation(Raw(key))));
@@ -139,16 +139,18 @@ impl Remote {
     }
 }
 
-/// Generates the repairs of a handle that has its [`Jobs`] in the field `$jobs`, and a method `stored_key`.
+/// Generates the repairs of a handle that has its [`Jobs`] in the field `$jobs`, and a method
+/// `stored_key`.
 macro_rules! repairs {
     ($jobs:ident, [$($generics:tt)*] $key:ty) => {
-        /// Lets a dead letter be claimed again without attempts, or ends the delay after a job's failure.
-        /// [`Version::applied`] is `false` if the job is in neither state.
+        /// Lets a dead letter be claimed again with no attempts counted, or ends the delay after a
+        /// job's failure. [`Version::applied`] is `false` if the job is in neither state.
         pub async fn retry<$($generics)*>(&self, key: &$key) -> Result<Version, Error<()>> {
             $crate::collections::claims::repairs::retry(&self.$jobs, &self.stored_key(key).await?).await
         }
 
-        /// Removes a job in any state, like `remove`. [`Version::applied`] tells whether it existed.
+        /// Removes a job in any state, like `remove`. [`Version::applied`] tells whether it
+        /// existed.
         pub async fn skip<$($generics)*>(&self, key: &$key) -> Result<Version, Error<()>> {
             let key = self.stored_key(key).await?;
             Jobs::change(&self.$jobs, QueueOperation::Remove(Raw(&key))).await
@@ -160,18 +162,21 @@ macro_rules! repairs {
             Jobs::change(&self.$jobs, QueueOperation::Repair(Raw(&key), Repair::Discard)).await
         }
 
-        /// Removes a job only if it was inserted with a delay, and is not due yet. [`Version::applied`] tells whether it was.
+        /// Removes a job only if it was inserted with a delay, and is not due yet.
+        /// [`Version::applied`] tells whether it was.
         pub async fn cancel<$($generics)*>(&self, key: &$key) -> Result<Version, Error<()>> {
             let key = self.stored_key(key).await?;
             Jobs::change(&self.$jobs, QueueOperation::Repair(Raw(&key), Repair::Cancel)).await
         }
 
-        /// [Retries](Self::retry) all dead letters, and returns their number. After an error, some may have been retried.
+        /// [Retries](Self::retry) all dead letters, and returns their number. After an error, some
+        /// may have been retried.
         pub async fn retry_dead_letters(&self) -> Result<u64, Error<()>> {
             $crate::collections::claims::repairs::for_dead_letters(&self.$jobs, |key| QueueOperation::Requeue(key)).await
         }
 
-        /// [Discards](Self::discard) all dead letters, and returns their number. After an error, some may have been removed.
+        /// [Discards](Self::discard) all dead letters, and returns their number. After an error,
+        /// some may have been removed.
         pub async fn discard_dead_letters(&self) -> Result<u64, Error<()>> {
             let discard: fn(Raw<'_>) -> QueueOperation<'_> = |key| QueueOperation::Repair(key, Repair::Discard);
             $crate::collections::claims::repairs::for_dead_letters(&self.$jobs, discard).await
@@ -182,8 +187,9 @@ macro_rules! repairs {
 /// Generates the delayed inserts of a handle that has a method `schedule`.
 macro_rules! delays {
     ($priority:ty, $key:ty, $value:ty) => {
-        /// Like [`insert_if_absent`](Self::insert_if_absent), for a job that is due after `delay`, at most
-        /// [`MAX_DELAY`](crate::collections::MAX_DELAY). Until then it cannot be claimed, but [cancelled](Self::cancel).
+        /// Like [`insert_if_absent`](Self::insert_if_absent), for a job that is due after `delay`,
+        /// at most [`MAX_DELAY`](crate::collections::MAX_DELAY). Until then it cannot be claimed,
+        /// but [cancelled](Self::cancel).
         pub async fn insert_after(
             &self,
             delay: core::time::Duration,
@@ -197,7 +203,8 @@ macro_rules! delays {
             self.schedule(due, priority, key, value).await
         }
 
-        /// Like [`insert_after`](Self::insert_after), with a time by the leader's clock. A job whose time has passed is due at once.
+        /// Like [`insert_after`](Self::insert_after), with a time by the leader's clock. A job
+        /// whose time has passed is due at once.
         pub async fn insert_at(
             &self,
             time: std::time::SystemTime,

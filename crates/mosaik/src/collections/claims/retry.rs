@@ -67,7 +67,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         Some(state.attempts(item.key()))
     }
 
-    /// Returns each job's key with its state, attempts, worker, last error and next try. The jobs that have been tried come first.
+    /// Returns each job's key with its state, attempts, worker, last error and next try. The jobs
+    /// that have been tried come first.
     pub fn pending(&self) -> Vec<Result<(K, Progress), Unreadable>> {
         self.shared.pending(try_key)
     }

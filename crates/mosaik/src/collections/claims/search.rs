@@ -9,7 +9,7 @@ use {
     crate::{
         collections::{
             Error, Key, OrderedKey, Value,
-            reading::cancelled::{Cancelled, Terms},
+            reading::cancelled::{ParkedSearches, Terms},
             replicated::release::release_with_retry,
             state::Item,
         },
@@ -33,16 +33,16 @@ use {
     tokio::sync::Notify,
 };
 
-/// How many leases may end on their way to one call before it fails.
-const MAX_LATE: usize = 3;
+/// A call fails after this many claims whose leases ended before they reached it.
+const MAX_LATE_CLAIMS: usize = 3;
 
 /// A claim, with its entry as it was stored.
 pub(super) type Outcome<P, K, V> = Result<Option<(Claim<P, K, V>, Item)>, Error<()>>;
 
 type Work<P, K, V> = MaybeDone<BoxFuture<'static, Outcome<P, K, V>>>;
 
-/// Where a handle parks its searches, and runs their tasks.
-type Owner<'q> = (&'q Cancelled, &'q Tasks);
+/// A handle's parked searches, and the task set that runs them.
+type Owner<'q> = (&'q ParkedSearches, &'q Tasks);
 
 /// A search on behalf of a call. Dropping it before it has resolved parks it.
 pub(super) struct Search<'q, P: OrderedKey, K: Key, V: Value> {
@@ -53,17 +53,18 @@ pub(super) struct Search<'q, P: OrderedKey, K: Key, V: Value> {
 }
 
 impl<'q, P: OrderedKey, K: Key, V: Value> Search<'q, P, K, V> {
-    /// Resumes a parked search, or begins one. `work` must set the flag that it is given before it submits a claim.
+    /// Resumes a parked search, or begins one. `work` must set the flag that it is given before it
+    /// submits a claim.
     pub(super) async fn run(
         owner: Owner<'q>,
         terms: Terms,
         mut work: impl FnMut(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
-        for _ in 0..MAX_LATE {
+        for _ in 0..MAX_LATE_CLAIMS {
             let Some(claim) = Self::once(owner, terms, &mut work).await? else {
                 return Ok(None);
             };
-            if let Some(claim) = claim.unless_ended(terms.lease).await {
+            if let Some(claim) = claim.renew_if_late(terms.lease).await {
                 return Ok(Some(claim));
             }
             tracing::warn!(lease = ?terms.lease, "a lease ended before its job arrived; if this recurs, lengthen the lease");
@@ -175,7 +176,8 @@ impl<P: OrderedKey, K: Key, V: Value> Parked<P, K, V> {
     /// Resolves when no claim is in flight, and the search has waited long enough to be resumed.
     async fn expired(&self, tasks: &Tasks, lease: Duration) {
         let mut timeout = MAX_PARKED;
-        // Any other search stays suspended, so that it claims nothing without a caller.
+        // Drive only a search that has submitted a claim. Any other stays suspended, so that it
+        // claims nothing without a caller.
         if self.has_submitted.load(Ordering::Relaxed) {
             poll_fn(|cx| match &mut *self.work.lock() {
                 Some(work) => work.poll_unpin(cx),

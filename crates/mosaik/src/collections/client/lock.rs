@@ -59,8 +59,8 @@ impl LockClient {
         self
     }
 
-    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not release
-    /// the lock, because a repeat may hold it.
+    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not
+    /// release the lock, because a repeat may hold it.
     #[doc(hidden)]
     #[must_use]
     pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {
@@ -123,8 +123,8 @@ impl LocksClient {
         self
     }
 
-    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not release
-    /// the lock, because a repeat may hold it.
+    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not
+    /// release the lock, because a repeat may hold it.
     #[doc(hidden)]
     #[must_use]
     pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {

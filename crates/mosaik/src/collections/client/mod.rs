@@ -115,8 +115,8 @@ macro_rules! client {
                 Self { remote: self.remote.lossy(), ..self.clone() }
             }
 
-            /// Returns a handle whose writes carry a fencing [`Token`]($crate::collections::Token). They
-            /// fail with [`Error::Fenced`] once the collection has seen a later one.
+            /// Returns a handle whose writes carry a fencing [`Token`]($crate::collections::Token).
+            /// They fail with [`Error::Fenced`] once the collection has seen a later one.
             #[must_use = "writes of other handles do not carry the token"]
             pub fn fenced(&self, token: $crate::collections::Token) -> Self {
                 Self { remote: self.remote.fenced(token), ..self.clone() }

@@ -39,7 +39,8 @@ macro_rules! dynamic_client {
     ($name:ident, $what:literal, $blueprint:expr) => {
         #[doc = concat!("Any ", $what, ", [without a replica](crate::collections::client), as [`Value`]s.")]
         ///
-        /// A key or value that does not fit the types fails with [`Error::Invalid`], which names the field.
+        /// A key or value that does not fit the types fails with [`Error::Invalid`], which names
+        /// the field.
         #[derive(Clone)]
         pub struct $name {
             remote: Remote,
@@ -66,7 +67,7 @@ macro_rules! dynamic_client {
     };
 }
 
-/// Generates the methods for keys, and for those of their kinds that have values too.
+/// Generates the methods for keys. The `values` form adds those for values.
 macro_rules! keyed {
     () => {
         async fn stored_key(&self, key: &Value) -> Result<Bytes, Error<()>> {
@@ -95,7 +96,8 @@ macro_rules! keyed {
     (values) => {
         keyed!();
 
-        /// Returns whether a migration has changed the meaning of the values, which is known once the handle is online.
+        /// Returns whether a migration has changed the meaning of the values, which is known once
+        /// the handle is online.
         #[doc(hidden)]
         pub fn has_new_meaning(&self) -> bool {
             self.remote.has_new_meaning()
@@ -153,7 +155,8 @@ impl DynamicMapClient {
         self.codec.decode_value(&self.remote, item.as_ref())
     }
 
-    /// Lists the entries whose keys begin with `prefix`, in no particular order. See [`keys`](Self::keys).
+    /// Lists the entries whose keys begin with `prefix`, in no particular order. See
+    /// [`keys`](Self::keys).
     pub fn entries(&self, prefix: &str) -> Listing<(Value, Value)> {
         selecting(&self.codec, prefix, |selection, codec| {
             self.remote.list(selection, move |remote, item| {
@@ -198,7 +201,8 @@ impl DynamicMapClient {
             .await
     }
 
-    /// Like [`changes`](Self::changes), in pieces with their history and version, from which `since` resumes. Any error ends the stream.
+    /// Like [`changes`](Self::changes), in pieces with their history and version, from which
+    /// `since` resumes. Any error ends the stream.
     #[doc(hidden)]
     pub fn follow(&self, prefix: &str, since: Option<(u64, u64)>) -> Pieces<(Value, Value)> {
         selecting(&self.codec, prefix, |selection, codec| {
@@ -210,7 +214,8 @@ impl DynamicMapClient {
 
     map_writes!();
 
-    /// Returns whether a [`compare_exchange`](Self::compare_exchange) with this handle's write id has stored `new`. Changes nothing.
+    /// Returns whether a [`compare_exchange`](Self::compare_exchange) with this handle's write id
+    /// has stored `new`. Changes nothing.
     #[doc(hidden)]
     #[mosaik_macros::precompiled]
     pub async fn has_exchanged(
@@ -428,8 +433,8 @@ impl DynamicQueueClient {
             .await
     }
 
-    /// Returns a handle for one claim or one call of [`settle`](Self::settle). Dropping such a claim
-    /// does not end it, because a repeat may have it.
+    /// Returns a handle for one claim or one call of [`settle`](Self::settle). Dropping such a
+    /// claim does not end it, because a repeat may have it.
     #[doc(hidden)]
     #[must_use]
     pub fn with_lease_id(&self, id: Option<LeaseId>) -> Self {
@@ -439,7 +444,8 @@ impl DynamicQueueClient {
         }
     }
 
-    /// Renews or ends a claim that any client has [detached](DynamicClaim::detach). Returns whether it still held.
+    /// Renews or ends a claim that any client has [detached](DynamicClaim::detach). Returns whether
+    /// it still held.
     #[doc(hidden)]
     #[mosaik_macros::precompiled]
     pub async fn settle(&self, lease: &QueueLease, action: Action) -> Result<bool, Error<()>> {

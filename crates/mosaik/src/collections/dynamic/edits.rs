@@ -191,17 +191,19 @@ pub(super) trait Edits {
         false
     }
 
-    /// Resolves when the collection's types are known. A replica goes by those that it has.
+    /// Resolves when the collection's types are known. A replica uses the types that it has, and
+    /// does not wait.
     async fn connected(&self) -> Result<(), Error<()>> {
         Ok(())
     }
 
-    /// Makes the following `stored` linearizable.
+    /// Makes the next call of `stored` linearizable.
     async fn refresh(&self) -> Result<(), Error<()>>;
 
     async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>>;
 
-    /// Fails if replacing the values of `keys` would erase something. Returns the handle to write with.
+    /// Fails if replacing the values of `keys` would erase something. Returns the handle to write
+    /// with.
     async fn check_replaced(
         &self,
         writer: Writer,
@@ -368,7 +370,7 @@ pub(super) trait Edits {
         Ok(self.commit(writer, operation).await?.applied())
     }
 
-    /// Returns whether `expected` means `current`, which is the value of `item`.
+    /// Returns whether `expected` is equivalent to `current`, which is the value of `item`.
     fn is_same(&self, item: &Item, current: &Value, expected: &Value) -> bool {
         let json = |value: &Value| serde_json::to_value(value).ok();
         // JSON objects compare without regard to the order of their members.
@@ -485,8 +487,8 @@ pub(super) fn entry<'a>(key: &'a [u8], value: &'a [u8], ttl: Option<Duration>) -
     }
 }
 
-/// Adds two numbers that are written as JSON. The sum of integers is exact, and if `is_json`, within
-/// the range that `serde_json::Value` keeps exactly.
+/// Adds two numbers that are written as JSON. The sum of integers is exact, and if `is_json`,
+/// within the range that `serde_json::Value` keeps exactly.
 fn sum(one: &str, other: &str, is_json: bool) -> Result<Value, Error<()>> {
     let overflow = || invalid(format_args!("the sum of {one} and {other} overflows"));
     let float = |text: &str| {

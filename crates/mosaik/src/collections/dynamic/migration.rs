@@ -1,5 +1,5 @@
-//! Converts the entries of maps and queues whose types are known only at run time. The steps of such a
-//! migration are those of a typed one.
+//! Converts the entries of maps and queues whose types are known only at run time. The steps of
+//! such a migration are those of a typed one.
 
 use {
     super::{
@@ -34,10 +34,11 @@ type Open<S> = fn(StoreId, &CollectionType, CollectionConfig) -> Result<Blueprin
 type Running = BoxFuture<'static, Result<(), String>>;
 
 impl CollectionConfig {
-    /// Like [`migrating_from`](Self::migrating_from), for a dynamic map or queue of the type `new`. Priorities stay.
+    /// Like [`migrating_from`](Self::migrating_from), for a dynamic map or queue of the type `new`.
+    /// Priorities stay.
     ///
-    /// `convert` takes and returns a key and a value. Without it, entries must fit as they are, except that
-    /// the type `text` may hold JSON. Values keep their types if `new` supplies none.
+    /// `convert` takes and returns a key and a value. Without it, entries must fit as they are,
+    /// except that the type `text` may hold JSON. Values keep their types if `new` supplies none.
     #[doc(hidden)]
     #[must_use]
     pub fn migrating_dynamically(
@@ -64,9 +65,9 @@ struct Conversion {
     convert: Option<Box<Convert>>,
 }
 
-/// What encodes for the new collection.
+/// Encodes entries for the new collection.
 struct Destination<S> {
-    /// Stays empty, so that every node encodes alike.
+    /// Its store stays empty, so that every node encodes alike.
     access: ContentAccess<S>,
     /// `None` if the values keep their types.
     schema: Option<Arc<Schema>>,
@@ -208,7 +209,8 @@ impl Conversion {
     }
 }
 
-/// Encodes `value`, whose type has this outline. Without a type, the tool stores keys and jobs as text, even if they are JSON.
+/// Encodes `value`, whose type has this outline. Text that does not fit is tried as JSON: without a
+/// type, the tool stores keys and jobs as text, even if they are JSON.
 fn or_as_json(
     value: &Value,
     outline: &str,

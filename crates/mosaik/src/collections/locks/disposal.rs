@@ -66,7 +66,10 @@ impl Disposal {
 
     /// Ensures that new tokens exceed those of erased locks, even if the clock has been set back.
     /// Call this before acquiring the lock.
-    pub(crate) async fn lift<S: State>(&self, shared: &Replicated<S>) -> Result<(), Error<()>> {
+    pub(crate) async fn raise_tokens<S: State>(
+        &self,
+        shared: &Replicated<S>,
+    ) -> Result<(), Error<()>> {
         let now = UNIX_EPOCH.elapsed().map_or(0, millis);
         if now > token_time(self.inherited) || latest_token(&shared.store.read()) > self.inherited {
             return Ok(());
@@ -81,7 +84,7 @@ impl Disposal {
 
     /// Stores a bound above `token` on disk, so that tokens keep increasing if the lock is erased.
     /// Call this after acquiring the lock.
-    pub(crate) async fn cover(&self, token: u64) {
+    pub(crate) async fn raise_floor(&self, token: u64) {
         let reserved = RESERVED_TOKENS * token_step(token);
         if self.floor.get() >= token.saturating_add(reserved / 2) {
             return;

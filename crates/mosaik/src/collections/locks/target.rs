@@ -25,12 +25,12 @@ pub(in crate::collections) enum LockTarget {
     /// A standalone lock, replicated by its own consensus group.
     Single(Replicated<Lease>, Option<Disposal>),
     Named(Replicated<Leases>, Bytes),
-    /// Either of these on a server.
+    /// A standalone or named lock on a server.
     Remote(Remote, Option<Bytes>),
 }
 
-/// A lock as one attempt to acquire it sees it.
-pub(in crate::collections) struct Sight {
+/// The status of a lock, as seen by one attempt to acquire it.
+pub(in crate::collections) struct LockStatus {
     pub(in crate::collections) view: View,
     /// Set if the attempt holds the lock.
     pub(in crate::collections) token: Option<Token>,
@@ -38,9 +38,14 @@ pub(in crate::collections) struct Sight {
     pub(in crate::collections) is_waiting_out: bool,
 }
 
-fn look<S: Served>(shared: &Replicated<S>, name: &[u8], attempt: &[u8], lease: Duration) -> Sight {
-    let (view, token) = S::sight(&shared.store.read(), shared.id(), name, attempt);
-    Sight {
+fn look<S: Served>(
+    shared: &Replicated<S>,
+    name: &[u8],
+    attempt: &[u8],
+    lease: Duration,
+) -> LockStatus {
+    let (view, token) = S::lock_status(&shared.store.read(), shared.id(), name, attempt);
+    LockStatus {
         view,
         token,
         is_waiting_out: shared.is_waiting_out(lease),
@@ -96,7 +101,7 @@ impl LockTarget {
         &self,
         attempt: &[u8],
         lease: Duration,
-    ) -> Result<Sight, Error<()>> {
+    ) -> Result<LockStatus, Error<()>> {
         Ok(match self {
             Self::Single(shared, _) => look(shared, &[], attempt, lease),
             Self::Named(shared, name) => look(shared, name, attempt, lease),
@@ -112,7 +117,7 @@ impl LockTarget {
                         lease: millis(lease),
                     })
                     .await?;
-                Sight {
+                LockStatus {
                     view: answer.view.unwrap_or_default(),
                     token: answer.token,
                     is_waiting_out: answer.is_waiting_out,

@@ -1,9 +1,9 @@
 //! [`Waiter`]: decides when an attempt that waits for a lock may ask for it.
 //!
-//! A waiter takes a place among the lock's [`Waiters`](crate::collections::state::Waiters), and asks for the
-//! lock once it is free and nobody is ahead. If the lock stays free, the first waiter is presumed
-//! dead, and the others evict everyone. Those that are alive return to their places, so any number
-//! of dead waiters costs one delay.
+//! A waiter takes a place among the lock's [`Waiters`](crate::collections::state::Waiters), and
+//! asks for the lock once it is free and nobody is ahead. If the lock stays free, the first waiter
+//! is presumed dead, and the others evict everyone. Those that are alive return to their places, so
+//! any number of dead waiters costs one delay.
 
 use {
     crate::collections::{
@@ -18,7 +18,7 @@ use {
 const GRACE: Duration = Duration::from_secs(1);
 /// Added to `GRACE` for each waiter ahead, so that the first live one evicts and goes next.
 const STAGGER: Duration = Duration::from_millis(100);
-/// How long a waiter that found no room waits before it tries again.
+/// How long to wait before trying again if the list of waiters is full.
 const FULL_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,10 +36,10 @@ pub(crate) enum Step {
 #[derive(Debug, Default)]
 pub(crate) struct Waiter {
     /// Whether another attempt has won the lock from this one. A node whose commands take longer
-    /// to arrive could lose every time, so from then on it asks only from a place.
+    /// to arrive could lose every time, so from then on it joins the waiters before it asks.
     has_lost: bool,
     place: Option<u64>,
-    /// When the latest `Wait` was committed, and whether it found room.
+    /// When the latest `Wait` was committed, and whether the list had capacity for it.
     waited: Option<(Instant, bool)>,
     /// The waiter that has been leaving the lock free, and since when.
     idle: Option<(AttemptId, Instant)>,

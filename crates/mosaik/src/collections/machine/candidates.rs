@@ -4,10 +4,10 @@ use crate::collections::state::Item;
 
 /// How many jobs a worker names in each successive try of one call. Concurrent workers name the
 /// same jobs, and each gets the first one that is left.
-pub(in crate::collections) const CANDIDATES: [usize; 6] = [16, 64, 256, 1_024, 4_096, 4_096];
+pub(in crate::collections) const CANDIDATE_COUNTS: [usize; 6] = [16, 64, 256, 1_024, 4_096, 4_096];
 
 /// Size of the candidates' keys at which no more are added.
-const CANDIDATE_BYTES: usize = 256 << 10;
+const MAX_CANDIDATE_BYTES: usize = 256 << 10;
 
 /// Returns the first `count` jobs, or as many as fit in a command.
 pub(in crate::collections) fn first_candidates<'a>(
@@ -17,7 +17,7 @@ pub(in crate::collections) fn first_candidates<'a>(
     let mut bytes = 0;
     let fitting = jobs.take(count).take_while(|item| {
         bytes += item.key().len();
-        bytes <= CANDIDATE_BYTES
+        bytes <= MAX_CANDIDATE_BYTES
     });
     fitting.cloned().collect()
 }

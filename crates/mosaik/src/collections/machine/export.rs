@@ -1,4 +1,5 @@
-//! Turns a collection into the commands of a migration from itself, which fill an empty collection in one step.
+//! [`Export`]: turns a collection's content into the commands of a migration, which fill an empty
+//! collection in one step.
 
 use {
     crate::{
@@ -40,7 +41,7 @@ impl Moved {
         }
     }
 
-    /// Returns an upper bound on the entry's share of a command.
+    /// Returns an upper bound on the bytes that the entry takes in a command.
     pub(in crate::collections) fn bytes(&self) -> usize {
         self.item.bytes().len()
             + self.priority.len()
@@ -50,7 +51,7 @@ impl Moved {
 }
 
 /// Returns the first bytes of a key, as a number that sorts like them.
-fn head(key: &[u8]) -> u128 {
+fn key_prefix(key: &[u8]) -> u128 {
     let (mut bytes, len) = ([0; 16], key.len().min(16));
     bytes[..len].copy_from_slice(&key[..len]);
     u128::from_be_bytes(bytes)
@@ -63,7 +64,7 @@ pub(crate) trait Export: State {
         let mut items: Vec<_> = self.items().collect();
         if !Self::IS_ORDERED {
             // Comparing the keys themselves would miss the CPU's cache at every step.
-            items.sort_by_cached_key(|item| (head(item.key()), item.key()));
+            items.sort_by_cached_key(|item| (key_prefix(item.key()), item.key()));
         }
         items
     }
@@ -166,7 +167,8 @@ impl<P: OrderedKey> Export for Queue<P> {
         items
     }
 
-    /// A claimed job waits for the rest of its lease. Its worker cannot report, so the attempt does not count.
+    /// A claimed job waits for the rest of its lease. Its worker cannot report, so the attempt does
+    /// not count.
     fn carried_failures(&self, key: &[u8]) -> Option<Failures> {
         if !self.is_claimed(key) {
             return self.failures(key);

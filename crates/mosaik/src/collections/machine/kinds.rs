@@ -33,7 +33,7 @@ pub(crate) trait Served: Export {
     }
 
     /// Returns a lock as an attempt sees it, and the attempt's token if it holds the lock.
-    fn sight(
+    fn lock_status(
         _content: &Content<Self>,
         _group: &GroupId,
         _name: &[u8],
@@ -141,7 +141,7 @@ impl Served for Lease {
         self.held.as_ref()
     }
 
-    fn sight(
+    fn lock_status(
         content: &Content<Self>,
         group: &GroupId,
         _: &[u8],
@@ -163,7 +163,7 @@ impl Served for Lease {
 impl Served for Leases {
     const IS_LOCK: bool = true;
 
-    fn sight(
+    fn lock_status(
         content: &Content<Self>,
         group: &GroupId,
         name: &[u8],

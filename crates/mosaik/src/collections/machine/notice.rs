@@ -21,7 +21,8 @@ pub(crate) struct Notice {
 }
 
 impl Notice {
-    /// Starts to watch for reports, because this node's side has lost a merge. `has_reports` refers to that side.
+    /// Starts to watch for reports, because this node's side has lost a merge. `has_reports` tells
+    /// whether the losing side had reports of its own.
     pub(crate) fn watch(&self, has_reports: bool) {
         let mut loss = self.loss.lock();
         *loss = Some(match *loss {
@@ -38,7 +39,8 @@ impl Notice {
         self.has_lost_merge.store(true, Ordering::Release);
     }
 
-    /// Returns `true` once if writes were lost. `has_reports` refers to the replica's current content.
+    /// Returns `true` once if writes were lost. `has_reports` refers to the replica's current
+    /// content.
     pub(crate) fn take(&self, has_reports: impl FnOnce() -> bool) -> bool {
         if !self.has_lost_merge.load(Ordering::Acquire) {
             return false;

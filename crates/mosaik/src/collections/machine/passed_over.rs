@@ -8,9 +8,10 @@ use {
 };
 
 /// How long a worker of another version has to take the job.
-const GRACE: Duration = Duration::from_secs(20);
+const OVERDUE_AFTER: Duration = Duration::from_secs(20);
 
-/// One job stands for all, because workers skip the others again when the queue changes.
+/// A skipped job. One is enough to track, because workers skip the others again when the queue
+/// changes.
 #[derive(Debug)]
 pub(crate) struct PassedOver {
     item: Item,
@@ -46,6 +47,8 @@ impl<S: Served> Store<S> {
     pub(in crate::collections) fn is_job_overdue(&self) -> Option<bool> {
         let (content, mut known) = (self.read(), self.passed_over.lock());
         known.take_if(|job| !job.waits_in(&content.state));
-        known.as_ref().map(|job| job.since.elapsed() >= GRACE)
+        known
+            .as_ref()
+            .map(|job| job.since.elapsed() >= OVERDUE_AFTER)
     }
 }

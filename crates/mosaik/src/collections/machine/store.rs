@@ -1,7 +1,7 @@
 //! [`Store`]: a collection's content on this node, shared by its group's task and its handles.
 
 use {
-    super::{notice::Notice, passed_over::PassedOver, ticking::Time},
+    super::{notice::Notice, passed_over::PassedOver, ticking::TickSchedule},
     crate::{
         collections::{
             metrics::Metrics,
@@ -36,7 +36,7 @@ use {
 };
 
 /// Commands above this size are applied to a copy of the content, to avoid blocking readers.
-const LARGE: usize = 256 << 10;
+const LARGE_COMMAND_BYTES: usize = 256 << 10;
 
 /// The content of a collection on this node. The group's task changes it, and programs read it.
 #[derive(Debug)]
@@ -64,13 +64,13 @@ pub(crate) struct Store<S> {
     metrics: OnceLock<Metrics>,
     /// Schedules ticks: empty commands that let entries expire while nobody writes. Updated
     /// while `content` is locked.
-    pub(crate) time: Time,
-    /// Gives reports the age of jobs.
+    pub(crate) time: TickSchedule,
+    /// The times of commands, from which reports derive the age of jobs.
     timeline: Mutex<Timeline>,
 }
 
 /// A copy of the whole collection for a watcher: `(state, version, History::epoch)`.
-type Whole<S> = (S, u64, u64);
+type FullContent<S> = (S, u64, u64);
 
 impl<S: State> Store<S> {
     pub(crate) fn new(empty: S) -> Self {
@@ -91,7 +91,7 @@ impl<S: State> Store<S> {
             is_superseded: AtomicBool::new(false),
             passed_over: Mutex::default(),
             metrics: OnceLock::new(),
-            time: Time::default(),
+            time: TickSchedule::default(),
             timeline: Mutex::default(),
         }
     }
@@ -130,7 +130,7 @@ impl<S: State> Store<S> {
     }
 
     pub(crate) fn describe(&self, report: &mut GroupReport) {
-        // Commands on a state that has been cloned must copy what they change.
+        // Return before cloning, because commands on a cloned state must copy what they change.
         if !S::HAS_LEASES {
             return;
         }
@@ -166,7 +166,7 @@ impl<S: State> Store<S> {
         let version = content.version;
         self.history.lock().restart(content.version);
         self.measure_size(content.state.len());
-        self.time.see(content.running_timers());
+        self.time.reschedule(content.running_timers());
         drop(content);
         // Drop the old content outside the lock.
         drop(before);
@@ -185,9 +185,10 @@ impl<S: State> Store<S> {
         let mut before = None;
         let standing =
             |content: &Content<S>| (content.succession.transitions, content.schemas.iter().len());
-        let stood = standing(&content);
-        // Nobody reads a migration's successor yet, and every batch would copy all of its content.
-        if command.len() <= LARGE || content.succession.is_arriving() {
+        let standing_before = standing(&content);
+        // Change a migration's successor in place. Nobody reads it yet, and every batch would
+        // otherwise copy all of its content.
+        if command.len() <= LARGE_COMMAND_BYTES || content.succession.is_arriving() {
             content.apply(command, cx, &mut notes);
         } else {
             let mut next = content.clone();
@@ -203,11 +204,11 @@ impl<S: State> Store<S> {
             self.history.lock().add(cx.index, notes);
         }
         self.measure_size(content.state.len());
-        self.time.see(content.running_timers());
-        let has_moved = standing(&content) != stood;
+        self.time.reschedule(content.running_timers());
+        let has_standing_changed = standing(&content) != standing_before;
         drop(content);
         drop(before);
-        if has_moved {
+        if has_standing_changed {
             self.standing.send_replace(());
         }
     }
@@ -232,7 +233,7 @@ impl<S: State> Store<S> {
 
     /// Returns the changes after the `(version, epoch)` that a watcher has seen. If they are not
     /// available, returns a copy of the whole collection as the error.
-    pub(crate) fn after(&self, seen: Option<(u64, u64)>) -> Result<Vec<Step>, Whole<S>> {
+    pub(crate) fn after(&self, seen: Option<(u64, u64)>) -> Result<Vec<Step>, FullContent<S>> {
         let content = self.read();
         let history = self.history.lock();
         let known =

@@ -6,7 +6,8 @@
 //!
 //! The time between a leader's last command and the end of its term is never counted. Ticks for a
 //! distant deadline are far apart, so leaders with shorter terms than that would count nothing.
-//! A leader that inherits timers therefore ticks often at first, and less often the longer it leads.
+//! A leader that inherits timers therefore ticks often at first, and less often the longer it
+//! leads.
 
 use {
     super::{Machine, Packed, Store},
@@ -26,11 +27,11 @@ use {
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// A leader that inherited timers waits at most `1 / TENURE_DIVISOR` of the time that it has led
+/// A leader that inherited timers waits at most `1 / LEAD_TIME_DIVISOR` of the time that it has led
 /// before it ticks again. This bounds the share of its term that can go uncounted.
-const TENURE_DIVISOR: u32 = 8;
-/// Lower bound on the wait that `TENURE_DIVISOR` allows.
-const MIN_TENURE_WAIT: Duration = Duration::from_millis(100);
+const LEAD_TIME_DIVISOR: u32 = 8;
+/// Lower bound on the wait that `LEAD_TIME_DIVISOR` allows.
+const MIN_INHERITED_WAIT: Duration = Duration::from_millis(100);
 
 /// The local time at which the next tick must be committed to advance the collection's
 /// clock.
@@ -56,7 +57,7 @@ impl Due {
             }
         });
         if let Some(since) = inherited_at {
-            wait = wait.min(((now - since) / TENURE_DIVISOR).max(MIN_TENURE_WAIT));
+            wait = wait.min(((now - since) / LEAD_TIME_DIVISOR).max(MIN_INHERITED_WAIT));
         }
         Some(Self {
             at: now + wait,
@@ -72,15 +73,15 @@ impl Due {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Time {
+pub(crate) struct TickSchedule {
     /// The next tick's deadline. Receivers are woken only when it moves earlier.
     due: watch::Sender<Option<Due>>,
     /// The tick task, which all handles share.
     ticker: Mutex<Weak<Ticker>>,
 }
 
-impl Time {
-    pub(crate) fn see(&self, timers: Option<&Timers>) {
+impl TickSchedule {
+    pub(crate) fn reschedule(&self, timers: Option<&Timers>) {
         let timers = timers.filter(|timers| timers.is_running());
         // Fast path: most collections have no timers.
         if timers.is_none() && self.due.borrow().is_none() {
@@ -116,15 +117,15 @@ impl Ticker {
         group: &Group<Machine>,
     ) -> Option<Arc<Self>> {
         store.read().state.timers()?;
-        let mut there = store.time.ticker.lock();
-        if let Some(ticker) = there.upgrade() {
+        let mut shared = store.time.ticker.lock();
+        if let Some(ticker) = shared.upgrade() {
             return Some(ticker);
         }
         let ticking = tick(Arc::clone(store), group.clone());
         let ticker = Arc::new(Self {
             _task: tasks.spawn_owned(ticking),
         });
-        *there = Arc::downgrade(&ticker);
+        *shared = Arc::downgrade(&ticker);
         Some(ticker)
     }
 }
@@ -173,8 +174,8 @@ mod tests {
         crate::collections::state::{Cx, Lease, LeaseOperation, Notes, Raw, snapshot::Content},
     };
 
-    /// Lets leaders that each last for `tenure` tick until a timer of `ttl` expires. Returns for how
-    /// long they led in total, and the number of ticks.
+    /// Lets leaders that each last for `tenure` tick until a timer of `ttl` expires. Returns for
+    /// how long they led in total, and the number of ticks.
     fn expire(ttl: Duration, tenure: Duration) -> (Duration, u64) {
         let origin = Instant::now();
         let mut content = Content::new(Lease::default());

@@ -1,4 +1,4 @@
-//! Converts the entries of each kind of collection, and packs them into operations.
+//! Converts the entries of each kind of collection.
 
 use {
     super::Migratable,
@@ -15,7 +15,7 @@ use {
     std::{collections::HashMap, panic::catch_unwind, sync::Arc},
 };
 
-/// How a collection's entries, of the type `E`, leave it and enter it.
+/// Decodes and encodes a collection's entries, of the type `E`.
 pub(in crate::collections) trait Entries<E>: Typed {
     const CAPACITY: u64 = u64::MAX;
 
@@ -36,7 +36,8 @@ type ConvertItem<S> =
 /// Turns the items of an old collection, whose state is `S`, into those of its successor.
 pub(in crate::collections) struct Converter<S> {
     pub(in crate::collections) capacity: u64,
-    /// The type of the converted values. `None` keeps the old collection's types, and means the latest of them.
+    /// The type of the converted values. With `None`, the old collection's types are kept, and the
+    /// values have the latest of them.
     pub(in crate::collections) schema: Option<Arc<Schema>>,
     /// How messages name an entry, if the handle's type does not tell.
     pub(in crate::collections) place: Option<Place>,

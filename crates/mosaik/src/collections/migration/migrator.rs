@@ -37,17 +37,17 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(4);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-enum Setback {
-    Passing(String),
+enum StepError {
+    Transient(String),
     Final(String),
 }
 
-impl From<Error<()>> for Setback {
+impl From<Error<()>> for StepError {
     fn from(error: Error<()>) -> Self {
         match error {
             Error::MigrationFailed((), why) | Error::Denied((), why) => Self::Final(why),
-            Error::Offline(()) => Self::Passing("the collection has no leader".to_owned()),
-            error => Self::Passing(error.to_string()),
+            Error::Offline(()) => Self::Transient("the collection has no leader".to_owned()),
+            error => Self::Transient(error.to_string()),
         }
     }
 }
@@ -61,9 +61,9 @@ struct Migrator<Old: Migratable, New: Migratable> {
     new: Replicated<New::State>,
     blueprint: Blueprint<Old::State>,
     from: GroupId,
-    /// Opened only if it is needed, because that copies its content.
+    /// The old collection. It is opened only if needed, because opening it copies its content.
     old: Option<Replicated<Old::State>>,
-    /// The content under a seal.
+    /// The id of a seal, and the converted entries of the content that it sealed.
     converted: Option<(Digest, Vec<Moved>)>,
     /// Why the sealed content cannot be copied. Reported once the seal is lifted.
     failure: Option<String>,
@@ -91,7 +91,8 @@ pub(in crate::collections) async fn run<Old: Migratable, New: Migratable>(
                 .to_owned(),
         );
     }
-    // A voter could found the old collection again, empty. Keepers do that only if there is none.
+    // Avoid voting in the old collection, because a voter could found it again, empty. Keepers
+    // found it only if there is none.
     let (old, may_lack) = (&mut blueprint.opening, opening.config.may_lack_predecessor);
     let may_vote =
         may_lack || old.config.is_founded_once(&site.groups) || site.groups.has_stored(from).await;
@@ -127,8 +128,8 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             match self.step().await {
                 Ok(Step::Done) => return Ok(()),
                 Ok(_) => warn_at = Instant::now() + FIRST_WARNING_DELAY,
-                Err(Setback::Final(why)) => return Err(why),
-                Err(Setback::Passing(why)) => {
+                Err(StepError::Final(why)) => return Err(why),
+                Err(StepError::Transient(why)) => {
                     if Instant::now() >= warn_at {
                         warn_at = Instant::now() + WARNING_INTERVAL;
                         tracing::warn!(collection = %self.new.group, "the migration waits: {why}");
@@ -145,7 +146,7 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
             .clone()
     }
 
-    async fn read_old(&mut self) -> Result<Content<Old::State>, Setback> {
+    async fn read_old(&mut self) -> Result<Content<Old::State>, StepError> {
         let old = self.old();
         let subject = format!(
             "the old collection, a {} (group {})",
@@ -157,25 +158,25 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
         if let Some(refusal) = old.status().problems.iter().find(|problem| {
             problem.kind == problem_kind::NOT_KEPT && texts::is_other_order(&problem.detail)
         }) {
-            return Err(Setback::Final(format!(
+            return Err(StepError::Final(format!(
                 "{subject}: {}; migrate it with its Rust types",
                 refusal.detail
             )));
         }
         match read {
             Ok(_) | Err(Error::Migrated(..)) => Ok(old.store.read().clone()),
-            Err(Error::Offline(())) => Err(Setback::Passing(format!(
+            Err(Error::Offline(())) => Err(StepError::Transient(format!(
                 "{subject}, is unavailable. Start its nodes, and check the old types and settings. If there has never been one, \
                  use `allow_missing_predecessor`"
             ))),
             Err(error @ (Error::MigrationFailed(..) | Error::NotKept(..) | Error::Denied(..))) => {
-                Err(Setback::Final(format!("{subject}: {error}")))
+                Err(StepError::Final(format!("{subject}: {error}")))
             }
-            Err(error) => Err(Setback::Passing(format!("{subject}: {error}"))),
+            Err(error) => Err(StepError::Transient(format!("{subject}: {error}"))),
         }
     }
 
-    async fn step(&mut self) -> Result<Step, Setback> {
+    async fn step(&mut self) -> Result<Step, StepError> {
         self.new.group.when().online().await;
         self.new.gate.barrier().await?;
         let (new, is_empty) = {
@@ -205,8 +206,8 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
                     .await?;
             }
             Step::Confirm => self.new.transition(Transition::Confirm).await?,
-            Step::Wait(why) => return Err(Setback::Passing(why.to_owned())),
-            Step::Fail(why) => return Err(Setback::Final(why.to_owned())),
+            Step::Wait(why) => return Err(StepError::Transient(why.to_owned())),
+            Step::Fail(why) => return Err(StepError::Final(why.to_owned())),
             Step::Seal(..) | Step::Copy(..) | Step::Done => {}
         }
         Ok(step)
@@ -224,13 +225,15 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
         content: Content<Old::State>,
         after: u64,
         phase: Phase,
-    ) -> Result<(), Setback> {
+    ) -> Result<(), StepError> {
         let old = self.old();
         if phase == Phase::Pending {
             if let Some(why) = self.failure.take() {
-                return Err(Setback::Final(why));
+                return Err(StepError::Final(why));
             }
-            self.convert(content.state).await.map_err(Setback::Final)?;
+            self.convert(content.state)
+                .await
+                .map_err(StepError::Final)?;
         }
         let seal = Seal {
             id: Digest::random(),
@@ -276,9 +279,9 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
         let moved = self.converted.as_ref().map_or(&[][..], |(_, moved)| moved);
         let (rest, mut bytes) = (moved.get(offset as usize..).unwrap_or_default(), 0);
         let fits = |one: &&Moved| {
-            let has_room = bytes < BATCH_BYTES;
+            let is_below_limit = bytes < BATCH_BYTES;
             bytes += one.bytes();
-            has_room
+            is_below_limit
         };
         let batch = &rest[..rest.iter().take_while(fits).count()];
         if offset == 0 && self.converter.schema.is_none() {
@@ -330,7 +333,8 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
     }
 }
 
-/// The mark comes second, because tokens name the first ancestor, and a full list loses its late ones.
+/// Adds the mark `NEW_MEANING` to `ancestors`. It comes second, because tokens name the first
+/// ancestor, and a full list loses its late ones.
 fn note_new_meaning(ancestors: &mut Vec<GroupId>) {
     if !ancestors.contains(&NEW_MEANING) {
         if ancestors.len() == MAX_ANCESTORS {

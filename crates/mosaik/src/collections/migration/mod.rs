@@ -1,7 +1,8 @@
 //! Moves a collection's content to a successor with other types or settings (ADR 33).
 //!
-//! `plan` decides each step from the replicated state of the two collections, `migrator` commits it,
-//! and `entries` converts each kind's content. `readers` decides whether the old content may stay.
+//! `plan` decides each step from the replicated state of the two collections, `migrator` commits
+//! it, and `entries` converts each kind's entries. `readers` decides whether the old content may
+//! stay.
 
 mod entries;
 mod migrator;
@@ -25,11 +26,12 @@ use {
 
 pub(super) use {entries::Converter, migrator::run};
 
-/// A collection whose content can be [migrated](CollectionConfig::migrating_from). Every kind implements this.
+/// A collection whose content can be [migrated](CollectionConfig::migrating_from). Every kind
+/// implements this.
 #[expect(private_bounds, reason = "the bound seals the trait")]
 pub trait Migratable: Entries<<Self as Migratable>::Entry> {
-    /// What a conversion takes or returns: `(K, V)` for a map, `(P, K, V)` for a queue, `()` for locks, and
-    /// otherwise the value.
+    /// What a conversion takes or returns: `(K, V)` for a map, `(P, K, V)` for a queue, `()` for
+    /// locks, and otherwise the value.
     type Entry;
 }
 

@@ -1,4 +1,5 @@
-//! Decides the next step of a migration. Nothing else is remembered, so any migrator can take it.
+//! Decides the next step of a migration. The step depends only on replicated state, so any migrator
+//! can take it.
 
 use {
     crate::{
@@ -14,7 +15,7 @@ use {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Prepare,
-    /// Make a dry run, and seal the old collection if it has still had this many transitions.
+    /// Make a dry run, and seal the old collection if its number of transitions is still this one.
     Seal(u64, Phase),
     /// Copy the entries from this offset, or open the successor if there are no more.
     Copy(Attempt, u64),
@@ -49,8 +50,8 @@ pub(super) fn begin(new: &Succession, is_empty: bool, old: &GroupId) -> Option<S
     }
 }
 
-/// Returns the next step after [`begin`] has returned `None`. **Read `new` before `old`**: a seal that was
-/// lifted in between could otherwise be taken for the current one.
+/// Returns the next step after [`begin`] has returned `None`. **Read `new` before `old`**: a seal
+/// that was lifted in between could otherwise be taken for the current one.
 pub(super) fn next(new: &Succession, id: &GroupId, old: &Succession) -> Step {
     let Some(arrival) = &new.arrival else {
         return Step::Prepare;

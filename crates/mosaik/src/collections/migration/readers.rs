@@ -28,7 +28,8 @@ impl Readers {
 }
 
 impl CollectionConfig {
-    /// Returns whether a migration from a collection with the `old` settings erases that one's content.
+    /// Returns whether a migration from a collection with the `old` settings erases that one's
+    /// content.
     #[doc(hidden)]
     pub fn excludes_readers_of(&self, old: &Self) -> bool {
         self.readers().exclude_some_of(&old.readers())

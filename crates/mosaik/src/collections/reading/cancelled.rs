@@ -1,4 +1,4 @@
-//! [`Cancelled`]: where a handle parks the searches for a job whose calls were cancelled.
+//! [`ParkedSearches`]: where a handle parks the searches for a job whose calls were cancelled.
 
 use {
     crate::{
@@ -11,7 +11,7 @@ use {
     tokio::sync::watch,
 };
 
-/// What two calls must agree on for one to use the other's claim.
+/// The arguments that two calls must share for one to use the other's claim.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::collections) struct Terms {
     pub(in crate::collections) lease: Duration,
@@ -21,14 +21,14 @@ pub(in crate::collections) struct Terms {
 
 /// The searches of the cancelled calls of a handle and its clones.
 #[derive(Default)]
-pub(in crate::collections) struct Cancelled {
+pub(in crate::collections) struct ParkedSearches {
     /// Each is a `claims::search::Parked`, which its task owns.
     pub(in crate::collections) parked: Mutex<Vec<(Terms, Weak<dyn Any + Send + Sync>)>>,
-    /// Each of those tasks holds a receiver.
+    /// The task of each parked search holds a receiver.
     pub(in crate::collections) tasks: watch::Sender<()>,
 }
 
-impl Cancelled {
+impl ParkedSearches {
     /// Waits until every search has been resumed or undone, for up to [`CLEANUP_TIMEOUT`].
     pub(in crate::collections) async fn settled(&self) {
         let settled = tokio::time::timeout(CLEANUP_TIMEOUT, self.tasks.closed());

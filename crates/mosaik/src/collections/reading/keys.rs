@@ -1,7 +1,8 @@
 //! [`Keys`]: makes a replica's writes reach the entries that its reads find.
 //!
-//! The replicated state compares keys by their bytes, and reads compare them by `Eq`. Equal keys can have different bytes,
-//! like the decimals 1.5 and 1.50, so a write uses the bytes of the stored key that equals its own.
+//! The replicated state compares keys by their bytes, and reads compare them by `Eq`. Equal keys
+//! can have different bytes, like the decimals 1.5 and 1.50, so a write uses the bytes of the
+//! stored key that equals its own.
 
 use {
     super::ContentAccess,
@@ -79,8 +80,8 @@ impl<'a, S: State + Tabled, K: Key> Keys<'a, S, K> {
         encoded.key(first)
     }
 
-    /// Returns the entries with an equal key that reads do not find. Clients, concurrent inserts and releases up to 0.7
-    /// can have stored several.
+    /// Returns the entries with an equal key that reads do not find. Clients, concurrent inserts
+    /// and releases up to 0.7 can have stored several.
     pub(in crate::collections) fn shadowed(
         &self,
         key: &K,

@@ -17,7 +17,7 @@ use {
         value::Encoded,
     },
     crate::{primitives::shape::Reading, util::reading_of},
-    cancelled::Cancelled,
+    cancelled::ParkedSearches,
     core::{
         borrow::Borrow,
         hash::Hash,
@@ -30,7 +30,7 @@ use {
     parking_lot::Mutex,
     recovery_notice::RecoveryNotice,
     std::{collections::BTreeMap, sync::Arc},
-    unreadable::{Hidden, Place},
+    unreadable::{Place, UnreadableLog},
 };
 
 type Conversion = Result<Reading, String>;
@@ -40,22 +40,24 @@ pub(super) struct Reader {
     /// The collection's kind and types, as shown in mismatch reports.
     pub(super) description: String,
     pub(super) schema: Schema,
-    /// Cached conversions for values written with other schemas, each with the stamp of the types at that time. A
-    /// later declaration can correct an earlier one.
+    /// Cached conversions for values written with other schemas, each with the stamp of the types
+    /// at that time. A later declaration can correct an earlier one.
     readings: Mutex<BTreeMap<Fingerprint, (u64, Conversion)>>,
     /// The stamp of the types that were last found compatible.
     checked: AtomicU64,
-    /// The stamp of the types that were last found to have nothing that this type lacks.
+    /// The stamp of the declared types when the handle's type last had all their fields and
+    /// variants.
     pub(super) covered: AtomicU64,
     /// Whether the handle has read a value that it could not decode, or that has no declared type.
     /// The declared types then do not show what a write may erase.
     pub(super) has_read_foreign: AtomicBool,
     pub(super) older_types: OlderTypes,
-    pub(super) hidden: Hidden,
+    pub(super) hidden: UnreadableLog,
     pub(super) order: IndexCache,
     pub(super) skipped: Skipped,
-    /// Kept here because the jobs were chosen and decoded for this handle's types.
-    pub(super) cancelled: Cancelled,
+    /// The searches of cancelled claims. They are kept here because their jobs were chosen and
+    /// decoded for this handle's types.
+    pub(super) cancelled: ParkedSearches,
     pub(super) recovery: RecoveryNotice,
 }
 
@@ -69,10 +71,10 @@ impl Reader {
             covered: AtomicU64::new(0),
             has_read_foreign: AtomicBool::new(false),
             older_types: OlderTypes::default(),
-            hidden: Hidden::new(group),
+            hidden: UnreadableLog::new(group),
             order: IndexCache::default(),
             skipped: Skipped::default(),
-            cancelled: Cancelled::default(),
+            cancelled: ParkedSearches::default(),
             recovery: RecoveryNotice::default(),
         }
     }
@@ -181,7 +183,8 @@ impl<S: State> ContentAccess<S> {
     /// A lossy handle logs the error and returns `None`.
     ///
     /// # Panics
-    /// If the entry is unreadable. Only programs may call such methods, because a peer decides that.
+    /// If the entry is unreadable. The library must not call such methods, because a peer can store
+    /// an unreadable entry.
     pub(super) fn readable<T>(&self, read: Result<T, Unreadable>, instead: &str) -> Option<T> {
         match read {
             Err(why) if !self.is_lossy => {

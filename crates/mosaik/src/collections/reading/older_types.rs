@@ -17,7 +17,8 @@ pub(in crate::collections) struct OlderType {
     pub(in crate::collections) reading: Reading,
 }
 
-/// Caches the comparison with each declared type, together with the stamp of the types at that time.
+/// Caches the comparison with each declared type, together with the stamp of the types at that
+/// time.
 #[derive(Default)]
 pub(in crate::collections) struct OlderTypes(
     Mutex<BTreeMap<Fingerprint, (u64, Option<OlderType>)>>,

@@ -38,7 +38,8 @@ pub(in crate::collections) struct Exchange {
     pub(in crate::collections) new: Option<Vec<u8>>,
 }
 
-/// A stored value that may have unknown fields, and what the program's type made of it.
+/// A stored value that may have unknown fields, and the same value as the program's type has read
+/// it.
 pub(in crate::collections) struct Original {
     place: Place,
     item: Item,
@@ -125,7 +126,8 @@ impl<S: State> ContentAccess<S> {
         Ok(Exchange { expected, new })
     }
 
-    /// Applies `change` to the value of `stored`. Returns the new value, and the exchange that writes it.
+    /// Applies `change` to the value of `stored`. Returns the new value, and the exchange that
+    /// writes it.
     pub(in crate::collections) fn changed<V: Value>(
         &self,
         place: Place,
@@ -201,7 +203,8 @@ impl<S: State> ContentAccess<S> {
         }
     }
 
-    /// Adds the unknown fields of `original` to the encoded `new`. Returns `None` if there are none.
+    /// Adds the unknown fields of `original` to the encoded `new`. Returns `None` if there are
+    /// none.
     fn with_unknown<V: Value>(
         &self,
         original: &Original,

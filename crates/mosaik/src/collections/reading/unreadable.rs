@@ -131,13 +131,13 @@ impl fmt::Display for Unreadable {
 impl core::error::Error for Unreadable {}
 
 /// Logs the unreadable entries that a handle leaves out.
-pub(crate) struct Hidden {
+pub(crate) struct UnreadableLog {
     pub(super) group: String,
     /// The hashes of the logged entries' keys, with their indices.
     logged: Mutex<HashSet<(Digest, Option<u64>)>>,
 }
 
-impl Hidden {
+impl UnreadableLog {
     pub(crate) fn new(group: String) -> Self {
         Self {
             group,
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn logged_keys_are_bounded() {
-        let hidden = Hidden::new(String::new());
+        let hidden = UnreadableLog::new(String::new());
         for key in 0..MAX_LOGGED * 2 {
             assert_eq!(hidden.hide::<()>(Err(unreadable(&key))), None);
         }

@@ -1,11 +1,11 @@
 //! [`Batcher`]: sends the operations of a handle and its clones in batches.
 //!
-//! One batch of writes is in flight at a time, which keeps their order, and one of reads.
+//! At most one batch of writes and one of reads are in flight. This keeps the writes in order.
 
 use {
     super::{
         Replacing,
-        connection::{Connection, TIMEOUT},
+        connection::{Connection, DEFAULT_TIMEOUT},
     },
     crate::collections::{
         Error,
@@ -20,7 +20,7 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// Keeps deadlines from overflowing.
+/// The longest timeout. The limit keeps deadlines from overflowing.
 const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 const MAX_YIELDS: usize = 8;
 const MAX_WAITING: usize = 65_536;
@@ -82,7 +82,7 @@ pub(super) trait Operation: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Removes what makes a server refuse the operation with [`Fault::OutdatedTypes`].
+    /// Clears [`Write::known_types`], so that no server refuses it with [`Fault::OutdatedTypes`].
     fn forget_known_types(&mut self) {}
 }
 
@@ -173,7 +173,7 @@ impl Batcher {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        Instant::now() + self.timeout.unwrap_or(TIMEOUT)
+        Instant::now() + self.timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
     /// Sends `operation`, even if the future is never polled.
@@ -192,8 +192,8 @@ impl Batcher {
     ) -> impl Future<Output = Result<Answer, Error<()>>> + Send + Sync + use<T> {
         let (answer, answered) = oneshot::channel();
         let mut lane = T::lane(self).lock();
-        let has_room = lane.waiting.len() < MAX_WAITING && lane.bytes < MAX_WAITING_BYTES;
-        if has_room {
+        let has_capacity = lane.waiting.len() < MAX_WAITING && lane.bytes < MAX_WAITING_BYTES;
+        if has_capacity {
             lane.bytes += operation.bytes();
             lane.waiting.push_back(Waiting {
                 operation,
@@ -219,7 +219,7 @@ impl Batcher {
         async move {
             match answered.await {
                 Ok(answer) => Ok(answer?),
-                Err(_) if has_room => Err(Error::NetworkDown),
+                Err(_) if has_capacity => Err(Error::NetworkDown),
                 Err(_) => Err(Error::Overloaded(())),
             }
         }
@@ -244,8 +244,8 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T: Operation> Sender<T> {
-    /// Gives [`Fault::Displaced`] to one operation of a batch that has not run. If its caller has been
-    /// cancelled, the server refuses the next one too.
+    /// Gives [`Fault::Displaced`] to one operation of a batch that has not run. If its caller has
+    /// been cancelled, the server refuses the next one too.
     fn fail_first(&self, batch: &mut Vec<Waiting<T>>) {
         let first = batch
             .iter()

@@ -1,7 +1,7 @@
 //! [`Connection`]: calls the node that serves a collection.
 
 use {
-    super::Excerpt,
+    super::ClientState,
     crate::{
         collections::{
             reading::ContentAccess,
@@ -43,11 +43,11 @@ use {
 };
 
 /// How long an operation looks for a server.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
-/// Longer than a server takes to give up.
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of one call. It is longer than a server takes to give up.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a call takes before its server is checked, and how long it may go on once another is
-/// chosen.
+/// A call that takes this long has its server checked. It may go on for as long again once another
+/// server is chosen.
 pub(super) const SLOW_CALL_THRESHOLD: Duration = Duration::from_millis(500);
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -86,16 +86,16 @@ pub(super) struct Connection {
     /// The ticket rule for servers. It includes the writers' rule, because a server acknowledges
     /// writes.
     pub(super) servers: Policy,
-    pub(super) access: ContentAccess<Excerpt>,
+    pub(super) access: ContentAccess<ClientState>,
     /// The node that has proven that it can serve, which may be this one. Otherwise, why there is
     /// none.
     pub(super) server: watch::Sender<Result<PeerId, Refusal>>,
     /// Asks `handshakes` to check the server.
     pub(super) recheck: Notify,
     /// Why no server that takes writes has been found for a while.
-    pub(super) absence: Mutex<Option<String>>,
+    pub(super) no_server_reason: Mutex<Option<String>>,
     /// Why the servers now refuse a collection that this handle is already using.
-    pub(super) objection: Mutex<Option<String>>,
+    pub(super) refusal_reason: Mutex<Option<String>>,
     /// The kind of the problem that was logged last.
     pub(super) logged: Mutex<Option<&'static str>>,
     pub(super) successor: Mutex<Option<GroupId>>,
@@ -104,7 +104,8 @@ pub(super) struct Connection {
     pub(super) has_new_meaning: AtomicBool,
     /// The collection's latest known version, if the chosen server takes writes in sessions.
     pub(super) session_version: Mutex<Option<u64>>,
-    /// Set from the first write until the program is told of displaced writes.
+    /// The record of this client's writes. Kept from the first write until the program is told of
+    /// displaced writes.
     pub(super) witness: Mutex<Option<Witness>>,
     /// The sessions that no batch is using. Reusing them keeps the servers' table small.
     pub(super) idle_sessions: Mutex<Vec<Session>>,
@@ -232,7 +233,8 @@ impl Connection {
         let is_handshake = matches!(request, Request::Hello);
         let history = self.expectation(is_handshake)?;
         let stamp = (!is_handshake).then(|| self.access.store.read().schemas.stamp());
-        // Refusing a repeat would say that its first attempt has not run.
+        // A repeat carries no witness, because refusing it would imply that its first attempt has
+        // not run.
         let takes_notice =
             request.takes_notice() && !sequence.is_some_and(|sequence| sequence.is_repeat);
         let witness = self.witness.lock().filter(|_| takes_notice);
@@ -331,7 +333,7 @@ impl Connection {
     }
 
     /// Holds operations back until a server has answered again.
-    pub(super) fn distrust(&self, server: PeerId) {
+    pub(super) fn suspect(&self, server: PeerId) {
         self.server.send_if_modified(|chosen| {
             *chosen == Ok(server) && core::mem::replace(chosen, Err(Fault::Offline.into())).is_ok()
         });

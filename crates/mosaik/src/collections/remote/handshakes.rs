@@ -21,7 +21,7 @@ use {
 };
 
 /// How often an idle client checks its server.
-const INTERVAL: Duration = Duration::from_secs(5);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// How long the current server, or the leader, has to answer before others are used.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -31,8 +31,8 @@ const TIMING: Timing = Timing {
     head_start: HEAD_START,
 };
 const MAX_REASON_CHARS: usize = 1_024;
-/// How long there is no server before that is a problem.
-const GRACE: Duration = Duration::from_secs(4);
+/// How long a handle may have no server before it reports a problem.
+const NO_SERVER_GRACE: Duration = Duration::from_secs(4);
 
 /// Runs the handle's migration with a temporary replica.
 pub(super) type Migrating = BoxFuture<'static, Result<(), Fault>>;
@@ -46,10 +46,11 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
         match connection.find(current, &mut keepers).await {
             Ok((server, hello)) => {
                 let has_migrated = hello.answers.iter().flatten().any(|answer| answer.applied);
-                let refusal = impairment(server, &hello);
+                let refusal = write_refusal(server, &hello);
                 refused_at = refusal.as_ref().and(refused_at.or(Some(Instant::now())));
-                connection.explain(
-                    refusal.filter(|_| refused_at.is_some_and(|at| at.elapsed() >= GRACE)),
+                connection.set_no_server_reason(
+                    refusal
+                        .filter(|_| refused_at.is_some_and(|at| at.elapsed() >= NO_SERVER_GRACE)),
                 );
                 if let Some(migration) = migration.take().filter(|_| !has_migrated) {
                     if let Err(fault) = migration.await {
@@ -60,19 +61,19 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
                 connection.log_problem();
                 *connection.session_version.lock() = hello.session_version;
                 connection.choose(Ok(server));
-                // The server is checked in either case.
-                let _ = timeout(INTERVAL, connection.recheck.notified()).await;
+                // Check the server again on request, or when the interval ends.
+                let _ = timeout(IDLE_CHECK_INTERVAL, connection.recheck.notified()).await;
                 (since, backoff) = (Instant::now(), BACKOFF);
             }
             Err(mut refusal) => {
-                let has_lasted = since.elapsed() >= GRACE;
+                let has_lasted = since.elapsed() >= NO_SERVER_GRACE;
                 keepers = keepers.filter(|_| !has_lasted && !refusal.is_final());
                 // The servers may not have this node's latest ticket yet.
                 if refusal.error() == Some(&Fault::NotAllowed) {
                     refusal = refusal.final_if(has_lasted);
                 }
                 if has_lasted || refusal.is_final() {
-                    connection.explain(Some(refusal.to_string()));
+                    connection.set_no_server_reason(Some(refusal.to_string()));
                 }
                 connection.choose(Err(refusal));
                 tokio::select! {
@@ -84,7 +85,7 @@ pub(super) async fn run(connection: Arc<Connection>, mut migration: Option<Migra
     }
 }
 
-fn account(server: PeerId, why: &str) -> String {
+fn quote_reason(server: PeerId, why: &str) -> String {
     let why: String = why
         .chars()
         .filter(|character| !character.is_control())
@@ -94,20 +95,21 @@ fn account(server: PeerId, why: &str) -> String {
 }
 
 /// Returns why a server that has answered takes no writes.
-fn impairment(server: PeerId, hello: &Reply) -> Option<String> {
+fn write_refusal(server: PeerId, hello: &Reply) -> Option<String> {
     let why = hello
         .answers
         .iter()
         .flatten()
         .find_map(|answer| answer.item.as_ref())?;
-    Some(account(server, &String::from_utf8_lossy(why)))
+    Some(quote_reason(server, &String::from_utf8_lossy(why)))
 }
 
 impl Connection {
     /// Records why there is no usable server, and logs each new reason.
-    fn explain(&self, absence: Option<String>) {
-        let before = core::mem::replace(&mut *self.absence.lock(), absence.clone());
-        if let Some(why) = absence.filter(|why| before.as_ref() != Some(why)) {
+    fn set_no_server_reason(&self, no_server_reason: Option<String>) {
+        let before =
+            core::mem::replace(&mut *self.no_server_reason.lock(), no_server_reason.clone());
+        if let Some(why) = no_server_reason.filter(|why| before.as_ref() != Some(why)) {
             tracing::warn!(group = ?self.config.group_id(), "waiting for a server: {why}");
         }
     }
@@ -122,8 +124,8 @@ impl Connection {
         Ok((server, reply.map_err(|_| Fault::Offline)??))
     }
 
-    /// Has the keepers create the collection, and returns them. Returns `None` without a client's
-    /// role.
+    /// Asks the keepers to create the collection, and returns their ids. Returns `None` if this
+    /// node lacks a client's role.
     #[mosaik_macros::precompiled]
     pub(super) async fn keepers(&self) -> Result<Option<Vec<Digest>>, Refusal> {
         let (site, used) = (&self.site, self.history.lock().stamp);
@@ -150,7 +152,7 @@ impl Connection {
         let own = self.site.services.get(group).map(|_| self.local());
         if let Some(first) = current.or(own)
             && let Ok(found) = self.handshake(first, HEAD_START).await
-            && impairment(first, &found.1).is_none()
+            && write_refusal(first, &found.1).is_none()
         {
             return Ok(found);
         }
@@ -226,7 +228,7 @@ impl Connection {
             |server, all| async move {
                 let hello = self.handshake(server, HELLO_TIMEOUT).await;
                 let rank = match &hello {
-                    Ok((_, reply)) if impairment(server, reply).is_some() => Rank::Impaired,
+                    Ok((_, reply)) if write_refusal(server, reply).is_some() => Rank::Impaired,
                     // Prefer the leader, which saves a hop. But stay with the current server,
                     // because a change would abandon the writes in flight.
                     Ok(_) if current == Some(server) => Rank::Preferred,
@@ -251,21 +253,21 @@ impl Connection {
         let lacks_role = !self.site.groups.has_role()
             && !self.is_without_keepers
             && self.site.locator.sees_servers();
-        let silence = match (answers.is_empty(), lacks_role) {
+        let unreachable_reason = match (answers.is_empty(), lacks_role) {
             (true, true) => {
                 "no node serves it. Servers are running, but create collections only for nodes with the role `client` (MOSAIK_ROLE, --role)"
             }
             (true, false) => "no node serves it",
             (false, _) => "its nodes do not answer, lack tickets or have no majority",
         };
-        let (mut accounts, mut is_refused) = (BTreeSet::new(), false);
+        let (mut reasons, mut is_refused) = (BTreeSet::new(), false);
         for (server, hello) in answers {
             match hello {
                 Ok(found) => return Ok(found),
                 Err(refusal) => match &refusal.kind {
                     Kind::Unreachable => {}
                     Kind::Unavailable => {
-                        accounts.insert(account(server, &refusal.to_string()));
+                        reasons.insert(quote_reason(server, &refusal.to_string()));
                     }
                     Kind::Object(fault) => is_refused |= *fault == Fault::NotAllowed,
                     _ => return Err(refusal),
@@ -279,10 +281,10 @@ impl Connection {
                 "its nodes refuse this node's tickets",
                 "",
             ),
-            None if accounts.is_empty() => {
-                Refusal::unreachable(self.site.locator.with_reach(silence))
+            None if reasons.is_empty() => {
+                Refusal::unreachable(self.site.locator.with_reach(unreachable_reason))
             }
-            None => Refusal::offline(Vec::from_iter(accounts).join("; ")),
+            None => Refusal::offline(Vec::from_iter(reasons).join("; ")),
         })
     }
 }

@@ -44,11 +44,11 @@ use {
 pub(super) use connection::Calls;
 pub use streams::{Listing, Watch};
 
-/// The limit of a group's proposals. Checking it here keeps a batch within a frame.
+/// The size limit of a group's proposals. Checking it here keeps a batch within a frame.
 const MAX_OPERATION_BYTES: usize = 16 << 20;
 
 /// The state of a client's store, whatever the collection's kind. It holds at most one key.
-type Excerpt = Keyed<MapKind>;
+type ClientState = Keyed<MapKind>;
 
 pub(super) const fn unreadable(why: Unreadable) -> Error<()> {
     Error::Unreadable((), why)
@@ -56,17 +56,18 @@ pub(super) const fn unreadable(why: Unreadable) -> Error<()> {
 
 #[derive(Clone)]
 pub(in crate::collections) struct Remote {
-    pub(in crate::collections) access: ContentAccess<Excerpt>,
+    pub(in crate::collections) access: ContentAccess<ClientState>,
     batcher: Arc<Batcher>,
     pub(in crate::collections) write_id: Option<WriteId>,
-    /// The id of a claim or a verdict, to which `write_id` does not apply.
+    /// The id of one claim, or of one command that renews or ends it. `write_id` does not apply to
+    /// those.
     pub(in crate::collections) lease_id: Option<LeaseId>,
     /// Set in a handle for one write that replaces values.
     replacing: Option<Arc<Replacing>>,
 }
 
 impl Deref for Remote {
-    type Target = ContentAccess<Excerpt>;
+    type Target = ContentAccess<ClientState>;
 
     fn deref(&self) -> &Self::Target {
         &self.access
@@ -99,7 +100,7 @@ impl Remote {
         );
         config.hosting_mode = opening.hosting_mode(&site.groups, description);
         let refusal = opening.refusal(&site);
-        let store = Store::new(Excerpt::new(KeyHasher::of::<RawKey>(&Digest::zero())));
+        let store = Store::new(ClientState::new(KeyHasher::of::<RawKey>(&Digest::zero())));
         let access = ContentAccess::new(
             Arc::new(store),
             Reader::new(
@@ -123,8 +124,8 @@ impl Remote {
                 .map_or(Fault::Offline, |why| Fault::Invalid(why.to_owned()))
                 .into())),
             recheck: Notify::new(),
-            absence: Mutex::default(),
-            objection: Mutex::default(),
+            no_server_reason: Mutex::default(),
+            refusal_reason: Mutex::default(),
             logged: Mutex::default(),
             successor: Mutex::default(),
             history: Mutex::default(),
@@ -161,7 +162,7 @@ impl Remote {
         }
     }
 
-    pub(in crate::collections) fn with(&self, access: ContentAccess<Excerpt>) -> Self {
+    pub(in crate::collections) fn with(&self, access: ContentAccess<ClientState>) -> Self {
         Self {
             access,
             batcher: Arc::clone(&self.batcher),
@@ -190,7 +191,8 @@ impl Remote {
         *self.batcher.connection.witness.lock() = None;
     }
 
-    /// Fails with [`Error::Displaced`] as a read does. A scan carries no witness, so it calls this first.
+    /// Fails with [`Error::Displaced`] as a read does. A scan carries no witness, so it calls this
+    /// first.
     async fn check_displaced(&self) -> Result<(), Error<()>> {
         let has_written = self.batcher.connection.witness.lock().is_some();
         // Servers do not fork, so their clients need no second round trip.

@@ -31,7 +31,7 @@ pub enum Piece<T> {
     Content(Page<T>),
     /// The changes that one write has made.
     Changed(Vec<Change<T>>),
-    /// The server has a majority, and there is no news.
+    /// The server has a majority, and nothing has changed.
     Quiet,
 }
 
@@ -75,7 +75,7 @@ impl Remote {
         read: impl Fn(&Self, &Item) -> Result<T, Unreadable> + Send + 'static,
     ) -> Pieces<T> {
         let remote = self.clone();
-        let pages = stream::unfold(Some(self.reading_once(scan)), |reading| async {
+        let pages = stream::unfold(Some(self.single_server_reading(scan)), |reading| async {
             let mut reading = reading?;
             let page = reading.page().await.map(|page| (reading.history, page));
             let goes_on = page.is_ok();

@@ -4,7 +4,7 @@ use {
     super::connection::Connection,
     crate::{
         collections::{
-            replicated::duties::{self, Finding},
+            replicated::background::{self, Finding},
             wire::Fault,
         },
         util::inspection::{Probe, problem_kind, report::Report},
@@ -25,12 +25,13 @@ const fn not_kept(why: String) -> Finding {
 }
 
 impl Connection {
-    /// Asks the servers periodically whether they still accept the collection. They stop if another
-    /// collection of its name gains content, as when an old program writes to an empty queue.
+    /// Asks the servers periodically whether they still accept the collection. They stop accepting
+    /// it if another collection of its name gains content, as when an old program writes to an
+    /// empty queue.
     pub(super) async fn follow_keepers(&self) {
         while self.site.keepers.is_some() {
             sleep(REFRESH_INTERVAL).await;
-            *self.objection.lock() = match self.keepers().await {
+            *self.refusal_reason.lock() = match self.keepers().await {
                 Err(refusal) if refusal.is_final() => Some(refusal.to_string()),
                 Err(_) => continue,
                 Ok(_) => None,
@@ -51,15 +52,15 @@ impl Connection {
     }
 
     fn problem_of_content(&self) -> Option<Finding> {
-        let sealed = self.successor.lock().as_ref().map(duties::migrated);
+        let sealed = self.successor.lock().as_ref().map(background::migrated);
         sealed
             .or_else(|| {
                 self.access
                     .lasting_mismatch()
                     .as_ref()
-                    .map(duties::other_type)
+                    .map(background::other_type)
             })
-            .or_else(|| self.objection.lock().clone().map(not_kept))
+            .or_else(|| self.refusal_reason.lock().clone().map(not_kept))
     }
 }
 
@@ -76,18 +77,18 @@ impl Probe for Connection {
         let finding = match server.map_err(Fault::from) {
             Ok(_) => self
                 .problem_of_content()
-                .or_else(|| self.absence.lock().clone().map(absent)),
+                .or_else(|| self.no_server_reason.lock().clone().map(absent)),
             Err(Fault::NotKept(why)) => Some(not_kept(why)),
             Err(Fault::NotAllowed) => Some((
                 problem_kind::NOT_ADMITTED,
                 "the servers accept none of this node's tickets".to_owned(),
                 "Give this node a valid ticket.",
             )),
-            Err(Fault::MigrationFailed(_)) => Some(duties::failed_migration()),
-            Err(_) => self.absence.lock().clone().map(absent),
+            Err(Fault::MigrationFailed(_)) => Some(background::failed_migration()),
+            Err(_) => self.no_server_reason.lock().clone().map(absent),
         };
         report
             .problems
-            .extend(finding.map(|finding| duties::error(&self.config.subject(), finding)));
+            .extend(finding.map(|finding| background::error(&self.config.subject(), finding)));
     }
 }

@@ -1,8 +1,9 @@
-//! Checks what a client's write would replace, so that it erases nothing that another version of the
-//! program has written. This costs a read, and so happens only if the collection has such a version.
+//! Checks what a client's write would replace, so that it erases nothing that another version of
+//! the program has written. This costs a read, and so happens only if the collection has such a
+//! version.
 //!
-//! The client may not have heard of that version yet. So each replacing write names the types that the
-//! client knew, and the server refuses its batch if they are out of date. See [`Replacing`].
+//! The client may not have heard of that version yet. So each replacing write names the types that
+//! the client knew, and the server refuses its batch if they are out of date. See [`Replacing`].
 
 use {
     super::Remote,
@@ -22,7 +23,8 @@ use {
 
 type Check = Box<dyn Fn(&Remote, &Item) -> Result<(), Error<()>> + Send + Sync>;
 
-/// What the sender of a batch needs to check a write itself, which keeps the write's place in the order.
+/// Lets the task that sends a batch check a write again. The write thus keeps its position among
+/// the others.
 pub(crate) struct Replacing {
     /// The stamp of the types that the client knew when the write began.
     pub(super) stamp: u64,
@@ -34,7 +36,8 @@ pub(crate) struct Replacing {
 }
 
 impl Replacing {
-    /// Reads the replaced values, and with them the current types. Returns whether the write may run.
+    /// Reads the replaced values, and with them the current types. Returns whether the write may
+    /// run.
     pub(super) fn recheck(self: Arc<Self>) -> BoxFuture<'static, bool> {
         Box::pin(async move {
             let failure = self.check_stored().await.err();
@@ -58,8 +61,9 @@ impl Replacing {
 }
 
 impl Remote {
-    /// Describes a write that replaces the values of `keys`, unless this handle protects nothing. Call
-    /// this before deciding whether to check the write, because the known types can change at any time.
+    /// Describes a write that replaces the values of `keys`. Returns `None` if it can never need a
+    /// check. Call this before deciding whether to check the write, because the known types can
+    /// change at any time.
     pub(in crate::collections) fn describe_replacing(
         &self,
         keys: &[&[u8]],
@@ -99,7 +103,7 @@ impl Remote {
         keys: &[&[u8]],
     ) -> Result<Vec<Item>, Error<()>> {
         let mut items = Vec::new();
-        // A handle queues only so many reads.
+        // Read in batches, because a handle limits the number of queued reads.
         for keys in keys.chunks(MAX_BATCH) {
             let batch: Vec<_> = keys
                 .iter()
@@ -155,11 +159,11 @@ impl Remote {
         operation: postcard::Result<Vec<u8>>,
     ) -> Result<Version, Error<()>> {
         // The first poll must join the queue, even if the task has used up its budget.
-        let turn = unconstrained(Arc::clone(&self.batcher.write_order).lock_owned());
-        let (turn, checked) = join(turn, checked).await;
+        let order_guard = unconstrained(Arc::clone(&self.batcher.write_order).lock_owned());
+        let (order_guard, checked) = join(order_guard, checked).await;
         checked?;
         let sent = self.send(operation, None, false);
-        drop(turn);
+        drop(order_guard);
         Ok(sent.await?.version())
     }
 }

@@ -92,7 +92,8 @@ impl Route for CollectionRoute<'_> {
                 },
             ));
         }
-        // The servers may have adopted the collection since the last reply, and the id have run through another node.
+        // The servers may have adopted the collection since the last reply, and a write with this
+        // id may have run through another node. Read first to learn of its sessions.
         if self.request.has_id() && connection.session_version.lock().is_none() {
             let read = connection.ask(server, None, Request::Read(vec![Read::Len]));
             let answered = timeout_at(self.deadline, read).await;
@@ -102,7 +103,8 @@ impl Route for CollectionRoute<'_> {
         self.version = *connection.session_version.lock();
         match self.version {
             Some(_) => Ok((server, Repeat::Idempotently)),
-            // A server offers no sessions for a moment while its copy starts, or the collection moves.
+            // A server offers no sessions for a moment while its copy starts, or the collection
+            // moves.
             None if self.request.has_id()
                 && connection.history.lock().stamp.is_some()
                 && Instant::now() < self.sessions_deadline =>
@@ -129,7 +131,8 @@ impl Route for CollectionRoute<'_> {
         });
         if sequence.is_some() {
             let resets = connection.history.lock().resets;
-            // Versions from before a restore or drop cannot show whether the session has been evicted since.
+            // Versions from before a restore or drop cannot show whether the session has been
+            // evicted since.
             if self.resets.replace(resets) != Some(resets) && is_repeat {
                 return Err(Refusal::object(Fault::Unknown));
             }
@@ -150,7 +153,7 @@ impl Route for CollectionRoute<'_> {
             () = abandoned => return Err(Fault::Unknown.into()),
         };
         if sequence.is_some() {
-            settle(&mut answers, is_repeat)?;
+            check_session_answers(&mut answers, is_repeat)?;
         }
         Ok(answers)
     }
@@ -158,7 +161,7 @@ impl Route for CollectionRoute<'_> {
     fn disconnect(&mut self, server: PeerId) {
         // One caller's short timeout must not hold up the handle's other operations.
         if Instant::now() < self.deadline {
-            self.connection.distrust(server);
+            self.connection.suspect(server);
         } else {
             self.connection.recheck.notify_one();
         }
@@ -167,7 +170,7 @@ impl Route for CollectionRoute<'_> {
 
 /// Checks the answers to a session's batch. Fails if a write has an unknown outcome that repeating
 /// the batch could reveal.
-fn settle(answers: &mut Answers, is_repeat: bool) -> Result<(), Fault> {
+fn check_session_answers(answers: &mut Answers, is_repeat: bool) -> Result<(), Fault> {
     for fault in answers
         .iter_mut()
         .filter_map(|answer| answer.as_mut().err())
@@ -192,7 +195,7 @@ fn no_repeated_write_is_reported_as_not_run() {
     ] {
         for (is_repeat, expected) in [(false, first), (true, repeat)] {
             let mut answers = vec![Ok(Answer::default()), Err(fault.clone())];
-            let settled = settle(&mut answers, is_repeat).ok();
+            let settled = check_session_answers(&mut answers, is_repeat).ok();
             assert_eq!(settled.and_then(|()| answers.pop()?.err()), expected);
         }
     }

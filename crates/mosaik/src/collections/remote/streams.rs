@@ -43,8 +43,8 @@ pub(super) struct Reading {
     has_begun: bool,
     /// The pages of a watch's content so far.
     content: Vec<Bytes>,
-    /// Whether the reading ends with the first server that has sent a page.
-    is_single: bool,
+    /// Whether the reading ends, instead of starting again, if a server fails after sending a page.
+    is_single_server: bool,
     /// The stamp of the latest page.
     pub(super) history: Option<Stamp>,
 }
@@ -74,11 +74,12 @@ impl Route for PageRoute<'_> {
             source,
             has_begun,
             content,
-            is_single,
+            is_single_server,
             history,
         } = &mut *self.reading;
         let connection = &remote.batcher.connection;
-        let can_restart = (scan.is_watch || !*has_begun) && (source.is_none() || !*is_single);
+        let can_restart =
+            (scan.is_watch || !*has_begun) && (source.is_none() || !*is_single_server);
         let next = async {
             let (mut pages, stamp) = match source.take() {
                 Some((_, pages)) => (pages, *history),
@@ -98,7 +99,7 @@ impl Route for PageRoute<'_> {
                 *source = Some((server, pages));
                 return Ok(page);
             }
-            Err(Fault::Offline | Fault::Unknown) => connection.distrust(server),
+            Err(Fault::Offline | Fault::Unknown) => connection.suspect(server),
             Err(Fault::Overloaded) if scan.is_watch => {}
             Err(fault) => return Err(fault.into()),
         }
@@ -122,7 +123,7 @@ impl Reading {
             source: None,
             has_begun: false,
             content: Vec::new(),
-            is_single: false,
+            is_single_server: false,
             history: None,
         }
     }
@@ -179,10 +180,10 @@ pub(super) fn change<T>(before: Option<T>, after: Option<T>, is_expiry: bool) ->
 }
 
 impl Remote {
-    pub(super) fn reading_once(&self, scan: Scan) -> Reading {
+    pub(super) fn single_server_reading(&self, scan: Scan) -> Reading {
         Reading {
             scan,
-            is_single: true,
+            is_single_server: true,
             ..Reading::new(self, Selection::All, false)
         }
     }

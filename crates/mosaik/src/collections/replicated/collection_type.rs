@@ -50,10 +50,12 @@ pub enum Kind {
     Locks,
 }
 
-/// A collection's kind and types, which display as `map of text to u64` or `queue of u8, u64, struct`.
+/// A collection's kind and types, which display as `map of text to u64` or
+/// `queue of u8, u64, struct`.
 ///
-/// Two values are equal if they open the same collection. The description omits the fields of structs
-/// and enums, which [`with_key`](Self::with_key) and [`with_value`](Self::with_value) supply.
+/// Two values are equal if they open the same collection. The description omits the fields of
+/// structs and enums, which [`with_key`](Self::with_key) and [`with_value`](Self::with_value)
+/// supply.
 #[derive(Clone, Debug)]
 pub struct CollectionType {
     description: String,
@@ -201,10 +203,11 @@ impl CollectionType {
 
     /// Makes this shape the program's own value type, as a Rust type is for a typed handle.
     ///
-    /// Values must fit the shape and are converted to it when read. The first write declares it, so that
-    /// incompatible programs get [`Error::OtherType`], from a client's `online` too.
-    /// A compare-and-exchange that would erase the fields of another
-    /// type fails with [`Error::UnknownFields`]. The shape must have the [outline](Self::value_outline) of the values.
+    /// Values must fit the shape and are converted to it when read. The first write declares it, so
+    /// that incompatible programs get [`Error::OtherType`], from a client's `online` too. A
+    /// compare-and-exchange that would erase the fields of another type fails with
+    /// [`Error::UnknownFields`]. The shape must have the [outline](Self::value_outline) of the
+    /// values.
     #[must_use]
     pub fn with_declared_value(mut self, value: Shape) -> Self {
         self.is_declared = true;
@@ -313,17 +316,20 @@ impl CollectionType {
         store: StoreId,
         config: CollectionConfig,
     ) -> (Opening, String) {
-        // The description already names the sync settings, which affect nothing else that is shared.
+        // The description already names the sync settings, which affect nothing else that is
+        // shared.
         let config = config.with_sync(SyncConfig::default());
         let mut opening = Opening::new(store, config);
-        // Other tools rely on reported types, so a passing client does not report its guess.
+        // Other tools rely on reported types, so a handle without a vote reports only a declared
+        // one.
         if !opening.config.is_without_vote || self.is_declared {
             opening = opening.reporting(
                 self.key.as_ref(),
                 self.value_forms().next().or(self.value.as_ref()),
             );
         } else if !self.is_registered && self.value.is_some() {
-            // Whoever seeds a collection is the only one to know its types, until a program runs.
+            // Tell the servers the types. Until a program runs, only the handle that seeds the
+            // collection knows them.
             opening.seeded = Some(type_names::reported(self.key.as_ref(), self.value.as_ref()));
         }
         opening.has_uuid_keys = self.key.as_ref().is_some_and(Shape::has_uuids);

@@ -1,4 +1,5 @@
-//! Commits the commands that are no operations: salts, transitions and feature levels (ADRs 27 and 33).
+//! Commits the commands other than operations: salts, transitions and feature levels (ADRs 27 and
+//! 33).
 
 use {
     super::Replicated,
@@ -17,16 +18,16 @@ use {
     tokio::time::sleep,
 };
 
-/// How old a new or recovered side must be before it is salted. Each millisecond gives the salt one more
-/// starting point for tokens to choose from.
+/// How old a new or recovered side must be before it is salted. Each millisecond gives the salt one
+/// more starting point for tokens to choose from.
 const MIN_SLACK_MS: u64 = 32;
 
 impl<S: State> Replicated<S> {
     /// Raises the collection to `level`, which must precede that level's first command. This node
     /// must support the level.
     ///
-    /// Fails while a connected replica lacks the level. An absent one holds nobody back, and stops
-    /// when it returns with an older release.
+    /// Fails while a connected replica lacks the level. A disconnected replica does not prevent the
+    /// raise, and stops if it returns with an older release.
     pub(crate) async fn raise_level(&self, level: Level) -> Result<(), Error<()>> {
         if self.store.read().level >= level.into() {
             return Ok(());
@@ -41,7 +42,7 @@ impl<S: State> Replicated<S> {
             .await
     }
 
-    /// Returns the salt of this side. Every founding and recovery draws a random lineage.
+    /// Returns the salt of this side of a fork. Every founding and recovery draws a random lineage.
     fn own_salt(&self) -> Option<u64> {
         Some(u64::from_le_bytes(
             *self.status().lineage?.as_bytes().first_chunk()?,

@@ -1,8 +1,10 @@
 //! [`Displaced`]: a write that was discarded when two diverged copies of a collection merged.
 //!
-//! The losing side's programs learn of such writes from [`Error::Displaced`](crate::collections::Error::Displaced):
-//! through a [`Notice`] if they have a replica, and otherwise through a [`Witness`]. Reports do not
-//! say whose write was discarded, and those of two forks cannot be compared, so any report of the winner counts.
+//! The losing side's programs learn of such writes from
+//! [`Error::Displaced`](crate::collections::Error::Displaced): through a `machine::notice::Notice`
+//! if they have a replica, and otherwise through a `wire::witness::Witness`. Any report of the
+//! winning side counts as a loss, because reports do not say whose write was discarded, and those
+//! of two forks cannot be compared.
 
 use {
     super::Replicated,
@@ -16,7 +18,8 @@ use {
 /// with the winning copy. No part of it was applied. Repeat the write if you still need it.
 ///
 /// Both lists may be empty if the losing side no longer knew which entries the write affected.
-/// For a vector, every entry's index is the write's first index argument, or 0 if the write had none.
+/// For a vector, every entry's index is the write's first index argument, or 0 if the write had
+/// none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Displaced<T> {

@@ -1,4 +1,5 @@
-//! [`Gate`]: keeps a handle from taking a sealed or half-copied collection, or a false server's, for the current one.
+//! [`Gate`]: keeps a handle from using a collection that is sealed, half copied, or held by an
+//! unverified server.
 
 use {
     crate::{
@@ -21,15 +22,17 @@ use {
 };
 
 /// How long a call waits for a migration or a keeper before it fails with `Offline`.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 pub(crate) struct Gate<S: State> {
     pub(crate) store: Arc<Store<S>>,
     pub(crate) group: Group<Machine>,
-    /// Whether the handle has a migration, and so must not use the collection before that has begun.
+    /// Whether the handle has a migration, and so must not use the collection before that has
+    /// begun.
     pub(crate) expects_migration: bool,
-    /// On a client, whether it has verified a keeper. A replica joins any node that has the group's key.
+    /// On a client, whether it has verified a keeper. This is needed because a replica joins any
+    /// node that has the group's key.
     pub(crate) keepers: Option<watch::Receiver<bool>>,
 }
 
@@ -41,7 +44,8 @@ pub(crate) fn outcome<S: State>(
 ) -> Result<Version, Error<()>> {
     let succession = &content.succession;
     match content.had_effect(index.as_u64()) {
-        // This includes earlier operations that merely had no effect, which are just as safe to repeat.
+        // This includes earlier operations that merely had no effect, which are just as safe to
+        // repeat.
         Some(false) if index.as_u64() <= succession.last_blocked => {
             Err(match succession.migration() {
                 Some(seal) => Error::Migrated((), seal.successor),
@@ -58,8 +62,9 @@ pub(crate) fn outcome<S: State>(
     }
 }
 
-/// A replica that `is_kept` asks the keepers instead, who know whether the other collection has content.
-fn lost_name<S: State>(store: &Store<S>, is_kept: bool) -> Option<Error<()>> {
+/// Returns an error if the servers have given the name to another collection. A replica that
+/// `is_kept` gets none: it asks the keepers, who know whether the other collection has content.
+fn name_lost_error<S: State>(store: &Store<S>, is_kept: bool) -> Option<Error<()>> {
     let why = "the servers have given this name to a collection with other types or settings; see `mosaik ls`";
     (!is_kept && store.read().succession.handover().is_some())
         .then(|| Error::NotKept((), why.to_owned()))
@@ -76,7 +81,7 @@ impl<S: State> Store<S> {
         succession.is_arriving() || expects_migration && !succession.has_arrived()
     }
 
-    /// Resolves when `condition` holds, which may depend on whatever `standing` announces.
+    /// Resolves when `condition` holds, and checks it again whenever `standing` is notified.
     pub(crate) async fn until(&self, condition: impl Fn() -> bool) {
         let mut standing = self.standing.subscribe();
         while !condition() {
@@ -85,8 +90,9 @@ impl<S: State> Store<S> {
         }
     }
 
-    /// Returns why waiting does not make the collection usable.
-    fn objection(&self, expects_migration: bool) -> Option<Error<()>> {
+    /// Returns the error if the collection is sealed or its migration has failed, which waiting
+    /// does not resolve.
+    fn unusable_reason(&self, expects_migration: bool) -> Option<Error<()>> {
         let seal = self.read().succession.migration();
         seal.map(|seal| Error::Migrated((), seal.successor))
             .or_else(|| {
@@ -100,11 +106,11 @@ impl<S: State> Store<S> {
     async fn arrived(&self, expects_migration: bool) -> Result<(), Error<()>> {
         let is_decided = || !self.is_waiting(expects_migration) || self.failure.lock().is_some();
         if !is_decided() {
-            Box::pin(timeout(TIMEOUT, self.until(is_decided)))
+            Box::pin(timeout(WAIT_TIMEOUT, self.until(is_decided)))
                 .await
                 .map_err(|_| Error::Offline(()))?;
         }
-        self.objection(expects_migration).map_or(Ok(()), Err)
+        self.unusable_reason(expects_migration).map_or(Ok(()), Err)
     }
 }
 
@@ -127,7 +133,7 @@ impl<S: State> Gate<S> {
                 return Ok(());
             };
             let answered = Box::pin(timeout(
-                TIMEOUT,
+                WAIT_TIMEOUT,
                 keepers.wait_for(|is_verified| *is_verified),
             ))
             .await;
@@ -138,12 +144,13 @@ impl<S: State> Gate<S> {
         }
     }
 
-    pub(crate) fn objection(&self) -> Option<Error<()>> {
-        lost_name(&self.store, self.group.is_founded_once())
-            .or_else(|| self.store.objection(self.expects_migration))
+    pub(crate) fn unusable_reason(&self) -> Option<Error<()>> {
+        name_lost_error(&self.store, self.group.is_founded_once())
+            .or_else(|| self.store.unusable_reason(self.expects_migration))
     }
 
-    /// Fails if the servers have said that they would discard such a command, whose outcome would then be unknown.
+    /// Fails if this node is known to lack the grant for `need`. The servers would discard the
+    /// command, and its outcome would be unknown.
     pub(crate) fn check_grant(&self, need: Need) -> Result<(), Error<()>> {
         self.group
             .shared()
@@ -153,7 +160,7 @@ impl<S: State> Gate<S> {
     }
 
     /// Returns whether the prefix's limit lets one write add this many bytes.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         bytes == 0
             || self
                 .group
@@ -163,7 +170,7 @@ impl<S: State> Gate<S> {
     }
 
     /// Resolves once [`Self::check_grant`] may answer otherwise than at the time of this call.
-    pub(crate) fn regranted(&self) -> impl Future<Output = ()> + Send + Sync + use<S> {
+    pub(crate) fn grants_changed(&self) -> impl Future<Output = ()> + Send + Sync + use<S> {
         let shared = self.group.shared();
         let known = shared.grants().map(|grants| grants.are_known.subscribe());
         async move {
@@ -176,7 +183,8 @@ impl<S: State> Gate<S> {
         }
     }
 
-    /// Like [`Self::check_grant`], but first waits until the servers have said so.
+    /// Like [`Self::check_grant`], but first waits until the servers have told this node its
+    /// grants.
     pub(crate) async fn check_grants(&self, needs: &[Need]) -> Result<(), Error<()>> {
         if self.group.shared().grants().is_some() {
             self.verified().await?;
@@ -189,8 +197,9 @@ impl<S: State> Gate<S> {
         self.store.arrived(self.expects_migration).await
     }
 
-    /// Returns a function that replaces `Offline` with the reason why the collection is not created, if there is one by then.
-    pub(crate) fn explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
+    /// Returns a function that replaces `Offline` with the reason why the collection is not
+    /// created, if there is one by then.
+    pub(crate) fn error_explainer<T>(&self) -> impl FnOnce(Error<T>) -> Error<T> + use<S, T> {
         let refusal = self.group.refusal();
         move |error| match (error, refusal()) {
             (Error::Offline(item), Some(why)) => Error::of_keepers(item, why),
@@ -205,7 +214,10 @@ impl<S: State> Gate<S> {
     pub(crate) fn barrier(
         &self,
     ) -> impl Future<Output = Result<(), Error<()>>> + Send + Sync + use<S> {
-        let (answer, explain) = (self.group.query((), Consistency::Strong), self.explainer());
+        let (answer, explain) = (
+            self.group.query((), Consistency::Strong),
+            self.error_explainer(),
+        );
         let (verified, group) = (self.verified(), self.group.shared());
         async move {
             verified.await?;
@@ -227,14 +239,14 @@ impl<S: State> Gate<S> {
         let is_kept = self.group.is_founded_once();
         async move {
             barrier.await?;
-            lost_name(&store, is_kept).map_or(Ok(()), Err)?;
+            name_lost_error(&store, is_kept).map_or(Ok(()), Err)?;
             store.arrived(expects_migration).await?;
             Ok(Version::new(Index::from(store.read().version), true))
         }
     }
 
-    /// Resolves with the result of `check` on a replica that has caught up. A replica that replays its log
-    /// may pass through a seal that has been lifted since.
+    /// Resolves with the result of `check` on a replica that has caught up. A replica that replays
+    /// its log may pass through a seal that has been lifted since.
     async fn confirmed<T>(&self, check: impl Fn() -> Option<T>) -> T {
         loop {
             self.store.until(|| check().is_some()).await;
@@ -255,8 +267,10 @@ impl<S: State> Conditions for Gate<S> {
             while self.verified().await.is_err() {
                 sleep(RETRY_DELAY).await;
             }
-            self.confirmed(|| (!self.is_waiting() && self.objection().is_none()).then_some(()))
-                .await;
+            self.confirmed(|| {
+                (!self.is_waiting() && self.unusable_reason().is_none()).then_some(())
+            })
+            .await;
         })
     }
 
@@ -282,8 +296,8 @@ impl<S: State> Conditions for Gate<S> {
             loop {
                 tokio::select! {
                     error = &mut stopped => return error,
-                    error = self.confirmed(|| self.objection()) => return error,
-                    () = self.store.until(is_final) => if let Some(error) = self.objection() { return error; },
+                    error = self.confirmed(|| self.unusable_reason()) => return error,
+                    () = self.store.until(is_final) => if let Some(error) = self.unusable_reason() { return error; },
                 }
             }
         })

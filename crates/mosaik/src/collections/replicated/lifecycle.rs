@@ -67,7 +67,7 @@ impl<S: Delete> Replicated<S> {
             if self.status().voters().count() == 1 && self.len() > 0 {
                 return Err(ManageError::LastVoter);
             }
-            self.confirm_spare().await?;
+            self.confirm_not_needed().await?;
         }
         self.group.leave().await;
         Ok(())
@@ -118,9 +118,9 @@ impl<S: Delete> Replicated<S> {
 
     /// Succeeds if the other voters have a majority among themselves. Otherwise this node's removal
     /// could not be committed, and erasing its copy would stall the group.
-    async fn confirm_spare(&self) -> Result<(), ManageError> {
+    async fn confirm_not_needed(&self) -> Result<(), ManageError> {
         let (bonds, local) = (self.group.bonds(), self.group.local_id());
-        let is_spare = || {
+        let is_not_needed = || {
             let status = self.status();
             let others = || status.voters().filter(|voter| voter.peer != local);
             let connected = others().filter(|voter| bonds.contains_peer(&voter.peer));
@@ -128,12 +128,12 @@ impl<S: Delete> Replicated<S> {
         };
         // A node that has just started may still be connecting.
         let connected = async {
-            while !is_spare() {
+            while !is_not_needed() {
                 bonds.changed().await;
             }
         };
         let timeout = self.group.config().consensus().election_timeout;
-        if tokio::time::timeout(timeout, connected).await.is_ok() || is_spare() {
+        if tokio::time::timeout(timeout, connected).await.is_ok() || is_not_needed() {
             Ok(())
         } else {
             Err(ManageError::NeededVoter)

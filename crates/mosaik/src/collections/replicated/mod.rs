@@ -1,9 +1,9 @@
 //! [`Replicated`]: the group and local replica behind every collection handle.
 
+pub(crate) mod background;
 pub(super) mod collection_type;
 mod commands;
 pub(super) mod displaced;
-pub(crate) mod duties;
 mod gate;
 pub(super) mod lifecycle;
 mod opening;
@@ -34,15 +34,15 @@ use {
         groups::{Group, GroupStatus, Index},
         transport::tasks::Tasks,
     },
+    background::BackgroundTasks,
     core::{fmt, ops::Deref, pin::Pin, time::Duration},
-    duties::Duties,
     futures::future::Either,
     gate::Gate,
     mosaik_primitives::{Digest, UniqueId},
     mosaik_state::cluster::grants::Need,
-    permit::Permit,
+    permit::WritePermission,
     std::sync::Arc,
-    withheld::Withheld,
+    withheld::DisplacedWrite,
 };
 
 use mosaik_state::collections::Remark;
@@ -50,7 +50,7 @@ use mosaik_state::collections::Remark;
 pub(crate) use opening::{Blueprint, Opening, Role, Typed};
 
 /// Interval between log messages while a call waits on a stalled collection.
-const REMIND_EVERY: Duration = Duration::from_secs(30);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A write that is submitted only when it is polled.
 type Prepared<T> = Pin<Box<dyn Future<Output = Result<T, Error<()>>> + Send + Sync>>;
@@ -63,14 +63,16 @@ pub(crate) struct Replicated<S: State> {
     pub(crate) gate: Arc<Gate<S>>,
     /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
-    /// Whether a program awaits this handle's operations, so that they may fail with [`Error::Displaced`].
+    /// Whether a program awaits this handle's operations, so that they may fail with
+    /// [`Error::Displaced`].
     takes_notice: bool,
-    /// Whether this clone writes for a client, whose values this node's own program must be able to read too.
+    /// Whether this clone writes for a client, whose values this node's own program must be able to
+    /// read too.
     is_for_client: bool,
     _ticker: Option<Arc<Ticker>>,
-    /// `None` in the clones that the duties themselves use.
-    duties: Option<Arc<Duties>>,
-    permit: Arc<Permit>,
+    /// `None` in the clones that the background tasks themselves use.
+    background_tasks: Option<Arc<BackgroundTasks>>,
+    permit: Arc<WritePermission>,
     pub(super) tasks: Tasks,
     /// How claims name this node.
     pub(super) worker: Arc<str>,
@@ -178,7 +180,7 @@ impl<S: State> Replicated<S> {
             loop {
                 let stall = self.when.stalled().await;
                 tracing::warn!(collection = %self.group, "waiting for {what}, but {stall}");
-                tokio::time::sleep(REMIND_EVERY).await;
+                tokio::time::sleep(REMINDER_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -223,8 +225,8 @@ impl<S: State> Replicated<S> {
         Some(Mismatch::of_collections(ours, theirs))
     }
 
-    /// Submits an operation for replication, even if the future is never polled. An operation waits to be
-    /// polled only if other commands must precede it, see [`Replicated::prepare`].
+    /// Submits an operation for replication, even if the future is never polled. An operation waits
+    /// to be polled only if other commands must precede it, see [`Replicated::prepare`].
     pub(super) fn submit<T: Send + Sync + 'static>(
         &self,
         item: T,
@@ -242,7 +244,8 @@ impl<S: State> Replicated<S> {
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
         let need = operation.as_ref().map_or(Need::Write, S::need);
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
-        // A repeat stores nothing, and refusing it would say that the write has not run.
+        // A repeat is exempt from the size limit. It stores nothing, and refusing it would imply
+        // that the write has not run.
         let is_repeat = tag.is_some_and(|tag| self.store.read().knows_id(tag));
         let grows = !is_repeat && operation.as_ref().is_ok_and(S::grows);
         let commands = operation
@@ -255,7 +258,7 @@ impl<S: State> Replicated<S> {
                 .filter(|_| grows)
                 .map_or(0, |command| untagged(&command.0).len());
             if !needs_salt
-                && self.gate.has_room(added)
+                && self.gate.has_capacity(added)
                 && !self.gate.is_waiting()
                 && self.gate.check_grant(need).is_ok()
                 && self.mismatch_of_values().is_none()
@@ -263,7 +266,7 @@ impl<S: State> Replicated<S> {
                 if !self.take_notice() {
                     return Either::Left(self.group.execute_many(commands));
                 }
-                let withheld = Withheld::new(self, commands);
+                let withheld = DisplacedWrite::new(self, commands);
                 return Either::Right(
                     Box::pin(async move { Err(withheld.into_error()) }) as Prepared<_>
                 );
@@ -271,7 +274,7 @@ impl<S: State> Replicated<S> {
             let this = self.clone();
             Either::Right(Box::pin(async move {
                 this.prepare(need, needs_salt).await?;
-                if !this.gate.has_room(added) {
+                if !this.gate.has_capacity(added) {
                     return Err(Error::Full(()));
                 }
                 if this.take_notice() {
@@ -280,7 +283,7 @@ impl<S: State> Replicated<S> {
                 Ok(this.group.execute_many(commands).await)
             }) as Prepared<_>)
         });
-        let (store, explain) = (Arc::clone(&self.store), self.gate.explainer());
+        let (store, explain) = (Arc::clone(&self.store), self.gate.error_explainer());
         let token = self.token;
         async move {
             let done = match done {
@@ -299,8 +302,8 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Commits operations as one proposal, and returns the outcome of each. Returns `None`, having done nothing, if
-    /// one of them is refused or needs other commands first.
+    /// Commits operations as one proposal, and returns the outcome of each. Returns `None`, having
+    /// done nothing, if one of them is refused or needs other commands first.
     pub(super) async fn submit_together(
         &self,
         encoded: Vec<(&[u8], Option<&Tag>)>,
@@ -308,7 +311,7 @@ impl<S: State> Replicated<S> {
         let largest = encoded.iter().map(|(operation, _)| operation.len()).max()?;
         if self.gate.is_waiting()
             || self.mismatch_of_values().is_some()
-            || !self.gate.has_room(largest)
+            || !self.gate.has_capacity(largest)
         {
             return None;
         }
@@ -321,7 +324,7 @@ impl<S: State> Replicated<S> {
             commands.push(command);
         }
         let done = self.group.execute_many(commands).await;
-        let done = done.map_err(|error| self.gate.explainer()(Error::of_command(error, ())));
+        let done = done.map_err(|error| self.gate.error_explainer()(Error::of_command(error, ())));
         Some(done.map(|indices| {
             let (content, indices) = (
                 self.store.read(),

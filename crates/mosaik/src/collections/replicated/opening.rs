@@ -1,7 +1,10 @@
 //! [`Blueprint`]: what identifies a collection, and how a replica of it is opened.
 
 use {
-    super::{Gate, Replicated, collection_type::CollectionType, duties::Duties, permit::Permit},
+    super::{
+        Gate, Replicated, background::BackgroundTasks, collection_type::CollectionType,
+        permit::WritePermission,
+    },
     crate::{
         collections::{
             CollectionConfig, StoreId, When,
@@ -44,7 +47,7 @@ pub(crate) struct Opening {
     pub(crate) store: StoreId,
     pub(crate) name: Option<Arc<str>>,
     pub(crate) types: [String; 2],
-    /// The types that only the servers are told.
+    /// The key and value types that the servers are told, but that reports do not show.
     pub(crate) seeded: Option<[String; 2]>,
     pub(crate) has_uuid_keys: bool,
     /// The order of a queue's priorities, if a server can reproduce it.
@@ -83,7 +86,8 @@ impl Opening {
         self
     }
 
-    /// Says why the collection must not open, because its settings would not keep others out.
+    /// Returns the reason for not opening the collection, if its settings would not keep others
+    /// out.
     pub(in crate::collections) fn refusal(&self, site: &Site) -> Option<&'static str> {
         let config = &self.config;
         // A migration must reach its predecessor, which is how such a collection gains protection.
@@ -106,7 +110,8 @@ impl Opening {
     }
 
     fn naming<S: Served>(&self, description: &str, schema: &Schema, role: Role) -> Naming {
-        // Handles without a Rust type search for the name, and a migration says where the content is.
+        // Handles without a Rust type search for the name, and a migration says where the content
+        // is.
         let needs_alternatives = !(self.is_internal
             || schema.is_undeclared()
             || schema.is_dynamic
@@ -141,7 +146,7 @@ impl Opening {
     }
 }
 
-/// A handle's type, from which its collection follows.
+/// A typed handle, whose type determines the blueprint of its collection.
 pub(crate) trait Typed: 'static {
     type State: Served;
 
@@ -230,9 +235,10 @@ impl<S: Served> Blueprint<S> {
         } = opening.clone();
         config.warn_if_open_to_internet(site);
         let store = Arc::new(Store::new(empty));
-        let permit = Permit::new(&site.discovery, &config.writer_tickets);
+        let permit = WritePermission::new(&site.discovery, &config.writer_tickets);
         let would_vote = role == Role::Writer && !config.is_without_vote;
-        // After a restart in a partition, a voter that has forgotten a lock could give it a second holder.
+        // After a restart in a partition, a voter that has forgotten a lock could give it a second
+        // holder.
         let could_forget = S::IS_LOCK
             && !site.groups.is_durable()
             && !config.is_founded_once(&site.groups)
@@ -317,12 +323,14 @@ impl<S: Served> Blueprint<S> {
             votes: is_voter,
             // A lock's guard reports its own loss.
             takes_notice: !opening.is_internal && !S::IS_LOCK,
-            duties: None,
+            background_tasks: None,
             permit: Arc::new(permit),
             worker: site.worker().into(),
             tasks,
         };
-        replica.duties = Some(Arc::new(Duties::start(site, &replica, role, &opening)));
+        replica.background_tasks = Some(Arc::new(BackgroundTasks::start(
+            site, &replica, role, &opening,
+        )));
         replica
     }
 }

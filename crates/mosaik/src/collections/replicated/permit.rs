@@ -1,4 +1,4 @@
-//! [`Permit`]: whether this node's tickets let it write.
+//! [`WritePermission`]: whether this node's tickets let it write.
 //!
 //! The other members enforce access. This local check only provides a prompt, clear error: without
 //! it, a rejected write would look like an outage.
@@ -16,14 +16,14 @@ use {
 /// How long a successful ticket check is cached, since validation costs more than a write.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Permit {
+pub(crate) struct WritePermission {
     discovery: Discovery,
     policy: Policy,
     /// The time of the last successful check.
     granted: Mutex<Option<Instant>>,
 }
 
-impl Permit {
+impl WritePermission {
     pub(crate) fn new(discovery: &Discovery, validators: &[Arc<dyn TicketValidator>]) -> Self {
         let whose = "a collection's writers";
         Self {

@@ -23,8 +23,8 @@ impl Priority {
             .map(|number| Self(Some(SIGN * number.into())))
     }
 
-    /// Returns an empty queue of the type `of`, or `None` if its priorities are not integers. A `SIGN`
-    /// of -1 reverses their order.
+    /// Returns an empty queue of the type `of`, or `None` if its priorities are not integers. A
+    /// `SIGN` of -1 reverses their order.
     pub(in crate::collections) fn queue<const SIGN: i128>(
         of: &CollectionType,
         hasher: KeyHasher,

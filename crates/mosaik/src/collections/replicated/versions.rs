@@ -1,7 +1,8 @@
-//! Refuses a value that another version of the program, which is connected as a writer, cannot read.
+//! Refuses a value that another version of the program, which is connected as a writer, cannot
+//! read.
 //!
 //! Members announce the fingerprint of their value type when they connect. Its shape is known once
-//! any program has written with that type. Readers and clients hold nobody back.
+//! any program has written with that type. The types of readers and clients cause no refusal.
 
 use {
     super::Replicated,

@@ -55,8 +55,8 @@ pub enum Update<T> {
         /// The version of the previous update.
         version: Version,
     },
-    /// A [migration](crate::collections::CollectionConfig::migrating_from) has sealed the collection. No
-    /// changes follow, unless the migration is aborted.
+    /// A [migration](crate::collections::CollectionConfig::migrating_from) has sealed the
+    /// collection. No changes follow, unless the migration is aborted.
     Migrated {
         /// The version of the previous update.
         version: Version,
@@ -184,8 +184,8 @@ pub struct Changes<T> {
 type Next<T> = Box<dyn FnMut(&mut Context<'_>) -> Poll<Option<Update<T>>> + Send>;
 
 impl<T> Changes<T> {
-    /// Also yields [`Update::Stalled`] and [`Update::Resumed`], so that you can tell a quiet collection
-    /// from one whose writers are gone.
+    /// Also yields [`Update::Stalled`] and [`Update::Resumed`], so that you can tell a quiet
+    /// collection from one whose writers are gone.
     #[must_use]
     pub fn with_stalls(mut self) -> Self {
         let when = self.when.clone();

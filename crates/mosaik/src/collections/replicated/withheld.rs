@@ -1,4 +1,4 @@
-//! [`Withheld`]: the write that is to fail with [`Error::Displaced`].
+//! [`DisplacedWrite`]: the write that is to fail with [`Error::Displaced`].
 
 use {
     super::Replicated,
@@ -8,13 +8,13 @@ use {
 /// A write that has taken the node's notice of displaced writes. If its future is dropped unpolled,
 /// nobody sees the error. The write then runs like any other that is not awaited, and the next
 /// operation gets the notice.
-pub(super) struct Withheld<S: State> {
+pub(super) struct DisplacedWrite<S: State> {
     replica: Replicated<S>,
     /// The commands that dropping submits. `None` once the error has been returned.
     commands: Option<Vec<Packed>>,
 }
 
-impl<S: State> Withheld<S> {
+impl<S: State> DisplacedWrite<S> {
     pub(super) fn new(replica: &Replicated<S>, commands: Vec<Packed>) -> Self {
         Self {
             replica: replica.clone(),
@@ -28,7 +28,7 @@ impl<S: State> Withheld<S> {
     }
 }
 
-impl<S: State> Drop for Withheld<S> {
+impl<S: State> Drop for DisplacedWrite<S> {
     fn drop(&mut self) {
         if let Some(commands) = self.commands.take() {
             self.replica.store.notice.raise();

@@ -55,8 +55,8 @@ const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
 impl<T: Value> Cell<T, WRITER> {
     /// Replaces the value as a whole.
     ///
-    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not know.
-    /// [`Cell::compare_exchange`] keeps such fields, and [`Cell::lossy`] discards them.
+    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not
+    /// know. [`Cell::compare_exchange`] keeps such fields, and [`Cell::lossy`] discards them.
     pub fn write(
         &self,
         value: T,

@@ -7,7 +7,7 @@ use {
             locks::{
                 disposal::Disposal,
                 holding::Holding,
-                target::{LockTarget, Sight},
+                target::{LockStatus, LockTarget},
                 turns::{Step, Waiter},
             },
             reading::recovery_notice::RecoveryNotice,
@@ -73,14 +73,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// If the group recovers from a lost majority, it may have lost the record of the current holder.
 /// In that case nobody can acquire the lock for one lease period.
 ///
-/// Calls of [`Lock::acquire`] get the lock in the order in which they began to wait. A cancelled call
-/// gives up its place at once. If the next waiter leaves the lock free for one to two seconds, as
-/// when its node has died, it is passed over. Up to 16,384 waiters have a place; others wait for one.
+/// Calls of [`Lock::acquire`] get the lock in the order in which they began to wait. A cancelled
+/// call gives up its place at once. If the next waiter leaves the lock free for one to two seconds,
+/// as when its node has died, it is passed over. Up to 16,384 waiters have a place; others wait for
+/// one.
 ///
-/// On a network that reaches other machines, founding a lock takes [servers](crate::keepers), or a data directory and a stated
-/// [`min_voters`](CollectionConfig::with_voters). Other nodes only join it, and vote only with a data directory. Their calls fail with
-/// [`Error::NotKept`] if nobody has founded it within 15 s. A group
-/// restored from a backup may reissue tokens that it issued after the backup.
+/// On a network that reaches other machines, founding a lock takes [servers](crate::keepers), or a
+/// data directory and a stated [`min_voters`](CollectionConfig::with_voters). Other nodes only join
+/// it, and vote only with a data directory. Their calls fail with [`Error::NotKept`] if nobody has
+/// founded it within 15 s. A group restored from a backup may reissue tokens that it issued after
+/// the backup.
 ///
 /// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or
 /// user, use [`Locks`](crate::collections::Locks). A node with a data directory erases a free lock
@@ -247,15 +249,15 @@ impl Attempt {
     }
 
     async fn step(&mut self, waiter: &mut Waiter) -> Result<Option<Held>, Error<()>> {
-        let sight = self.look().await?;
+        let lock_status = self.look().await?;
         // An earlier request whose outcome was unknown may have won the lock.
         let token = match self.id {
             Some(id) => self.target.look(&id.bytes(), self.lease).await?.token,
-            None => sight.token,
+            None => lock_status.token,
         };
         let step = match token {
             Some(_) => Step::Acquire,
-            None => waiter.next(sight.view, Instant::now()),
+            None => waiter.next(lock_status.view, Instant::now()),
         };
         match step {
             Step::Acquire => {
@@ -264,9 +266,9 @@ impl Attempt {
                 }
                 waiter.note_lost();
                 self.recovery
-                    .note(sight.is_waiting_out, self.target.id(), self.lease);
+                    .note(lock_status.is_waiting_out, self.target.id(), self.lease);
                 // The lock looks free, so retry until a forgotten holder's lease must have expired.
-                if sight.is_waiting_out {
+                if lock_status.is_waiting_out {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
@@ -285,7 +287,7 @@ impl Attempt {
             }
             // The next step is decided in the same way after a change and after a timeout.
             Step::Sleep(until) => {
-                tokio::time::timeout_at(until, self.target.changed(sight.view.version))
+                tokio::time::timeout_at(until, self.target.changed(lock_status.view.version))
                     .await
                     .unwrap_or(Ok(()))?;
             }
@@ -299,7 +301,7 @@ impl Attempt {
         Ok(held.map(|held| Guard::new(self, held)))
     }
 
-    async fn look(&self) -> Result<Sight, Error<()>> {
+    async fn look(&self) -> Result<LockStatus, Error<()>> {
         self.target.look(self.name().0, self.lease).await
     }
 
@@ -315,7 +317,7 @@ impl Attempt {
 
     async fn acquire(&mut self) -> Result<Option<Held>, Error<()>> {
         if let LockTarget::Single(shared, Some(disposal)) = &self.target {
-            disposal.lift(shared).await?;
+            disposal.raise_tokens(shared).await?;
         }
         let asked = Instant::now();
         let held = self.request().await?;
@@ -373,7 +375,7 @@ impl Attempt {
         // There is no fencing token if someone else has the lock or our lease already expired.
         let token = self.look().await?.token;
         if let (LockTarget::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
-            disposal.cover(token.number).await;
+            disposal.raise_floor(token.number).await;
         }
         Ok(token.map(|token| (token, self.until(asked))))
     }
@@ -405,14 +407,15 @@ impl Attempt {
                 tokio::time::sleep(5 * RETRY_DELAY).await;
                 Some(())
             };
-            // This only brings the renewal forward, which decides whether the lock is lost.
+            // A lock that looks broken is only renewed early. The renewal decides whether it is
+            // lost.
             let looks_broken = async {
                 loop {
                     tokio::time::sleep(CHECK_INTERVAL).await;
                     if target
                         .look(attempt, lease)
                         .await
-                        .is_ok_and(|sight| sight.token.is_none())
+                        .is_ok_and(|lock_status| lock_status.token.is_none())
                     {
                         break;
                     }
@@ -500,14 +503,16 @@ impl Guard {
         self.held.has_changed().is_ok() && Instant::now() < *self.held.borrow()
     }
 
-    /// Resolves when the lock is lost, because the lease could not be renewed or the network has closed.
-    /// No other node holds the lock before then, unless this process was paused or an operator ran `mosaik lock break`.
+    /// Resolves when the lock is lost, because the lease could not be renewed or the network has
+    /// closed. No other node holds the lock before then, unless this process was paused or an
+    /// operator ran `mosaik lock break`.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut held = self.held.clone();
         async move { while held.changed().await.is_ok() {} }
     }
 
-    /// Stops renewing, and turns the lease into data. Also returns for how long the lease is sure to be valid.
+    /// Stops renewing, and turns the lease into data. Also returns for how long the lease is sure
+    /// to be valid.
     #[doc(hidden)]
     pub fn detach(mut self) -> (LockLease, Duration) {
         self.attempt.is_pending &= self.attempt.id.is_some();

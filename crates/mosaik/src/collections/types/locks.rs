@@ -81,7 +81,8 @@ impl Locks {
         self
     }
 
-    /// Waits until this node holds the named lock. See [`Lock::acquire`](crate::collections::Lock::acquire).
+    /// Waits until this node holds the named lock. See
+    /// [`Lock::acquire`](crate::collections::Lock::acquire).
     pub async fn acquire(&self, name: impl AsRef<[u8]>) -> Result<Guard, Error<()>> {
         let attempt = Attempt::new(self.target(name), self.local, self.lease);
         self.shared.wait_for("a lock", attempt.wait()).await

@@ -215,7 +215,8 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Iterates over a snapshot of the entries, in no particular order.
     ///
     /// # Panics
-    /// At an [`Unreadable`] entry, as [`Map::keys`] and [`Map::values`] do if their part is unreadable.
+    /// At an [`Unreadable`] entry, as [`Map::keys`] and [`Map::values`] do if their part is
+    /// unreadable.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> {
         self.try_iter()
             .filter_map(|entry| self.shared.readable(entry, "try_iter"))
@@ -258,9 +259,9 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
 
     /// Inserts an entry, replacing any previous value as a whole.
     ///
-    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not know.
-    /// [`Map::update`] keeps such fields, and [`Map::lossy`] discards them. The check sees this
-    /// replica's value, so the write can still replace a concurrent one.
+    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not
+    /// know. [`Map::update`] keeps such fields, and [`Map::lossy`] discards them. The check sees
+    /// this replica's value, so the write can still replace a concurrent one.
     pub fn insert(
         &self,
         key: K,

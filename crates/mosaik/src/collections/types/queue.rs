@@ -231,8 +231,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     /// Iterates over a snapshot of the entries, the lowest priority first.
     ///
     /// # Panics
-    /// At an entry that this program cannot decode, as `iter_asc` and `iter_desc` do. [`Self::try_iter`]
-    /// yields an error instead.
+    /// At an entry that this program cannot decode, as `iter_asc` and `iter_desc` do.
+    /// [`Self::try_iter`] yields an error instead.
     pub fn iter(&self) -> impl Iterator<Item = (P, K, V)> {
         self.iter_asc()
     }
@@ -253,11 +253,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
-    /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and the
-    /// queue is full, see [`Version::applied`].
+    /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and
+    /// the queue is full, see [`Version::applied`].
     ///
-    /// The entry is a new job, with no attempts counted. If the key is claimed, the claim holds, and
-    /// the new job waits for it to end. To avoid repeating a job, use [`Self::insert_if_absent`].
+    /// The entry is a new job, with no attempts counted. If the key is claimed, the claim holds,
+    /// and the new job waits for it to end. To avoid repeating a job, use
+    /// [`Self::insert_if_absent`].
     ///
     /// The previous value is checked as in [`Map::insert`](crate::collections::Map::insert).
     pub fn insert(
@@ -327,8 +328,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 
     /// Replaces the whole value of a key. [`Version::applied`] tells whether the key existed.
     ///
-    /// The entry remains the same job: if it is claimed, [`Claim::done`](crate::collections::Claim::done)
-    /// still removes it.
+    /// The entry remains the same job: if it is claimed,
+    /// [`Claim::done`](crate::collections::Claim::done) still removes it.
     pub fn update_value(
         &self,
         key: &K,
@@ -350,8 +351,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Changes the value of a key, or removes the entry, if the current value is as expected.
     /// [`Version::applied`] tells whether the comparison succeeded.
     ///
-    /// Treats unknown fields and unreadable values as [`Map::update`](crate::collections::Map::update)
-    /// does.
+    /// Treats unknown fields and unreadable values as
+    /// [`Map::update`](crate::collections::Map::update) does.
     pub fn compare_exchange_value(
         &self,
         key: &K,

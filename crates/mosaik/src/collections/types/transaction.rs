@@ -23,7 +23,8 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Changes to a [`Map`](crate::collections::Map) that are applied atomically if all conditions hold.
+/// Changes to a [`Map`](crate::collections::Map) that are applied atomically if all conditions
+/// hold.
 ///
 /// ```
 #[doc = crate::util::example!()]
@@ -50,10 +51,10 @@ use {
 /// ```
 ///
 /// A key that is both expected and inserted keeps its unknown fields, as in
-/// [`Map::update`](crate::collections::Map::update). So does a value that is expected and removed under one key,
-/// and inserted unchanged under a new one. Expecting anything of an
-/// [`Unreadable`](crate::collections::Unreadable) value fails the commit. Any other insert is checked as
-/// [`Map::insert`](crate::collections::Map::insert) is.
+/// [`Map::update`](crate::collections::Map::update). So does a value that is expected and removed
+/// under one key, and inserted unchanged under a new one. Expecting anything of an
+/// [`Unreadable`](crate::collections::Unreadable) value fails the commit. Any other insert is
+/// checked as [`Map::insert`](crate::collections::Map::insert) is.
 #[must_use = "a transaction does nothing until it is committed"]
 pub struct Transaction<K: Key, V: Value> {
     map: Either<Replicated<Keyed<MapKind>>, Remote>,
@@ -172,8 +173,8 @@ impl<K: Key, V: Value> Transaction<K, V> {
         }
     }
 
-    /// `stored` has the item of each expected key. `replaced` returns that of an inserted key, if it
-    /// must be examined.
+    /// `stored` has the item of each expected key. `replaced` returns that of an inserted key, if
+    /// it must be examined.
     fn encode(
         &self,
         map: &ContentAccess<Keyed<MapKind>>,

@@ -34,7 +34,8 @@ use {
 ///
 /// Indices are resolved at commit time, so concurrent writes can change which value they refer to.
 ///
-/// The methods that return values panic at an [`Unreadable`] one. Their `try_` forms return an error instead.
+/// The methods that return values panic at an [`Unreadable`] one. Their `try_` forms return an
+/// error instead.
 ///
 /// See [the module](crate::collections) for what all collections have in common.
 pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
@@ -153,8 +154,8 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     /// Iterates over a snapshot of the values in order.
     ///
     /// # Panics
-    /// At an [`Unreadable`] value. A [`lossy`](Vec::lossy) handle skips it, after which positions in
-    /// the iterator are not indices.
+    /// At an [`Unreadable`] value. A [`lossy`](Vec::lossy) handle skips it, after which positions
+    /// in the iterator are not indices.
     pub fn iter(&self) -> impl Iterator<Item = T> {
         self.try_iter()
             .filter_map(|value| self.shared.readable(value, "try_iter"))

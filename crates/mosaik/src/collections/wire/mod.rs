@@ -156,7 +156,7 @@ impl Request {
         }
     }
 
-    /// Returns whether the request makes no sense without a session.
+    /// Returns whether the request has a caller's id, and so needs a session.
     pub(crate) fn has_id(&self) -> bool {
         match self {
             Self::Write(writes) => writes.iter().any(|write| write.id.is_some()),
@@ -165,8 +165,8 @@ impl Request {
         }
     }
 
-    /// Returns whether the request may fail with [`Fault::Displaced`]. Renewing or ending a claim may
-    /// not, because that also happens in the background.
+    /// Returns whether the request may fail with [`Fault::Displaced`]. Renewing or ending a claim
+    /// may not, because that also happens in the background.
     pub(crate) fn takes_notice(&self) -> bool {
         match self {
             Self::Write(writes) => writes.iter().any(|write| write.claim.is_none()),
@@ -212,7 +212,7 @@ pub(crate) struct Write {
     /// The claim that the operation names, and its job's key. A merge or recovery may reuse the
     /// number.
     pub(crate) claim: Option<(u64, Bytes)>,
-    /// Whether the answer is to have the item that was written.
+    /// Whether the answer should include the item that was written.
     pub(crate) wants_item: bool,
     /// The stamp under which the claim was granted.
     pub(crate) claimed_in: Option<Stamp>,
@@ -236,7 +236,8 @@ pub(crate) struct Take {
     #[serde(deserialize_with = "at_most::<MAX_SKIPPED, _, _>")]
     pub(crate) skipped: Vec<Digest>,
     pub(crate) worker: String,
-    /// Like a [`Write`]'s. For a repeat, the answer is `applied`, and has the job if the first claim still holds.
+    /// The caller's id for the claim, as for a [`Write`]. For a repeat, the answer is `applied`,
+    /// and has the job if the first claim still holds.
     pub(crate) id: Option<WriteId>,
     #[serde(skip)]
     pub(crate) tag: Option<Tag>,
@@ -268,8 +269,8 @@ pub(crate) struct Answer {
     pub(crate) version: u64,
     pub(crate) len: u64,
     pub(crate) applied: bool,
-    /// Whether a write in a session had no effect, and its token is stale. [`Fault::Fenced`] would not
-    /// do, because an error from a repeated batch says nothing about the first attempt.
+    /// Whether a write in a session had no effect, and its token is stale. [`Fault::Fenced`] would
+    /// not do, because an error from a repeated batch says nothing about the first attempt.
     pub(crate) is_fenced_out: bool,
     /// Whether a recent recovery delays new leases.
     pub(crate) is_waiting_out: bool,

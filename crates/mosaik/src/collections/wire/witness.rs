@@ -1,12 +1,12 @@
-//! [`Witness`]: what a client remembers of its writes, from which any server can tell whether a merge
-//! may have discarded them. The server that acknowledged them may be gone by then.
+//! [`Witness`]: a client's record of its writes. From it, any server can tell whether a merge may
+//! have discarded them, even if the server that acknowledged them is gone.
 
 use serde::{Deserialize, Serialize};
 
 /// Where in a collection's history a replica is.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Position {
-    /// The start of the lineage's id, because every reply carries this.
+    /// The first bytes of the lineage's id. It is shortened because every reply carries it.
     pub(crate) lineage: [u8; 8],
     pub(crate) version: u64,
     /// Whether a merge has discarded any write.
@@ -17,7 +17,8 @@ pub(crate) struct Position {
 pub(crate) struct Witness {
     /// The lineage of the latest reply, and the version of the latest write.
     seen: Position,
-    /// Whether the lineage has changed since the first write. The old one may merge at any later time.
+    /// Whether the lineage has changed since the first write. The old one may merge at any later
+    /// time.
     has_moved: bool,
 }
 

@@ -8,7 +8,7 @@ use {
             machine::{Machine, Packed, Served, export::Sink},
             replicated::{
                 Blueprint, Replicated, Role,
-                duties::{Finding, error},
+                background::{Finding, error},
             },
             state::{
                 Notes,

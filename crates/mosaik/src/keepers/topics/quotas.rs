@@ -4,7 +4,7 @@
 use {
     super::{TopicServer, replica::Replica, topic_names},
     crate::{
-        collections::replicated::duties::Finding,
+        collections::replicated::background::Finding,
         groups::sweep::Scope,
         topics::{
             Error,

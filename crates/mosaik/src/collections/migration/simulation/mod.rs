@@ -1,5 +1,5 @@
-//! Runs migrators against the real states and plan, with crashes, stale reads, and commands that arrive
-//! late, twice or never.
+//! Runs migrators against the real states and plan, with crashes, stale reads, and commands that
+//! arrive late, twice or never.
 
 mod stranded;
 
@@ -75,7 +75,8 @@ impl World {
         }
     }
 
-    /// Returns the command of a migrator that has read `new` earlier, and whose conversion `fails` or not.
+    /// Returns the command of a migrator that has read `new` earlier, and whose conversion `fails`
+    /// or not.
     fn decide(&mut self, new: &Content<List>, fails: bool) -> Option<(usize, Vec<u8>)> {
         let (old, schema) = (self.collections[OLD].clone(), Schema::none());
         let step = plan::begin(&new.succession, new.state.len() == 0, &IDS[OLD]);

@@ -1,4 +1,5 @@
-//! Checks the servers' rules for namesakes while programs write, empty, migrate and restore in any order.
+//! Checks the servers' rules for namesakes while programs write, empty, migrate and restore in any
+//! order.
 
 use {
     super::*,

@@ -25,7 +25,7 @@ use {
 /// The sender of a request.
 pub(in crate::collections) struct Sender {
     pub(in crate::collections) peer: PeerInfo,
-    /// The stamp that the sender expects.
+    /// The stamp of the cluster's data that the sender expects.
     pub(in crate::collections) history: Option<Stamp>,
 }
 

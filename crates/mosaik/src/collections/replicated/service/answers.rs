@@ -7,7 +7,7 @@ use {
             Error, Token, Version,
             machine::{
                 Served,
-                candidates::{CANDIDATES, first_candidates},
+                candidates::{CANDIDATE_COUNTS, first_candidates},
             },
             reading::ContentAccess,
             replicated::Replicated,
@@ -96,12 +96,13 @@ impl<S: Served> Backend for Replicated<S> {
                 }
                 Request::Take(take) => {
                     self.refreshed().await.map_err(Fault::from)?;
-                    vec![self.on_behalf(&take.author)?.take_for(&take).await]
+                    vec![self.writer_for(&take.author)?.take_for(&take).await]
                 }
                 Request::Wait(version) => {
                     let updated = self.when.updated();
                     if self.version().as_u64() == version {
-                        // The client looks again in either case.
+                        // The client reads again, whether the version has changed or the wait has
+                        // timed out.
                         let _ = timeout(MAX_WAIT, updated).await;
                     }
                     vec![Ok(Answer::default())]
@@ -157,8 +158,8 @@ impl<S: Served> Replicated<S> {
         Ok(())
     }
 
-    /// Refuses a whole batch, which keeps its order, if a write would replace values of a type that
-    /// its client has not heard of.
+    /// Fails if a write would replace values of a type that its client has not heard of. The whole
+    /// batch is refused, so that its writes keep their order.
     async fn check_known_types(&self, writes: &[Write]) -> Result<(), Refusal> {
         if writes.iter().all(|write| write.known_types.is_none()) {
             return Ok(());
@@ -178,7 +179,7 @@ impl<S: Served> Replicated<S> {
         if !writes.iter().any(is_outdated) {
             return Ok(());
         }
-        // An earlier attempt may still be committed, so a repeat must not be said not to have run.
+        // An earlier attempt may still be committed, so the outcome of a repeat is unknown.
         let is_repeat = writes
             .iter()
             .any(|write| write.tag.is_some_and(|tag| tag.is_repeat));
@@ -238,7 +239,7 @@ impl<S: Served> Replicated<S> {
                     attempt,
                     lease,
                 } => {
-                    let (view, token) = S::sight(&content, self.id(), name, attempt);
+                    let (view, token) = S::lock_status(&content, self.id(), name, attempt);
                     (answer.view, answer.token) = (Some(view), token);
                     answer.is_waiting_out =
                         timers.is_some_and(|timers| timers.waiting_since(*lease).is_some());
@@ -254,7 +255,7 @@ impl<S: Served> Replicated<S> {
     }
 
     /// Returns a handle that writes with the client's type and token.
-    fn on_behalf(&self, author: &Author) -> Result<Self, Fault> {
+    fn writer_for(&self, author: &Author) -> Result<Self, Fault> {
         let known = self.store.read().schemas.get(author.schema).cloned();
         let schema = match (known, &author.declared) {
             _ if author.schema == Schema::none().fingerprint => undeclared(),
@@ -280,17 +281,18 @@ impl<S: Served> Replicated<S> {
         {
             self.refreshed().await?;
         }
-        if let Some(answers) = self.answer_together(writes).await {
+        if let Some(answers) = self.answer_as_one_proposal(writes).await {
             return Ok(answers);
         }
-        // A session records its sums too, but may be evicted before its answers are complete.
+        // Take the written items from the history. A session records its sums too, but may be
+        // evicted before its answers are complete.
         let epoch = writes
             .iter()
             .any(|write| write.wants_item)
             .then(|| self.store.watch().1);
         let mut submitted = Vec::with_capacity(writes.len());
         for run in writes.chunk_by(|one, next| one.author == next.author) {
-            let writer = self.on_behalf(&run[0].author);
+            let writer = self.writer_for(&run[0].author);
             submitted.extend(run.iter().map(|write| {
                 let writer = writer.as_ref().map_err(Fault::clone)?;
                 let (operation, trailer) =
@@ -338,7 +340,7 @@ impl<S: Served> Replicated<S> {
 
     /// Submits a batch of plain writes as one proposal. With separate proposals, the later ones
     /// would wait for the first one's round of replication.
-    async fn answer_together(&self, writes: &[Write]) -> Option<Answers> {
+    async fn answer_as_one_proposal(&self, writes: &[Write]) -> Option<Answers> {
         let author = &writes.first()?.author;
         let is_plain =
             |write: &Write| write.author == *author && write.claim.is_none() && !write.wants_item;
@@ -360,7 +362,7 @@ impl<S: Served> Replicated<S> {
             .collect();
         Some(
             match self
-                .on_behalf(author)
+                .writer_for(author)
                 .ok()?
                 .submit_together(operations)
                 .await?
@@ -424,7 +426,7 @@ impl<S: Served> Replicated<S> {
             is_waiting_out: self.is_waiting_out(Duration::from_millis(take.lease)),
             ..Answer::default()
         };
-        for (count, position) in CANDIDATES.into_iter().zip(0..) {
+        for (count, position) in CANDIDATE_COUNTS.into_iter().zip(0..) {
             if self.is_fenced_out() {
                 return Err(Fault::Fenced);
             }
@@ -449,7 +451,7 @@ impl<S: Served> Replicated<S> {
             };
             // During the wait after a recovery, submit one claim even without candidates, because
             // only commands advance that wait.
-            if candidates.is_empty() && !(answer.is_waiting_out && count == CANDIDATES[0]) {
+            if candidates.is_empty() && !(answer.is_waiting_out && count == CANDIDATE_COUNTS[0]) {
                 break;
             }
             let worker = Remark::Worker(clip(&take.worker, MAX_WORKER_BYTES));

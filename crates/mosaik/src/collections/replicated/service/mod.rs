@@ -51,7 +51,7 @@ pub(in crate::collections) use admission::Sender;
 /// The most snapshots that a node sends one client at once. Each keeps replaced entries in memory.
 const MAX_SNAPSHOTS: usize = 64;
 /// How many snapshots a client still gets when others have taken `MAX_SNAPSHOTS`.
-const OWN_SNAPSHOTS: usize = 4;
+const RESERVED_SNAPSHOTS: usize = 4;
 const MAX_CALLS: usize = 65_536;
 /// How long a client may leave a page unread.
 const PAGE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -107,7 +107,7 @@ impl Default for Services {
         Self {
             by_group: Mutex::default(),
             handlers: OnceLock::new(),
-            snapshots: Slots::new(MAX_SNAPSHOTS, OWN_SNAPSHOTS),
+            snapshots: Slots::new(MAX_SNAPSHOTS, RESERVED_SNAPSHOTS),
         }
     }
 }

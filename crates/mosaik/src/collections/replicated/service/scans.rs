@@ -16,9 +16,10 @@ use {
     tokio::time::{Instant, sleep_until, timeout},
 };
 
-/// How many items are examined before other tasks get a turn.
-const SLICE: usize = 8_192;
-/// A larger change is replaced by the content, which can be paged.
+/// How many items a scan examines before it yields to other tasks.
+const ITEMS_PER_YIELD: usize = 8_192;
+/// The largest change that a watch sends. For a larger one it sends the content, which can be
+/// paged.
 const MAX_CHANGE_BYTES: usize = 20 << 20;
 
 struct Scanner<'a, S: Served> {
@@ -95,7 +96,7 @@ pub(super) async fn run<S: Served>(
             scanner.send(version, Part::Heartbeat).await?;
         } else if steps.is_some_and(|steps| !steps.is_empty()) {
             tokio::task::coop::consume_budget().await;
-        } else if let Some(error) = replica.gate.objection() {
+        } else if let Some(error) = replica.gate.unusable_reason() {
             return Err(error.into());
         } else {
             tokio::select! {
@@ -164,7 +165,7 @@ impl<S: Served> Scanner<'_, S> {
                     first.pop_last();
                 }
             }
-            if count % SLICE == 0 {
+            if count % ITEMS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
         }
@@ -210,7 +211,7 @@ impl<S: Served> Scanner<'_, S> {
                 bytes += item.bytes().len();
                 items.push(pack(&item));
             }
-            let is_pause = count % SLICE == 0;
+            let is_pause = count % ITEMS_PER_YIELD == 0;
             if bytes >= BATCH_BYTES && !planted("unbounded-page")
                 || is_pause && self.sent_at.elapsed() >= HEARTBEAT
             {

@@ -28,23 +28,24 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
             .transpose()
     }
 
-    /// Like [`get_min`](Self::get_min), but returns an error if this program cannot decode that entry,
-    /// or the priority of any entry.
+    /// Like [`get_min`](Self::get_min), but returns an error if this program cannot decode that
+    /// entry, or the priority of any entry.
     pub fn try_get_min(&self) -> Result<Option<(P, K, V)>, Unreadable> {
         let state = self.shared.store.frozen();
         let first = state.unranked().chain(state.order.values()).next();
         first.map(|item| self.job(item)).transpose()
     }
 
-    /// Like [`get_max`](Self::get_max), but returns errors as [`try_get_min`](Self::try_get_min) does.
+    /// Like [`get_max`](Self::get_max), but returns errors as [`try_get_min`](Self::try_get_min)
+    /// does.
     pub fn try_get_max(&self) -> Result<Option<(P, K, V)>, Unreadable> {
         let state = self.shared.store.frozen();
         let first = state.unranked().chain(state.highest_first()).next();
         first.map(|item| self.job(item)).transpose()
     }
 
-    /// Like [`iter`](Self::iter), but yields an error for each entry that this program cannot decode.
-    /// Those whose priority it cannot decode come last.
+    /// Like [`iter`](Self::iter), but yields an error for each entry that this program cannot
+    /// decode. Those whose priority it cannot decode come last.
     pub fn try_iter(&self) -> impl DoubleEndedIterator<Item = Result<(P, K, V), Unreadable>> {
         let state = self.shared.store.frozen();
         let unranked: Vec<_> = state.unranked().cloned().collect();
@@ -120,7 +121,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         let is_queued = |item: &Item| state.table.get(item.key()).is_some();
         let mut skipped = self.shared.reader.skipped.0.lock();
         skipped.retain(|_, item| is_queued(item));
-        // Finding them takes a scan of the whole queue, so do not repeat it once they are known.
+        // Finding the unranked entries takes a scan of the whole queue, so do not repeat it once
+        // they are known.
         let unranked = state.table.len().saturating_sub(state.order.len());
         let is_known = unranked <= skipped.len();
         drop(skipped);

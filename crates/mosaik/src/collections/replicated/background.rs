@@ -1,4 +1,4 @@
-//! [`Duties`]: what a node does while a handle is open: reporting problems, migrating, and serving clients.
+//! [`BackgroundTasks`]: reports problems, migrates and serves clients while a handle is open.
 
 use {
     super::{Opening, Replicated, Role, service::Registration},
@@ -23,42 +23,42 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// How long a migration may make no progress before that is a problem.
-const GRACE: Duration = Duration::from_secs(15);
-const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a migration may make no progress before it is reported as a problem.
+const MIGRATION_GRACE: Duration = Duration::from_secs(15);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A problem's kind, detail and remedy.
 pub(crate) type Finding = (&'static str, String, &'static str);
 
-pub(crate) struct Duties {
-    _steward: AbortOnDropHandle<()>,
+pub(crate) struct BackgroundTasks {
+    _monitor: AbortOnDropHandle<()>,
     _migration: Option<AbortOnDropHandle<()>>,
     _service: Option<Registration>,
 }
 
-impl Duties {
+impl BackgroundTasks {
     pub(crate) fn start<S: Served>(
         site: &Arc<Site>,
         replica: &Replicated<S>,
         role: Role,
         opening: &Opening,
     ) -> Self {
-        let steward = Steward {
+        let monitor = Monitor {
             site: Arc::clone(site),
             access: replica.access.clone(),
             group: replica.group.shared(),
             subject: replica.group.config().subject(),
             is_internal: opening.is_internal,
             expects_migration: opening.config.migration.is_some(),
-            raised: None,
+            raised_kind: None,
             has_tag: false,
         };
         let is_writer = role == Role::Writer;
         let migration = opening.config.migration.clone().filter(|_| is_writer);
         Self {
-            _steward: replica
+            _monitor: replica
                 .tasks
-                .spawn_owned(steward.run(replica.group.when().clone())),
+                .spawn_owned(monitor.run(replica.group.when().clone())),
             _migration: migration.map(|migration| {
                 let store = Arc::clone(&replica.store);
                 *store.failure.lock() = None;
@@ -100,7 +100,7 @@ pub(crate) fn migrated(to: &GroupId) -> Finding {
     )
 }
 
-/// The reason is left out, because it quotes the program's data.
+/// Describes a failed migration. The reason is left out, because it quotes the program's data.
 pub(crate) fn failed_migration() -> Finding {
     (
         problem_kind::FAILED_MIGRATION,
@@ -120,22 +120,22 @@ pub(crate) fn other_type(mismatch: &impl ToString) -> Finding {
 
 /// Shows the state of a collection's types and migrations to the node's other parts. It holds no
 /// `Group`, so the node leaves as soon as the last handle is dropped.
-struct Steward<S: Served> {
+struct Monitor<S: Served> {
     site: Arc<Site>,
     access: ContentAccess<S>,
     group: Arc<Shared>,
     subject: Subject,
     is_internal: bool,
     expects_migration: bool,
-    raised: Option<&'static str>,
+    raised_kind: Option<&'static str>,
     has_tag: bool,
 }
 
-impl<S: Served> Steward<S> {
+impl<S: Served> Monitor<S> {
     async fn run(mut self, when: groups::When) {
         let (mut standing, mut since) = (self.access.store.standing.subscribe(), Instant::now());
-        // A replica that replays its log passes through problems that are over.
-        let _ = tokio::time::timeout(GRACE, when.online()).await;
+        // Wait for the replica to catch up, because replaying its log passes through past problems.
+        let _ = tokio::time::timeout(MIGRATION_GRACE, when.online()).await;
         let mut has_forgotten = false;
         loop {
             let succession = self.access.store.read().succession.clone();
@@ -144,7 +144,7 @@ impl<S: Served> Steward<S> {
                     .groups
                     .set_predecessors(&self.group, succession.ancestors());
             }
-            // The keepers know who has the name now.
+            // Ask the keepers at once which collection has the name now.
             if let Some(kept) = self
                 .group
                 .kept
@@ -154,7 +154,7 @@ impl<S: Served> Steward<S> {
                 *kept.ask_at.lock() = Instant::now();
             }
             let is_superseded = self.access.store.is_superseded.load(Ordering::Relaxed);
-            self.show(
+            self.report_state(
                 self.finding(since.elapsed()),
                 succession.is_closed() || is_superseded,
             );
@@ -164,19 +164,19 @@ impl<S: Served> Steward<S> {
                 has_forgotten = self.site.forget_commands(self.subject.id).await;
             }
             let is_overdue = self.access.store.is_job_overdue();
-            self.show_unreadable(is_overdue == Some(true));
+            self.report_unreadable_job(is_overdue == Some(true));
             let may_change = is_overdue.is_some()
                 || succession.is_closed()
                 || self.expects_migration && !succession.has_arrived()
                 || !self.is_internal && self.access.mismatch_of_values().is_some();
             tokio::select! {
                 _ = standing.changed() => since = Instant::now(),
-                () = sleep(INTERVAL), if may_change => {}
+                () = sleep(CHECK_INTERVAL), if may_change => {}
             }
         }
     }
 
-    fn finding(&self, unchanged: Duration) -> Option<Finding> {
+    fn finding(&self, unchanged_for: Duration) -> Option<Finding> {
         let store = &self.access.store;
         let succession = store.read().succession.clone();
         if let Some(seal) = succession.migration() {
@@ -190,7 +190,7 @@ impl<S: Served> Steward<S> {
                     "Compare the two, copy what is missing, and `delete` the old collection, or use `mosaik drop NAME --id ID`.",
                 )),
                 _ if !self.is_internal => Some(migrated(&seal.successor)),
-                Phase::Pending if unchanged >= GRACE => Some((
+                Phase::Pending if unchanged_for >= MIGRATION_GRACE => Some((
                     problem_kind::UNFINISHED_MIGRATION,
                     format!(
                         "the collection is sealed, but its migration to group {successor} has not ended"
@@ -209,15 +209,16 @@ impl<S: Served> Steward<S> {
         if store.failure.lock().is_some() {
             return Some(failed_migration());
         }
-        (unchanged >= GRACE).then(|| (
+        (unchanged_for >= MIGRATION_GRACE).then(|| (
             problem_kind::UNFINISHED_MIGRATION,
             "the collection waits for its predecessor's content".to_owned(),
             "Unless the migration is only slow, start a writer that has it, and the nodes that have the old collection; the writer's log says what is missing.",
         ))
     }
 
-    /// This is a warning, because a worker's type must not make the servers unready.
-    fn show_unreadable(&self, is_overdue: bool) {
+    /// Reports a job that no worker can decode, or withdraws the report. It is only a warning,
+    /// because a worker's type must not make the servers unready.
+    fn report_unreadable_job(&self, is_overdue: bool) {
         if !is_overdue {
             return self.group.withdraw(problem_kind::UNREADABLE_JOB);
         }
@@ -232,10 +233,10 @@ impl<S: Served> Steward<S> {
         }));
     }
 
-    fn show(&mut self, finding: Option<Finding>, is_closed: bool) {
+    fn report_state(&mut self, finding: Option<Finding>, is_closed: bool) {
         let kind = finding.as_ref().map(|(kind, ..)| *kind);
         if let Some(before) =
-            core::mem::replace(&mut self.raised, kind).filter(|before| Some(*before) != kind)
+            core::mem::replace(&mut self.raised_kind, kind).filter(|before| Some(*before) != kind)
         {
             self.group.withdraw(before);
         }
@@ -246,7 +247,7 @@ impl<S: Served> Steward<S> {
             &self.site.discovery,
             groups::naming::closed_tag(&self.subject.id),
         );
-        // Another handle's steward may have removed the tag when it ended.
+        // Another handle's monitor may have removed the tag when it ended.
         if is_closed && !discovery.my_info().tags().contains(&tag) {
             discovery.add_tags(tag);
         } else if !is_closed && self.has_tag {
@@ -256,8 +257,8 @@ impl<S: Served> Steward<S> {
     }
 }
 
-impl<S: Served> Drop for Steward<S> {
+impl<S: Served> Drop for Monitor<S> {
     fn drop(&mut self) {
-        self.show(None, false);
+        self.report_state(None, false);
     }
 }
