@@ -1,12 +1,15 @@
 //! [`Description`]: everything that a server needs to open a collection without its Rust types.
 
 use {
+    super::{
+        machine::Served,
+        replicated::{collection_type::CollectionType, priority::Priority},
+        value::RawKey,
+    },
     crate::{
         collections::{
             CollectionConfig, StoreId,
-            dynamic::{CollectionType, Priority, RawKey},
             replicated::{Blueprint, Opening},
-            service::Served,
             state::{
                 CellKind, KeyHasher, Keyed, Lease, Leases, List, MapKind, OnceKind, Schema,
                 SetKind, Single,
@@ -26,7 +29,7 @@ use {
     std::sync::Arc,
 };
 
-/// Leaves room for the longest key and value types that reports show.
+/// The size limit of a description. It fits the longest key and value types that reports show.
 const MAX_BYTES: usize = 20 << 10;
 const EMBED: &str =
     "Open the collection in every keeper's own program, or exempt it with `without_keepers`.";
@@ -39,7 +42,8 @@ pub(crate) enum Order {
 }
 
 impl Order {
-    /// Returns `None` for other types than integers and their `Reverse`, whose `Ord` could do anything.
+    /// Returns `None` for other types than integers and their `Reverse`, whose `Ord` could do
+    /// anything.
     pub(crate) fn of<P: 'static>() -> Option<Self> {
         macro_rules! known {
             ($($integer:ty),*) => {[$(
@@ -69,7 +73,7 @@ pub(crate) struct Description {
     pub(crate) predecessors: Vec<GroupId>,
 }
 
-/// Works with a described collection, whatever its kind.
+/// Receives the blueprint of a described collection, whatever its kind.
 pub(crate) trait Visitor {
     type Output;
 
@@ -117,7 +121,7 @@ pub(crate) fn validators(
     known: &[Arc<dyn TicketValidator>],
 ) -> Result<Vec<Arc<dyn TicketValidator>>, Refusal> {
     let find = |signature: &Digest| {
-        known.iter().find(|it| it.signature() == *signature).cloned().ok_or_else(|| {
+        known.iter().find(|validator| validator.signature() == *signature).cloned().ok_or_else(|| {
                 Refusal::rejected(
                     format!("the server lacks the collection's validator {}", signature.short()),
                     "Give every server that rule with --validator. A custom validator needs `Server::with_validator`.",
@@ -142,7 +146,8 @@ impl Description {
         postcard::from_bytes(bytes).map_err(malformed)
     }
 
-    /// Encodes the description with the servers' own values for the settings that are not part of the id.
+    /// Encodes the description with the servers' own values for the settings that are not part of
+    /// the id.
     pub(crate) fn with_own_timing(&self) -> Vec<u8> {
         let own = Self {
             consensus: self.consensus.shared_part(),
@@ -174,7 +179,12 @@ impl Description {
 
     /// Says how this collection differs from `other`, which has the same name.
     pub(crate) fn difference(&self, other: &Self) -> String {
-        let voters = |it: &Self| (it.consensus.min_voters, it.consensus.max_voters);
+        let voters = |description: &Self| {
+            (
+                description.consensus.min_voters,
+                description.consensus.max_voters,
+            )
+        };
         if self.of != other.of {
             format!("as a {}, not as a {}", self.of, other.of)
         } else if voters(self) != voters(other) {

@@ -58,8 +58,8 @@
 //!
 //! # When voters are missing
 //! A collection that has lost its majority *stalls*: local reads still work, and writes fail with
-//! [`Error::Offline`]. [`When::stalled`], [`Changes::with_stalls`], `status()`, `events()` and the log
-//! report the missing voters and the remedy. See also [`Map::recover`], [`Map::leave`] and
+//! [`Error::Offline`]. [`When::stalled`], [`Changes::with_stalls`], `status()`, `events()` and the
+//! log report the missing voters and the remedy. See also [`Map::recover`], [`Map::leave`] and
 //! [`Map::delete`], which every collection has.
 //!
 //! # Merging
@@ -88,9 +88,9 @@
 //! [`Map::update`], compare-exchange or a [`Transaction`]. A write that would erase them fails with
 //! [`Error::UnknownFields`].
 //!
-//! While the older program is connected as a writer, a value that it cannot decode at all, such as one
-//! with a new enum variant, is refused with [`Error::UnreadableByMember`]. If such a value is stored
-//! anyway, it is [`Unreadable`], and never counts as absent.
+//! While the older program is connected as a writer, a value that it cannot decode at all, such as
+//! one with a new enum variant, is refused with [`Error::UnreadableByMember`]. If such a value is
+//! stored anyway, it is [`Unreadable`], and never counts as absent.
 //!
 //! # Cancel safety
 //! Reads and [claims](PriorityQueue::claim) are cancel safe. Writes, including `pop_front` and
@@ -99,37 +99,34 @@
 //! cancelled `leave`, `delete`, `recover` or `remove_member` may also have taken effect, and
 //! `delete` may have removed the content without leaving.
 
+// Each folder uses only those before it: wire, machine, reading, replicated, remote, locks, types,
+// claims, migration, client, dynamic.
+
 pub(crate) mod claims;
 pub mod client;
 mod config;
 mod definition;
 pub(crate) mod description;
-mod displaced;
 pub mod dynamic;
 mod error;
-mod handle;
-mod keys;
-mod lifecycle;
 mod locks;
 pub(crate) mod machine;
 mod metrics;
 mod migration;
 mod reading;
-mod recovery_notice;
-mod replacing;
+pub(crate) mod remote;
 pub(crate) mod replicated;
-pub(crate) mod service;
 pub(crate) mod shared_keys;
 mod site;
 #[cfg(test)]
 mod tests;
 mod token;
-mod transaction;
 mod type_names;
 pub(crate) mod types;
 mod value;
 mod version;
 mod when;
+pub(crate) mod wire;
 
 #[doc(hidden)]
 pub use locks::holding::Holding;
@@ -142,15 +139,14 @@ pub use {
         CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef, ReaderOf,
         WriterDef, WriterOf,
     },
-    displaced::Displaced,
     error::{Error, Mismatch},
     migration::Migratable,
-    reading::{
-        unreadable::Unreadable,
+    reading::unreadable::Unreadable,
+    replicated::{
+        displaced::Displaced,
         watch::{Change, Changes, Update},
     },
     token::Token,
-    transaction::Transaction,
     types::{
         cell::{Cell, CellReader, CellWriter},
         lock::{Guard, Lock},
@@ -162,6 +158,7 @@ pub use {
             PriorityQueueWriter, UnboundedPriorityQueue,
         },
         set::{Set, SetReader, SetWriter},
+        transaction::Transaction,
         vec::{Vec, VecReader, VecWriter},
     },
     value::{Integer, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, OrderedKey, Value},

@@ -4,7 +4,7 @@
 use {
     super::object::Error,
     crate::{
-        collections::service::wire::is_proof,
+        collections::wire::is_proof,
         peer::PeerInfo,
         util::{GroupId, PeerId},
     },

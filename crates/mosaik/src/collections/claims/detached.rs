@@ -5,7 +5,7 @@ use {
     crate::{
         collections::{
             Error, Key, OrderedKey, Token, Value,
-            client::Remote,
+            remote::Remote,
             state::{Next, QueueOperation, timers::millis},
         },
         util::{GroupId, leases::Action},
@@ -59,7 +59,7 @@ impl QueueLease {
         self.token
     }
 
-    /// Returns whether the claim still held.
+    /// Renews or ends the claim. Returns whether it still held.
     pub(in crate::collections) async fn settle(
         &self,
         action: Action,
@@ -73,7 +73,9 @@ impl QueueLease {
             Action::Done => (Some(Ending::Done), None),
             Action::Release => (Some(Ending::Released), None),
             Action::Retry(delay, why) => {
-                let next = delay.map_or(Next::AfterBackoff, |it| Next::AfterMillis(delay_ms(it)));
+                let next = delay.map_or(Next::AfterBackoff, |delay| {
+                    Next::AfterMillis(delay_ms(delay))
+                });
                 (Some(Ending::Failed(next)), why)
             }
             Action::Reject(why) => (Some(Ending::Failed(Next::Never)), Some(why)),
@@ -85,7 +87,7 @@ impl QueueLease {
             key: self.key.clone(),
             token: self.token,
             attempt: 0,
-            error: error.map(|it| clip(&it, MAX_ERROR_BYTES).into()),
+            error: error.map(|text| clip(&text, MAX_ERROR_BYTES).into()),
         };
         let renewal = QueueOperation::Renew {
             claim: self.command,

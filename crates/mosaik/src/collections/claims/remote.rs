@@ -4,22 +4,26 @@ use {
     super::{
         Claim, Ending, Grant, RetryPolicy, Source,
         next::RETRY_DELAY,
-        search::{Outcome, Search, Terms},
+        search::{Outcome, Search},
     },
-    crate::collections::{
-        Error, Key, OrderedKey, Value,
-        client::Remote,
-        service::wire::{MAX_SKIPPED, Request, Take},
-        state::{QueueOperation, timers::millis},
+    crate::{
+        collections::{
+            Error, Key, OrderedKey, Value,
+            reading::cancelled::Terms,
+            remote::Remote,
+            state::{QueueOperation, timers::millis},
+            wire::{MAX_SKIPPED, Request, Take},
+        },
+        util::leases::LeaseId,
     },
-    crate::util::leases::LeaseId,
     bytes::Bytes,
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_primitives::Digest,
     tokio::{sync::oneshot, time::Instant},
 };
 
-/// Receives the version at which no job was free, unless jobs can become free without a new one.
+/// Receives the version at which no job was free. Receives nothing during the wait after a
+/// recovery, when jobs can become free without a new version.
 type Idle = Option<oneshot::Sender<u64>>;
 
 impl Remote {
@@ -45,10 +49,11 @@ impl Remote {
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         let terms = Terms {
             lease,
-            policy,
+            policy: policy.0,
             token: self.token,
         };
-        // A search would release the job of a cancelled call, although a repeat may have it.
+        // A claim with an id bypasses `Search`, which would release the job of a cancelled call
+        // although a repeat of the call may have it.
         if self.lease_id.is_some() {
             self.connected().await?;
             return Ok(Box::pin(self.take(terms, idle))
@@ -79,7 +84,7 @@ impl Remote {
             let take = Take {
                 author: self.author(),
                 lease: millis(terms.lease),
-                policy: terms.policy.0,
+                policy: terms.policy,
                 skipped: self.skipped().lock().clone(),
                 worker: self.worker(),
                 id: self.lease_id.map(LeaseId::bytes),
@@ -107,7 +112,7 @@ impl Remote {
                 attempt: answer.attempts,
                 error: None,
             };
-            // A repeat has a lease of unknown age.
+            // Renew the lease if this call may be a repeat, because its age is then unknown.
             if answer.applied || self.lease_id.is_some() && asked.elapsed() > terms.lease / 2 {
                 asked = Instant::now();
                 let renewal = QueueOperation::Renew {

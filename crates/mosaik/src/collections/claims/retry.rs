@@ -67,7 +67,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         Some(state.attempts(item.key()))
     }
 
-    /// Returns each job's key with its state, attempts, worker, last error and next try. The jobs that have been tried come first.
+    /// Returns each job's key with its state, attempts, worker, last error and next try. The jobs
+    /// that have been tried come first.
     pub fn pending(&self) -> Vec<Result<(K, Progress), Unreadable>> {
         self.shared.pending(try_key)
     }
@@ -116,7 +117,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = self.shared.encode_key(key);
         let operation = encoded
             .as_ref()
-            .map(|it| QueueOperation::Requeue(Raw(it.nth(0))));
+            .map(|encoded| QueueOperation::Requeue(Raw(encoded.nth(0))));
         self.shared.submit(key.clone(), operation).await
     }
 }

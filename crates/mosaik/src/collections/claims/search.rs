@@ -5,17 +5,18 @@
 //! search, and the job is released only if there is no such call.
 
 use {
-    super::{Claim, Ending, RetryPolicy},
+    super::{Claim, Ending},
     crate::{
         collections::{
-            Error, Key, OrderedKey, Token, Value, replicated::release::release_with_retry,
+            Error, Key, OrderedKey, Value,
+            reading::cancelled::{ParkedSearches, Terms},
+            replicated::release::release_with_retry,
             state::Item,
         },
-        transport::tasks::{CLEANUP_TIMEOUT, Tasks},
+        transport::tasks::Tasks,
         util::leases::{MAX_PARKED, parking_time},
     },
     core::{
-        any::Any,
         future::poll_fn,
         pin::Pin,
         sync::atomic::{AtomicBool, Ordering},
@@ -27,48 +28,21 @@ use {
         future::{BoxFuture, MaybeDone, maybe_done},
     },
     parking_lot::Mutex,
-    std::sync::{Arc, Weak},
+    std::sync::Arc,
     sync_wrapper::SyncWrapper,
-    tokio::sync::{Notify, watch},
+    tokio::sync::Notify,
 };
 
-/// How many leases may end on their way to one call before it fails.
-const MAX_LATE: usize = 3;
+/// A call fails after this many claims whose leases ended before they reached it.
+const MAX_LATE_CLAIMS: usize = 3;
 
 /// A claim, with its entry as it was stored.
 pub(super) type Outcome<P, K, V> = Result<Option<(Claim<P, K, V>, Item)>, Error<()>>;
 
-/// What two calls must agree on for one to use the other's claim.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Terms {
-    pub(super) lease: Duration,
-    pub(super) policy: RetryPolicy,
-    pub(super) token: Option<Token>,
-}
-
-/// The searches of the cancelled calls of a handle and its clones.
-#[derive(Default)]
-pub(in crate::collections) struct Cancelled {
-    /// Each is a [`Parked`], which its task owns.
-    parked: Mutex<Vec<(Terms, Weak<dyn Any + Send + Sync>)>>,
-    /// Each of those tasks holds a receiver.
-    tasks: watch::Sender<()>,
-}
-
-impl Cancelled {
-    /// Waits until every search has been resumed or undone, for up to [`CLEANUP_TIMEOUT`].
-    pub(in crate::collections) async fn settled(&self) {
-        let settled = tokio::time::timeout(CLEANUP_TIMEOUT, self.tasks.closed());
-        if settled.await.is_err() {
-            tracing::warn!("leaving before a cancelled claim was released; its lease will expire");
-        }
-    }
-}
-
 type Work<P, K, V> = MaybeDone<BoxFuture<'static, Outcome<P, K, V>>>;
 
-/// Where a handle parks its searches, and runs their tasks.
-type Owner<'q> = (&'q Cancelled, &'q Tasks);
+/// A handle's parked searches, and the task set that runs them.
+type Owner<'q> = (&'q ParkedSearches, &'q Tasks);
 
 /// A search on behalf of a call. Dropping it before it has resolved parks it.
 pub(super) struct Search<'q, P: OrderedKey, K: Key, V: Value> {
@@ -79,17 +53,18 @@ pub(super) struct Search<'q, P: OrderedKey, K: Key, V: Value> {
 }
 
 impl<'q, P: OrderedKey, K: Key, V: Value> Search<'q, P, K, V> {
-    /// Resumes a parked search, or begins one. `work` must set the flag that it is given before it submits a claim.
+    /// Resumes a parked search, or begins one. `work` must set the flag that it is given before it
+    /// submits a claim.
     pub(super) async fn run(
         owner: Owner<'q>,
         terms: Terms,
         mut work: impl FnMut(Arc<AtomicBool>) -> BoxFuture<'static, Outcome<P, K, V>>,
     ) -> Result<Option<Claim<P, K, V>>, Error<()>> {
-        for _ in 0..MAX_LATE {
+        for _ in 0..MAX_LATE_CLAIMS {
             let Some(claim) = Self::once(owner, terms, &mut work).await? else {
                 return Ok(None);
             };
-            if let Some(claim) = claim.unless_ended(terms.lease).await {
+            if let Some(claim) = claim.renew_if_late(terms.lease).await {
                 return Ok(Some(claim));
             }
             tracing::warn!(lease = ?terms.lease, "a lease ended before its job arrived; if this recurs, lengthen the lease");
@@ -201,7 +176,8 @@ impl<P: OrderedKey, K: Key, V: Value> Parked<P, K, V> {
     /// Resolves when no claim is in flight, and the search has waited long enough to be resumed.
     async fn expired(&self, tasks: &Tasks, lease: Duration) {
         let mut timeout = MAX_PARKED;
-        // Any other search stays suspended, so that it claims nothing without a caller.
+        // Drive only a search that has submitted a claim. Any other stays suspended, so that it
+        // claims nothing without a caller.
         if self.has_submitted.load(Ordering::Relaxed) {
             poll_fn(|cx| match &mut *self.work.lock() {
                 Some(work) => work.poll_unpin(cx),

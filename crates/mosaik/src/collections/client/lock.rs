@@ -1,11 +1,12 @@
 //! [`LockClient`] and [`LocksClient`]: locks without a replica.
 
 use {
-    super::{Remote, client},
+    super::client,
     crate::{
         collections::{
             Error, Guard, Lock, Locks, MAX_KEY_BYTES,
             locks::target::LockTarget,
+            remote::Remote,
             types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
         },
         util::{
@@ -58,8 +59,8 @@ impl LockClient {
         self
     }
 
-    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not release
-    /// the lock, because a repeat may hold it.
+    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not
+    /// release the lock, because a repeat may hold it.
     #[doc(hidden)]
     #[must_use]
     pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {
@@ -122,8 +123,8 @@ impl LocksClient {
         self
     }
 
-    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not release
-    /// the lock, because a repeat may hold it.
+    /// Returns a handle for one claim or one call of `settle`. Dropping such a guard does not
+    /// release the lock, because a repeat may hold it.
     #[doc(hidden)]
     #[must_use]
     pub fn with_lease_id(mut self, id: Option<LeaseId>) -> Self {

@@ -3,7 +3,7 @@
 use {
     super::{
         CollectionType, DynamicClaim, Kind,
-        codec::{Codec, Pair, invalid},
+        codec::{Codec, Pair},
         edits::{Edits, MapChange, Writer, entry, map_writes, queue_writes},
         queue::{self, pushed},
         replacing::check_replaced,
@@ -12,16 +12,18 @@ use {
         collections::{
             CollectionConfig, Error, Progress, RetryPolicy, StoreId, Version,
             claims::{detached::QueueLease, repairs::Jobs},
-            client::{
-                Listing, Remote, Watch, client,
+            client::client,
+            error::invalid,
+            reading::jobs::without_priority,
+            remote::{
+                Listing, Remote, Watch,
                 pages::{Page, Pieces},
             },
-            service::wire::{Selection, Window},
             state::{
                 CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, Repair,
                 SetKind, Single, SingleOperation,
             },
-            types::queue::without_priority,
+            wire::{Selection, Window},
         },
         dynamic::{Shape, Value},
         network::Network,
@@ -37,7 +39,8 @@ macro_rules! dynamic_client {
     ($name:ident, $what:literal, $blueprint:expr) => {
         #[doc = concat!("Any ", $what, ", [without a replica](crate::collections::client), as [`Value`]s.")]
         ///
-        /// A key or value that does not fit the types fails with [`Error::Invalid`], which names the field.
+        /// A key or value that does not fit the types fails with [`Error::Invalid`], which names
+        /// the field.
         #[derive(Clone)]
         pub struct $name {
             remote: Remote,
@@ -64,7 +67,7 @@ macro_rules! dynamic_client {
     };
 }
 
-/// Generates the methods for keys, and for those of their kinds that have values too.
+/// Generates the methods for keys. The `values` form adds those for values.
 macro_rules! keyed {
     () => {
         async fn stored_key(&self, key: &Value) -> Result<Bytes, Error<()>> {
@@ -93,7 +96,8 @@ macro_rules! keyed {
     (values) => {
         keyed!();
 
-        /// Returns whether a migration has changed the meaning of the values, which is known once the handle is online.
+        /// Returns whether a migration has changed the meaning of the values, which is known once
+        /// the handle is online.
         #[doc(hidden)]
         pub fn has_new_meaning(&self) -> bool {
             self.remote.has_new_meaning()
@@ -151,7 +155,8 @@ impl DynamicMapClient {
         self.codec.decode_value(&self.remote, item.as_ref())
     }
 
-    /// Lists the entries whose keys begin with `prefix`, in no particular order. See [`keys`](Self::keys).
+    /// Lists the entries whose keys begin with `prefix`, in no particular order. See
+    /// [`keys`](Self::keys).
     pub fn entries(&self, prefix: &str) -> Listing<(Value, Value)> {
         selecting(&self.codec, prefix, |selection, codec| {
             self.remote.list(selection, move |remote, item| {
@@ -196,7 +201,8 @@ impl DynamicMapClient {
             .await
     }
 
-    /// Like [`changes`](Self::changes), in pieces with their history and version, from which `since` resumes. Any error ends the stream.
+    /// Like [`changes`](Self::changes), in pieces with their history and version, from which
+    /// `since` resumes. Any error ends the stream.
     #[doc(hidden)]
     pub fn follow(&self, prefix: &str, since: Option<(u64, u64)>) -> Pieces<(Value, Value)> {
         selecting(&self.codec, prefix, |selection, codec| {
@@ -208,7 +214,8 @@ impl DynamicMapClient {
 
     map_writes!();
 
-    /// Returns whether a [`compare_exchange`](Self::compare_exchange) with this handle's write id has stored `new`. Changes nothing.
+    /// Returns whether a [`compare_exchange`](Self::compare_exchange) with this handle's write id
+    /// has stored `new`. Changes nothing.
     #[doc(hidden)]
     #[mosaik_macros::precompiled]
     pub async fn has_exchanged(
@@ -228,19 +235,16 @@ impl DynamicMapClient {
 
     /// Removes all entries.
     pub async fn clear(&self) -> Result<Version, Error<()>> {
-        self.commit(self.access().clone(), KeyedOperation::Clear)
+        self.commit(self.remote.clone(), KeyedOperation::Clear)
             .await
     }
 
     async fn send(
-        &self,
-        writer: Writer,
+        writer: Remote,
         operation: KeyedOperation<'_>,
         wants_item: bool,
     ) -> Result<(Version, Option<Item>), Error<()>> {
-        let answer = self
-            .remote
-            .with(writer)
+        let answer = writer
             .send(postcard::to_stdvec(&operation), None, wants_item)
             .await?;
         // The write has been committed, so a malformed answer must not invite a retry.
@@ -250,6 +254,12 @@ impl DynamicMapClient {
 }
 
 impl Edits for DynamicMapClient {
+    type Handle = Remote;
+
+    fn handle(&self, writer: Writer) -> Remote {
+        self.remote.with(writer)
+    }
+
     fn access(&self) -> &Writer {
         &self.remote
     }
@@ -274,17 +284,17 @@ impl Edits for DynamicMapClient {
         self.remote.get(key).await
     }
 
-    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>> {
+    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Remote, Error<()>> {
         let value_of = |item: &Item| Some(item.clone());
         check_replaced(&self.remote, &self.codec, writer, keys, value_of).await
     }
 
     async fn commit(
         &self,
-        writer: Writer,
+        writer: Remote,
         operation: KeyedOperation<'_>,
     ) -> Result<Version, Error<()>> {
-        Ok(self.send(writer, operation, false).await?.0)
+        Ok(Self::send(writer, operation, false).await?.0)
     }
 
     async fn commit_and_get(
@@ -292,7 +302,7 @@ impl Edits for DynamicMapClient {
         writer: Writer,
         operation: KeyedOperation<'_>,
     ) -> Result<(Version, Option<Item>), Error<()>> {
-        self.send(writer, operation, true).await
+        Self::send(self.handle(writer), operation, true).await
     }
 }
 
@@ -361,10 +371,7 @@ impl DynamicCellClient {
         let (writer, value) = self.codec.encode_values(&self.remote, &[value])?;
         let value_of = |item: &Item| Some(item.clone());
         let writer = check_replaced(&self.remote, &self.codec, writer, &[&[]], value_of).await?;
-        self.remote
-            .with(writer)
-            .write(SingleOperation::Write(Raw(&value[0])))
-            .await
+        writer.write(SingleOperation::Write(Raw(&value[0]))).await
     }
 
     /// Removes the value.
@@ -386,7 +393,7 @@ impl DynamicQueueClient {
     queue_writes!(remote);
 
     /// Encodes jobs, and fails if replacing those with their keys would erase something.
-    async fn encode_jobs(&self, jobs: &[(Value, Value)]) -> Result<(Writer, Vec<Pair>), Error<()>> {
+    async fn encode_jobs(&self, jobs: &[(Value, Value)]) -> Result<(Remote, Vec<Pair>), Error<()>> {
         self.remote.connected().await?;
         let (writer, jobs) = self.codec.encode_entries(&self.remote, jobs)?;
         let keys: Vec<_> = jobs.iter().map(|[key, _]| &key[..]).collect();
@@ -426,8 +433,8 @@ impl DynamicQueueClient {
             .await
     }
 
-    /// Returns a handle for one claim or one call of [`settle`](Self::settle). Dropping such a claim
-    /// does not end it, because a repeat may have it.
+    /// Returns a handle for one claim or one call of [`settle`](Self::settle). Dropping such a
+    /// claim does not end it, because a repeat may have it.
     #[doc(hidden)]
     #[must_use]
     pub fn with_lease_id(&self, id: Option<LeaseId>) -> Self {
@@ -437,7 +444,8 @@ impl DynamicQueueClient {
         }
     }
 
-    /// Renews or ends a claim that any client has [detached](DynamicClaim::detach). Returns whether it still held.
+    /// Renews or ends a claim that any client has [detached](DynamicClaim::detach). Returns whether
+    /// it still held.
     #[doc(hidden)]
     #[mosaik_macros::precompiled]
     pub async fn settle(&self, lease: &QueueLease, action: Action) -> Result<bool, Error<()>> {

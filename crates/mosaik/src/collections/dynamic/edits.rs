@@ -1,13 +1,11 @@
 //! The writes of untyped maps and queues, with or without a replica.
 
 use {
-    super::{
-        CollectionType,
-        codec::{Codec, invalid},
-    },
+    super::{CollectionType, codec::Codec},
     crate::{
         collections::{
             Error, Version,
+            error::invalid,
             reading::ContentAccess,
             state::{
                 Edit, Entry, Integer, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis,
@@ -139,7 +137,7 @@ macro_rules! queue_writes {
                 .iter()
                 .map(|[key, value]| pushed(&priority, key, value));
             let operation = QueueOperation::Extend(jobs.collect());
-            self.$jobs.with(writer).change(operation).await
+            writer.change(operation).await
         }
 
         /// Adds a job unless its key is in the queue, see
@@ -181,6 +179,10 @@ pub(super) use {map_writes, queue_writes};
 
 /// The writes of a map, in terms of the few steps that differ with and without a replica.
 pub(super) trait Edits {
+    /// The handle that commits one write.
+    type Handle;
+
+    fn handle(&self, writer: Writer) -> Self::Handle;
     fn access(&self) -> &Writer;
 
     fn codec(&self) -> &Codec;
@@ -189,22 +191,28 @@ pub(super) trait Edits {
         false
     }
 
-    /// Resolves when the collection's types are known. A replica goes by those that it has.
+    /// Resolves when the collection's types are known. A replica uses the types that it has, and
+    /// does not wait.
     async fn connected(&self) -> Result<(), Error<()>> {
         Ok(())
     }
 
-    /// Makes the following `stored` linearizable.
+    /// Makes the next call of `stored` linearizable.
     async fn refresh(&self) -> Result<(), Error<()>>;
 
     async fn stored(&self, key: &[u8]) -> Result<Option<Item>, Error<()>>;
 
-    /// Fails if replacing the values of `keys` would erase something. Returns the handle to write with.
-    async fn check_replaced(&self, writer: Writer, keys: &[&[u8]]) -> Result<Writer, Error<()>>;
+    /// Fails if replacing the values of `keys` would erase something. Returns the handle to write
+    /// with.
+    async fn check_replaced(
+        &self,
+        writer: Writer,
+        keys: &[&[u8]],
+    ) -> Result<Self::Handle, Error<()>>;
 
     async fn commit(
         &self,
-        writer: Writer,
+        writer: Self::Handle,
         operation: KeyedOperation<'_>,
     ) -> Result<Version, Error<()>>;
 
@@ -250,7 +258,8 @@ pub(super) trait Edits {
             [key] => KeyedOperation::Remove(Raw(key)),
             keys => KeyedOperation::RemoveMany(keys.iter().map(|key| Raw(key)).collect()),
         };
-        self.commit(self.access().clone(), operation).await
+        self.commit(self.handle(self.access().clone()), operation)
+            .await
     }
 
     async fn exchange(
@@ -308,7 +317,10 @@ pub(super) trait Edits {
             }
         }
         // A value that does not fit is a mistake that no retry corrects, so report it first.
-        let compared: Vec<_> = expected.iter().filter_map(|it| it.1.as_ref()).collect();
+        let compared: Vec<_> = expected
+            .iter()
+            .filter_map(|condition| condition.1.as_ref())
+            .collect();
         let has_values = !values.is_empty();
         codec.encode_values(access, &compared)?;
         let (writer, values) = codec.encode_values(access, &values)?;
@@ -351,19 +363,20 @@ pub(super) trait Edits {
         let expected = conditions.iter();
         let operation = KeyedOperation::Transact {
             expected: expected
-                .map(|(key, stored)| (Raw(key), stored.as_ref().map(|it| Raw(it.value()))))
+                .map(|(key, stored)| (Raw(key), stored.as_ref().map(|item| Raw(item.value()))))
                 .collect(),
             changes: changes.collect(),
         };
         Ok(self.commit(writer, operation).await?.applied())
     }
 
-    /// Returns whether `expected` means `current`, which is the value of `item`.
+    /// Returns whether `expected` is equivalent to `current`, which is the value of `item`.
     fn is_same(&self, item: &Item, current: &Value, expected: &Value) -> bool {
         let json = |value: &Value| serde_json::to_value(value).ok();
         // JSON objects compare without regard to the order of their members.
-        let is_equal =
-            |it: &Value| it == current || json(it).is_some_and(|it| json(current) == Some(it));
+        let is_equal = |value: &Value| {
+            value == current || json(value).is_some_and(|as_json| json(current) == Some(as_json))
+        };
         let writer = {
             let schemas = &self.access().store.read().schemas;
             schemas
@@ -401,7 +414,7 @@ pub(super) trait Edits {
                 new: new.map(|new| Raw(new)),
             },
         };
-        self.commit(writer, operation).await
+        self.commit(self.handle(writer), operation).await
     }
 
     async fn increase(
@@ -474,8 +487,8 @@ pub(super) fn entry<'a>(key: &'a [u8], value: &'a [u8], ttl: Option<Duration>) -
     }
 }
 
-/// Adds two numbers that are written as JSON. The sum of integers is exact, and if `is_json`, within
-/// the range that `serde_json::Value` keeps exactly.
+/// Adds two numbers that are written as JSON. The sum of integers is exact, and if `is_json`,
+/// within the range that `serde_json::Value` keeps exactly.
 fn sum(one: &str, other: &str, is_json: bool) -> Result<Value, Error<()>> {
     let overflow = || invalid(format_args!("the sum of {one} and {other} overflows"));
     let float = |text: &str| {

@@ -1,20 +1,25 @@
 //! [`Replicated`]: the group and local replica behind every collection handle.
 
+pub(crate) mod background;
+pub(super) mod collection_type;
 mod commands;
-pub(crate) mod duties;
+pub(super) mod displaced;
 mod gate;
+pub(super) mod lifecycle;
 mod opening;
 mod permit;
+pub(super) mod priority;
 pub(super) mod release;
-pub(super) mod ticking;
-pub(super) mod versions;
+pub(super) mod service;
+mod versions;
+pub(super) mod watch;
 mod withheld;
 
 use {
     super::{
         Error, Mismatch, Token, Version, When,
         error::WriteRejection,
-        machine::{Machine, Packed},
+        machine::{Machine, Packed, ticking::Ticker},
         reading::ContentAccess,
         state::{
             State,
@@ -22,22 +27,22 @@ use {
             sessions::{Tag, untagged},
             snapshot::{Command, encode},
             succession::Transition,
+            timers::millis,
         },
     },
     crate::{
         groups::{Group, GroupStatus, Index},
         transport::tasks::Tasks,
     },
+    background::BackgroundTasks,
     core::{fmt, ops::Deref, pin::Pin, time::Duration},
-    duties::Duties,
     futures::future::Either,
     gate::Gate,
     mosaik_primitives::{Digest, UniqueId},
     mosaik_state::cluster::grants::Need,
-    permit::Permit,
+    permit::WritePermission,
     std::sync::Arc,
-    ticking::Ticker,
-    withheld::Withheld,
+    withheld::DisplacedWrite,
 };
 
 use mosaik_state::collections::Remark;
@@ -45,7 +50,7 @@ use mosaik_state::collections::Remark;
 pub(crate) use opening::{Blueprint, Opening, Role, Typed};
 
 /// Interval between log messages while a call waits on a stalled collection.
-const REMIND_EVERY: Duration = Duration::from_secs(30);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A write that is submitted only when it is polled.
 type Prepared<T> = Pin<Box<dyn Future<Output = Result<T, Error<()>>> + Send + Sync>>;
@@ -58,14 +63,16 @@ pub(crate) struct Replicated<S: State> {
     pub(crate) gate: Arc<Gate<S>>,
     /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
-    /// Whether a program awaits this handle's operations, so that they may fail with [`Error::Displaced`].
+    /// Whether a program awaits this handle's operations, so that they may fail with
+    /// [`Error::Displaced`].
     takes_notice: bool,
-    /// Whether this clone writes for a client, whose values this node's own program must be able to read too.
+    /// Whether this clone writes for a client, whose values this node's own program must be able to
+    /// read too.
     is_for_client: bool,
     _ticker: Option<Arc<Ticker>>,
-    /// `None` in the clones that the duties themselves use.
-    duties: Option<Arc<Duties>>,
-    permit: Arc<Permit>,
+    /// `None` in the clones that the background tasks themselves use.
+    background_tasks: Option<Arc<BackgroundTasks>>,
+    permit: Arc<WritePermission>,
     pub(super) tasks: Tasks,
     /// How claims name this node.
     pub(super) worker: Arc<str>,
@@ -173,7 +180,7 @@ impl<S: State> Replicated<S> {
             loop {
                 let stall = self.when.stalled().await;
                 tracing::warn!(collection = %self.group, "waiting for {what}, but {stall}");
-                tokio::time::sleep(REMIND_EVERY).await;
+                tokio::time::sleep(REMINDER_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -198,6 +205,15 @@ impl<S: State> Replicated<S> {
         self.store.read().state.len()
     }
 
+    /// Returns whether a lease of length `lease` granted before a group recovery may still be held.
+    pub(crate) fn is_waiting_out(&self, lease: Duration) -> bool {
+        let content = self.store.read();
+        content
+            .state
+            .timers()
+            .is_some_and(|timers| timers.waiting_since(millis(lease)).is_some())
+    }
+
     /// Returns how this handle's types conflict with those that other nodes use, if they do.
     pub(super) fn mismatch(&self) -> Option<Mismatch> {
         if let Some(mismatch) = self.lasting_mismatch() {
@@ -209,8 +225,8 @@ impl<S: State> Replicated<S> {
         Some(Mismatch::of_collections(ours, theirs))
     }
 
-    /// Submits an operation for replication, even if the future is never polled. An operation waits to be
-    /// polled only if other commands must precede it, see [`Replicated::prepare`].
+    /// Submits an operation for replication, even if the future is never polled. An operation waits
+    /// to be polled only if other commands must precede it, see [`Replicated::prepare`].
     pub(super) fn submit<T: Send + Sync + 'static>(
         &self,
         item: T,
@@ -228,7 +244,8 @@ impl<S: State> Replicated<S> {
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
         let need = operation.as_ref().map_or(Need::Write, S::need);
         let needs_salt = operation.as_ref().is_ok_and(S::Merge::grants) && self.needs_salt();
-        // A repeat stores nothing, and refusing it would say that the write has not run.
+        // A repeat is exempt from the size limit. It stores nothing, and refusing it would imply
+        // that the write has not run.
         let is_repeat = tag.is_some_and(|tag| self.store.read().knows_id(tag));
         let grows = !is_repeat && operation.as_ref().is_ok_and(S::grows);
         let commands = operation
@@ -241,7 +258,7 @@ impl<S: State> Replicated<S> {
                 .filter(|_| grows)
                 .map_or(0, |command| untagged(&command.0).len());
             if !needs_salt
-                && self.gate.has_room(added)
+                && self.gate.has_capacity(added)
                 && !self.gate.is_waiting()
                 && self.gate.check_grant(need).is_ok()
                 && self.mismatch_of_values().is_none()
@@ -249,7 +266,7 @@ impl<S: State> Replicated<S> {
                 if !self.take_notice() {
                     return Either::Left(self.group.execute_many(commands));
                 }
-                let withheld = Withheld::new(self, commands);
+                let withheld = DisplacedWrite::new(self, commands);
                 return Either::Right(
                     Box::pin(async move { Err(withheld.into_error()) }) as Prepared<_>
                 );
@@ -257,7 +274,7 @@ impl<S: State> Replicated<S> {
             let this = self.clone();
             Either::Right(Box::pin(async move {
                 this.prepare(need, needs_salt).await?;
-                if !this.gate.has_room(added) {
+                if !this.gate.has_capacity(added) {
                     return Err(Error::Full(()));
                 }
                 if this.take_notice() {
@@ -266,7 +283,7 @@ impl<S: State> Replicated<S> {
                 Ok(this.group.execute_many(commands).await)
             }) as Prepared<_>)
         });
-        let (store, explain) = (Arc::clone(&self.store), self.gate.explainer());
+        let (store, explain) = (Arc::clone(&self.store), self.gate.error_explainer());
         let token = self.token;
         async move {
             let done = match done {
@@ -285,8 +302,8 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Commits operations as one proposal, and returns the outcome of each. Returns `None`, having done nothing, if
-    /// one of them is refused or needs other commands first.
+    /// Commits operations as one proposal, and returns the outcome of each. Returns `None`, having
+    /// done nothing, if one of them is refused or needs other commands first.
     pub(super) async fn submit_together(
         &self,
         encoded: Vec<(&[u8], Option<&Tag>)>,
@@ -294,7 +311,7 @@ impl<S: State> Replicated<S> {
         let largest = encoded.iter().map(|(operation, _)| operation.len()).max()?;
         if self.gate.is_waiting()
             || self.mismatch_of_values().is_some()
-            || !self.gate.has_room(largest)
+            || !self.gate.has_capacity(largest)
         {
             return None;
         }
@@ -302,12 +319,12 @@ impl<S: State> Replicated<S> {
         for (operation, tag) in encoded {
             let operation = postcard::from_bytes(operation)
                 .ok()
-                .filter(|it| !S::Merge::grants(it))?;
+                .filter(|operation| !S::Merge::grants(operation))?;
             let [command] = self.tagged_commands(operation, tag).ok()?.try_into().ok()?;
             commands.push(command);
         }
         let done = self.group.execute_many(commands).await;
-        let done = done.map_err(|error| self.gate.explainer()(Error::of_command(error, ())));
+        let done = done.map_err(|error| self.gate.error_explainer()(Error::of_command(error, ())));
         Some(done.map(|indices| {
             let (content, indices) = (
                 self.store.read(),

@@ -6,10 +6,10 @@
 )]
 
 use {
+    super::handle::{handle, single},
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            handle::{handle, single},
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
@@ -55,8 +55,8 @@ const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
 impl<T: Value> Cell<T, WRITER> {
     /// Replaces the value as a whole.
     ///
-    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not know.
-    /// [`Cell::compare_exchange`] keeps such fields, and [`Cell::lossy`] discards them.
+    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not
+    /// know. [`Cell::compare_exchange`] keeps such fields, and [`Cell::lossy`] discards them.
     pub fn write(
         &self,
         value: T,
@@ -67,7 +67,7 @@ impl<T: Value> Cell<T, WRITER> {
             .and_then(|()| Encoded::default().value(&value));
         let operation = encoded
             .as_ref()
-            .map(|it| SingleOperation::Write(Raw(it.nth(0))));
+            .map(|encoded| SingleOperation::Write(Raw(encoded.nth(0))));
         self.shared.submit(value, operation)
     }
 
@@ -97,9 +97,9 @@ impl<T: Value> Cell<T, WRITER> {
         let exchange =
             self.shared
                 .exchange(Place::Only, stored.as_ref(), current.as_ref(), new.as_ref());
-        let operation = exchange.as_ref().map(|it| SingleOperation::Exchange {
-            expected: it.expected.as_deref().map(Raw),
-            new: it.new.as_deref().map(Raw),
+        let operation = exchange.as_ref().map(|exchange| SingleOperation::Exchange {
+            expected: exchange.expected.as_deref().map(Raw),
+            new: exchange.new.as_deref().map(Raw),
         });
         self.shared.submit((current, new), operation)
     }

@@ -6,14 +6,13 @@
 )]
 
 use {
+    super::handle::handle,
     crate::{
         collections::{
             CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Unreadable, Value,
             Version, WRITER,
             error::WriteRejection,
-            handle::handle,
-            reading::{try_key, unreadable::Place},
-            replacing::Exchange,
+            reading::{replacing::Exchange, try_key, unreadable::Place},
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{
                 self, Entry, Item, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, Schema,
@@ -216,7 +215,8 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Iterates over a snapshot of the entries, in no particular order.
     ///
     /// # Panics
-    /// At an [`Unreadable`] entry, as [`Map::keys`] and [`Map::values`] do if their part is unreadable.
+    /// At an [`Unreadable`] entry, as [`Map::keys`] and [`Map::values`] do if their part is
+    /// unreadable.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> {
         self.try_iter()
             .filter_map(|entry| self.shared.readable(entry, "try_iter"))
@@ -259,9 +259,9 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
 
     /// Inserts an entry, replacing any previous value as a whole.
     ///
-    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not know.
-    /// [`Map::update`] keeps such fields, and [`Map::lossy`] discards them. The check sees this
-    /// replica's value, so the write can still replace a concurrent one.
+    /// Fails if the previous value is [`Unreadable`], or has fields that this program does not
+    /// know. [`Map::update`] keeps such fields, and [`Map::lossy`] discards them. The check sees
+    /// this replica's value, so the write can still replace a concurrent one.
     pub fn insert(
         &self,
         key: K,
@@ -274,7 +274,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .and_then(|key| self.overwriting(key, &value));
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::Insert(entry(it, 0)));
+            .map(|encoded| KeyedOperation::Insert(entry(encoded, 0)));
         self.shared.submit((key, value), operation)
     }
 
@@ -297,11 +297,11 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .shared
             .encode_key(&key)
             .and_then(|key| self.overwriting(key, &value));
-        let operation = encoded.as_ref().map(|it| {
+        let operation = encoded.as_ref().map(|encoded| {
             let ttl = Some(millis(ttl));
             KeyedOperation::Insert(Entry {
                 ttl,
-                ..entry(it, 0)
+                ..entry(encoded, 0)
             })
         });
         self.shared.submit((key, value), operation)
@@ -316,7 +316,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let encoded = self.shared.encode_key(key);
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
+            .map(|encoded| KeyedOperation::SetTtl(Raw(encoded.nth(0)), ttl.map(millis)));
         self.shared.submit(key.clone(), operation)
     }
 
@@ -440,8 +440,8 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .try_fold(Encoded::default(), |encoded, (key, value)| {
                 self.overwriting(keys.append(encoded, key)?, value)
             });
-        let operation = encoded.as_ref().map(|it| {
-            let each = (0..entries.len()).map(|nth| entry(it, nth));
+        let operation = encoded.as_ref().map(|encoded| {
+            let each = (0..entries.len()).map(|nth| entry(encoded, nth));
             KeyedOperation::Extend(each.collect())
         });
         self.shared.submit_some(entries, operation)
@@ -472,7 +472,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let encoded = self.shared.encode_removed(&keys);
         let operation = encoded
             .as_ref()
-            .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));
+            .map(|keys| KeyedOperation::RemoveMany(keys.iter().map(Raw).collect()));
         self.shared.submit_some(keys, operation)
     }
 }
@@ -499,8 +499,8 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
         delta: i64,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<K, V> {
         let encoded = self.shared.encode_key(&key);
-        let operation = encoded.as_ref().map(|it| KeyedOperation::Add {
-            key: Raw(it.nth(0)),
+        let operation = encoded.as_ref().map(|encoded| KeyedOperation::Add {
+            key: Raw(encoded.nth(0)),
             delta,
             of: state::Integer {
                 is_signed: V::IS_SIGNED,

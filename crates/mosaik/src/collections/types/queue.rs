@@ -10,14 +10,13 @@ mod admission;
 mod unreadable;
 
 pub use admission::Admission;
-pub(in crate::collections) use unreadable::{Skipped, without_priority};
 use {
+    super::handle::handle,
     crate::{
         collections::{
             CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
             description::Order,
-            handle::handle,
-            reading::unreadable::Place,
+            reading::{jobs::without_priority, unreadable::Place},
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{KeyHasher, Pushed, Queue, QueueOperation, Raw, Schema},
             type_names,
@@ -212,20 +211,28 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     /// Returns the highest priority of any entry.
     pub fn max_priority(&self) -> Option<P> {
         let content = self.shared.store.read();
-        content.state.order.get_max().map(|((it, _), _)| it.clone())
+        content
+            .state
+            .order
+            .get_max()
+            .map(|((priority, _), _)| priority.clone())
     }
 
     /// Returns the lowest priority of any entry.
     pub fn min_priority(&self) -> Option<P> {
         let content = self.shared.store.read();
-        content.state.order.get_min().map(|((it, _), _)| it.clone())
+        content
+            .state
+            .order
+            .get_min()
+            .map(|((priority, _), _)| priority.clone())
     }
 
     /// Iterates over a snapshot of the entries, the lowest priority first.
     ///
     /// # Panics
-    /// At an entry that this program cannot decode, as `iter_asc` and `iter_desc` do. [`Self::try_iter`]
-    /// yields an error instead.
+    /// At an entry that this program cannot decode, as `iter_asc` and `iter_desc` do.
+    /// [`Self::try_iter`] yields an error instead.
     pub fn iter(&self) -> impl Iterator<Item = (P, K, V)> {
         self.iter_asc()
     }
@@ -246,11 +253,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
-    /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and the
-    /// queue is full, see [`Version::applied`].
+    /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and
+    /// the queue is full, see [`Version::applied`].
     ///
-    /// The entry is a new job, with no attempts counted. If the key is claimed, the claim holds, and
-    /// the new job waits for it to end. To avoid repeating a job, use [`Self::insert_if_absent`].
+    /// The entry is a new job, with no attempts counted. If the key is claimed, the claim holds,
+    /// and the new job waits for it to end. To avoid repeating a job, use
+    /// [`Self::insert_if_absent`].
     ///
     /// The previous value is checked as in [`Map::insert`](crate::collections::Map::insert).
     pub fn insert(
@@ -264,13 +272,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     + 'static
     + use<P, K, V, CAP> {
         let encoded = Encoded::default().key(&priority);
-        let encoded = encoded.and_then(|it| {
-            self.overwritten(self.shared.keys().append(it, &key)?)?
+        let encoded = encoded.and_then(|encoded| {
+            self.overwritten(self.shared.keys().append(encoded, &key)?)?
                 .value(&value)
         });
         let operation = encoded
             .as_ref()
-            .map(|it| QueueOperation::Insert(pushed(it, 0)));
+            .map(|encoded| QueueOperation::Insert(pushed(encoded, 0)));
         self.shared.submit((priority, key, value), operation)
     }
 
@@ -288,14 +296,15 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     {
         let entries: Vec<(P, K, V)> = items.into_iter().collect();
         let mut keys = self.shared.keys();
-        let encoded = entries
-            .iter()
-            .try_fold(Encoded::default(), |it, (priority, key, value)| {
-                self.overwritten(keys.append(it.key(priority)?, key)?)?
-                    .value(value)
-            });
-        let operation = encoded.as_ref().map(|it| {
-            let each = (0..entries.len()).map(|nth| pushed(it, nth));
+        let encoded =
+            entries
+                .iter()
+                .try_fold(Encoded::default(), |encoded, (priority, key, value)| {
+                    self.overwritten(keys.append(encoded.key(priority)?, key)?)?
+                        .value(value)
+                });
+        let operation = encoded.as_ref().map(|encoded| {
+            let each = (0..entries.len()).map(|nth| pushed(encoded, nth));
             QueueOperation::Extend(each.collect())
         });
         self.shared.submit_some(entries, operation)
@@ -309,18 +318,18 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
         let encoded = self.shared.encode_key(key);
-        let encoded = encoded.and_then(|it| it.key(&new_priority));
-        let operation = encoded.as_ref().map(|it| QueueOperation::SetPriority {
-            key: Raw(it.nth(0)),
-            priority: Raw(it.nth(1)),
+        let encoded = encoded.and_then(|encoded| encoded.key(&new_priority));
+        let operation = encoded.as_ref().map(|encoded| QueueOperation::SetPriority {
+            key: Raw(encoded.nth(0)),
+            priority: Raw(encoded.nth(1)),
         });
         self.shared.submit(key.clone(), operation)
     }
 
     /// Replaces the whole value of a key. [`Version::applied`] tells whether the key existed.
     ///
-    /// The entry remains the same job: if it is claimed, [`Claim::done`](crate::collections::Claim::done)
-    /// still removes it.
+    /// The entry remains the same job: if it is claimed,
+    /// [`Claim::done`](crate::collections::Claim::done) still removes it.
     pub fn update_value(
         &self,
         key: &K,
@@ -331,10 +340,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .shared
             .encode_key(key)
             .and_then(|key| self.overwritten(key));
-        let encoded = encoded.and_then(|it| it.value(&new_value));
-        let operation = encoded.as_ref().map(|it| QueueOperation::SetValue {
-            key: Raw(it.nth(0)),
-            value: Raw(it.nth(1)),
+        let encoded = encoded.and_then(|encoded| encoded.value(&new_value));
+        let operation = encoded.as_ref().map(|encoded| QueueOperation::SetValue {
+            key: Raw(encoded.nth(0)),
+            value: Raw(encoded.nth(1)),
         });
         self.shared.submit(key.clone(), operation)
     }
@@ -342,8 +351,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Changes the value of a key, or removes the entry, if the current value is as expected.
     /// [`Version::applied`] tells whether the comparison succeeded.
     ///
-    /// Treats unknown fields and unreadable values as [`Map::update`](crate::collections::Map::update)
-    /// does.
+    /// Treats unknown fields and unreadable values as
+    /// [`Map::update`](crate::collections::Map::update) does.
     pub fn compare_exchange_value(
         &self,
         key: &K,
@@ -410,7 +419,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = self.shared.encode_removed(&keys);
         let operation = encoded
             .as_ref()
-            .map(|it| QueueOperation::RemoveMany(it.iter().map(Raw).collect()));
+            .map(|keys| QueueOperation::RemoveMany(keys.iter().map(Raw).collect()));
         self.shared.submit_some(keys, operation)
     }
 
@@ -431,7 +440,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let encoded = from.and_then(|from| Ok((from, encode(range.end_bound())?)));
         let operation = encoded.as_ref().map(|(from, to)| {
             let (from, to) = (from.as_ref(), to.as_ref());
-            QueueOperation::RemoveRange(from.map(|it| Raw(it.nth(0))), to.map(|it| Raw(it.nth(0))))
+            QueueOperation::RemoveRange(
+                from.map(|bound| Raw(bound.nth(0))),
+                to.map(|bound| Raw(bound.nth(0))),
+            )
         });
         self.shared.submit((), operation)
     }

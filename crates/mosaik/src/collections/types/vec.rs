@@ -1,10 +1,10 @@
 //! [`Vec`]: a replicated vector.
 
 use {
+    super::handle::handle,
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            handle::handle,
             reading::unreadable::Place,
             replicated::{Blueprint, Opening, Replicated, Role, Typed},
             state::{Item, List, ListOperation, Raw, Schema},
@@ -34,7 +34,8 @@ use {
 ///
 /// Indices are resolved at commit time, so concurrent writes can change which value they refer to.
 ///
-/// The methods that return values panic at an [`Unreadable`] one. Their `try_` forms return an error instead.
+/// The methods that return values panic at an [`Unreadable`] one. Their `try_` forms return an
+/// error instead.
 ///
 /// See [the module](crate::collections) for what all collections have in common.
 pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
@@ -153,8 +154,8 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     /// Iterates over a snapshot of the values in order.
     ///
     /// # Panics
-    /// At an [`Unreadable`] value. A [`lossy`](Vec::lossy) handle skips it, after which positions in
-    /// the iterator are not indices.
+    /// At an [`Unreadable`] value. A [`lossy`](Vec::lossy) handle skips it, after which positions
+    /// in the iterator are not indices.
     pub fn iter(&self) -> impl Iterator<Item = T> {
         self.try_iter()
             .filter_map(|value| self.shared.readable(value, "try_iter"))
@@ -243,7 +244,7 @@ impl<T: Value> Vec<T, WRITER> {
         let encoded = values.iter().try_fold(Encoded::default(), Encoded::value);
         let operation = encoded
             .as_ref()
-            .map(|it| ListOperation::Extend(it.iter().map(Raw).collect()));
+            .map(|encoded| ListOperation::Extend(encoded.iter().map(Raw).collect()));
         self.shared.submit_some(values, operation)
     }
 
@@ -285,10 +286,10 @@ impl<T: Value> Vec<T, WRITER> {
         position: InsertPosition,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
         let encoded = Encoded::default().value(&value);
-        let operation = encoded.as_ref().map(|it| match position {
-            InsertPosition::Back => ListOperation::PushBack(Raw(it.nth(0))),
-            InsertPosition::Front => ListOperation::PushFront(Raw(it.nth(0))),
-            InsertPosition::At(index) => ListOperation::Insert(index, Raw(it.nth(0))),
+        let operation = encoded.as_ref().map(|encoded| match position {
+            InsertPosition::Back => ListOperation::PushBack(Raw(encoded.nth(0))),
+            InsertPosition::Front => ListOperation::PushFront(Raw(encoded.nth(0))),
+            InsertPosition::At(index) => ListOperation::Insert(index, Raw(encoded.nth(0))),
         });
         self.shared.submit(value, operation)
     }

@@ -8,7 +8,7 @@ use {
         wire::Answer,
     },
     crate::{
-        collections::service::wire::MAX_BATCH,
+        collections::wire::MAX_BATCH,
         keepers::{
             calls::{Asker, ObjectRef},
             object::{Details, Erasure, Error, Object},

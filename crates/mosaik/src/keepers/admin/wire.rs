@@ -3,7 +3,7 @@
 use {
     super::Grants,
     crate::{
-        collections::service::wire::{MAX_BATCH, at_most},
+        collections::wire::{MAX_BATCH, at_most},
         keepers::{
             calls::ObjectRef,
             object::{Erasure, Object},

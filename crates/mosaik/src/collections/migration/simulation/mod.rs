@@ -1,5 +1,5 @@
-//! Runs migrators against the real states and plan, with crashes, stale reads, and commands that arrive
-//! late, twice or never.
+//! Runs migrators against the real states and plan, with crashes, stale reads, and commands that
+//! arrive late, twice or never.
 
 mod stranded;
 
@@ -75,7 +75,8 @@ impl World {
         }
     }
 
-    /// Returns the command of a migrator that has read `new` earlier, and whose conversion `fails` or not.
+    /// Returns the command of a migrator that has read `new` earlier, and whose conversion `fails`
+    /// or not.
     fn decide(&mut self, new: &Content<List>, fails: bool) -> Option<(usize, Vec<u8>)> {
         let (old, schema) = (self.collections[OLD].clone(), Schema::none());
         let step = plan::begin(&new.succession, new.state.len() == 0, &IDS[OLD]);
@@ -103,7 +104,7 @@ impl World {
                         .skip(offset as usize)
                         .take(1 + self.pick(8));
                     let operations: Vec<_> = batch
-                        .map(|it| ListOperation::PushBack(Raw(it.value())))
+                        .map(|item| ListOperation::PushBack(Raw(item.value())))
                         .collect();
                     match operations.len() as u64 {
                         0 => (
@@ -132,8 +133,9 @@ impl World {
 
     fn check(&self) -> Result<(), &'static str> {
         let [old, new] = &self.collections;
-        let holds = |it: &Content<List>, writes: &[Vec<Vec<u8>>]| {
-            it.state
+        let holds = |content: &Content<List>, writes: &[Vec<Vec<u8>>]| {
+            content
+                .state
                 .items()
                 .map(Item::value)
                 .eq(writes.iter().flatten().map(Vec::as_slice))

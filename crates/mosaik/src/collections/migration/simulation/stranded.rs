@@ -1,4 +1,5 @@
-//! Checks the servers' rules for namesakes while programs write, empty, migrate and restore in any order.
+//! Checks the servers' rules for namesakes while programs write, empty, migrate and restore in any
+//! order.
 
 use {
     super::*,
@@ -87,7 +88,7 @@ fn types(world: &mut World) -> Result<(), &'static str> {
         }
         if programs
             .iter()
-            .all(|it| content.schemas.mismatch(it).is_none())
+            .all(|schema| content.schemas.mismatch(schema).is_none())
         {
             return Err("neither program is told");
         }

@@ -5,64 +5,13 @@ use {
     crate::collections::{
         Key, OrderedKey, Unreadable, Value,
         error::WriteRejection,
-        reading::{ContentAccess, try_key, unreadable::Place},
+        reading::{jobs::without_priority, unreadable::Place},
         replicated::Replicated,
-        state::{Item, Queue, Queued, State},
+        state::{Item, Queue},
         value::Encoded,
     },
     core::{borrow::Borrow, hash::Hash},
-    parking_lot::Mutex,
-    std::collections::HashMap,
 };
-
-/// Returns an entry without its priority, in the form that a map stores.
-pub(in crate::collections) fn without_priority(item: &Item) -> Option<Item> {
-    Some(Item::new(
-        item.schema(),
-        item.key(),
-        Queued::of(item)?.value,
-    ))
-}
-
-impl<S: State> ContentAccess<S> {
-    pub(in crate::collections) fn job<P: Key, K: Key, V: Value>(
-        &self,
-        item: &Item,
-    ) -> Result<(P, K, V), Unreadable> {
-        let unreadable = |why| self.unreadable(Place::key::<K>(), item, why);
-        let priority = self.priority::<P, K>(item)?;
-        let value = self.decode(item.schema(), self.queued::<K>(item)?.value);
-        Ok((priority, try_key(item.key())?, value.map_err(unreadable)?))
-    }
-
-    fn queued<'a, K: Key>(&self, item: &'a Item) -> Result<Queued<'a>, Unreadable> {
-        Queued::of(item)
-            .ok_or_else(|| self.unreadable(Place::key::<K>(), item, "it is malformed".to_owned()))
-    }
-
-    pub(super) fn priority<P: Key, K: Key>(&self, item: &Item) -> Result<P, Unreadable> {
-        P::decode(self.queued::<K>(item)?.priority).map_err(|why| {
-            let why = format!("its priority cannot be decoded: {why}");
-            self.unreadable(Place::key::<K>(), item, why)
-        })
-    }
-
-    /// Fails if replacing a job would erase what this program cannot read.
-    pub(in crate::collections) fn check_replaceable_job<P: Key, K: Key, V: Value>(
-        &self,
-        item: &Item,
-    ) -> Result<(), WriteRejection> {
-        self.priority::<P, K>(item)
-            .map_err(WriteRejection::Unreadable)?;
-        without_priority(item).map_or(Ok(()), |item| {
-            self.check_replaceable::<V>(Place::key::<K>(), &item)
-        })
-    }
-}
-
-/// The entries that a handle has failed to decode, by key. Each is tried only once.
-#[derive(Default)]
-pub(in crate::collections) struct Skipped(Mutex<HashMap<Box<[u8]>, Item>>);
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
@@ -79,23 +28,24 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
             .transpose()
     }
 
-    /// Like [`get_min`](Self::get_min), but returns an error if this program cannot decode that entry,
-    /// or the priority of any entry.
+    /// Like [`get_min`](Self::get_min), but returns an error if this program cannot decode that
+    /// entry, or the priority of any entry.
     pub fn try_get_min(&self) -> Result<Option<(P, K, V)>, Unreadable> {
         let state = self.shared.store.frozen();
         let first = state.unranked().chain(state.order.values()).next();
         first.map(|item| self.job(item)).transpose()
     }
 
-    /// Like [`get_max`](Self::get_max), but returns errors as [`try_get_min`](Self::try_get_min) does.
+    /// Like [`get_max`](Self::get_max), but returns errors as [`try_get_min`](Self::try_get_min)
+    /// does.
     pub fn try_get_max(&self) -> Result<Option<(P, K, V)>, Unreadable> {
         let state = self.shared.store.frozen();
         let first = state.unranked().chain(state.highest_first()).next();
         first.map(|item| self.job(item)).transpose()
     }
 
-    /// Like [`iter`](Self::iter), but yields an error for each entry that this program cannot decode.
-    /// Those whose priority it cannot decode come last.
+    /// Like [`iter`](Self::iter), but yields an error for each entry that this program cannot
+    /// decode. Those whose priority it cannot decode come last.
     pub fn try_iter(&self) -> impl DoubleEndedIterator<Item = Result<(P, K, V), Unreadable>> {
         let state = self.shared.store.frozen();
         let unranked: Vec<_> = state.unranked().cloned().collect();
@@ -152,7 +102,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 
     fn is_skipped(&self, item: &Item) -> bool {
         let skipped = self.shared.reader.skipped.0.lock();
-        skipped.get(item.key()).is_some_and(|it| it.is_same(item))
+        skipped
+            .get(item.key())
+            .is_some_and(|known| known.is_same(item))
     }
 
     pub(in crate::collections) fn pass_over(&self, item: &Item, why: &Unreadable) {
@@ -169,7 +121,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         let is_queued = |item: &Item| state.table.get(item.key()).is_some();
         let mut skipped = self.shared.reader.skipped.0.lock();
         skipped.retain(|_, item| is_queued(item));
-        // Finding them takes a scan of the whole queue, so do not repeat it once they are known.
+        // Finding the unranked entries takes a scan of the whole queue, so do not repeat it once
+        // they are known.
         let unranked = state.table.len().saturating_sub(state.order.len());
         let is_known = unranked <= skipped.len();
         drop(skipped);
