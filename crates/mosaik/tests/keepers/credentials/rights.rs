@@ -43,7 +43,10 @@ const LOCAL: [(&str, &str); 6] = [
         "collections/when",
         "online not_kept unusable stalled refused offline updated reaches",
     ),
-    ("collections/lifecycle", "leave recover remove_member"),
+    (
+        "collections/replicated/lifecycle",
+        "leave recover remove_member",
+    ),
     ("collections/types/once", "await_value try_await_value"),
     ("collections/types/lock", "lost"),
     ("collections/dynamic/search", "settled"),
@@ -164,7 +167,7 @@ impl Table<'_> {
                 compare_exchange(1, None, Some(1)), update(1, |_| Some(7)), remove(&1), remove_many([1]), clear();
             READ => get_strong(&1);
         );
-        rows!(self, "collections/transaction", map.transaction().insert(1, 1); WRITE => commit(););
+        rows!(self, "collections/types/transaction", map.transaction().insert(1, 1); WRITE => commit(););
         rows!(self, "collections/types/set", set;
             READ => contains_strong(&1);
             WRITE => insert(1), insert_with_ttl(1, LEASE), set_ttl(&1, None), extend([1]), remove(&1), remove_many([1]), clear();
@@ -173,7 +176,7 @@ impl Table<'_> {
             WRITE => push_back(1), push_front(1), insert(0, 1), extend([1]), swap(0, 1), pop_back(), pop_front(), remove(0),
                 truncate(0), clear();
         );
-        rows!(self, "collections/handle", cell; READ => refreshed(), read_strong(););
+        rows!(self, "collections/types/handle", cell; READ => refreshed(), read_strong(););
         rows!(self, "collections/types/cell", cell; WRITE => write(1), set(1), compare_exchange(None, Some(1)), clear(););
         rows!(self, "collections/types/once", once; WRITE => write(1), set(1););
         rows!(self, "collections/types/lock", lock; WRITE => acquire(), try_acquire(););
@@ -192,7 +195,7 @@ impl Table<'_> {
                 .ok_or_else(|| shown("the lock is free"))
         };
         rows!(self, "collections/locks/holding", holding.await?; WRITE => end(););
-        rows!(self, "collections/lifecycle", map; WRITE => delete(););
+        rows!(self, "collections/replicated/lifecycle", map; WRITE => delete(););
     }
 
     /// Creates a queue with enough jobs for all rows.
