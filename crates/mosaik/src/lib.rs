@@ -45,6 +45,8 @@
 
 #![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has control sockets"))]
 
+#[cfg(feature = "tee")]
+mod attestation;
 pub mod channels;
 pub mod collections;
 pub mod credentials;

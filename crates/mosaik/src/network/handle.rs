@@ -177,7 +177,13 @@ impl Network {
         // The caller may drop this future before there is a `Network` to stop the tasks.
         let unowned = tasks.cancel_on_drop();
         #[cfg(feature = "tdx")]
-        super::host::Host::register(&config, &tasks);
+        {
+            use crate::attestation::tdx::host::Host;
+            let store = config.guard.as_ref().and_then(|guard| guard.store.as_ref());
+            let of_zone = store.map(|store| store.inner().directory());
+            let data_dir = config.data_dir.as_deref().or(of_zone);
+            Host::register(config.network_id, preset, data_dir, &tasks);
+        }
         let links = Links::start(
             endpoint.clone(),
             others,

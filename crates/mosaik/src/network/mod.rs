@@ -15,8 +15,6 @@ pub mod error;
 mod exposure;
 mod format;
 mod handle;
-#[cfg(feature = "tdx")]
-pub(crate) mod host;
 #[cfg(feature = "http-server")]
 #[doc(hidden)]
 pub mod http;

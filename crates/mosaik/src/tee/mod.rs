@@ -12,17 +12,14 @@
 //! | `testing` | none: a vendor in software, for tests and examples | `tee-testing` |
 
 pub mod cca;
-mod http;
 mod own_ticket;
-mod revocable;
 pub mod snp;
 #[cfg(feature = "tdx")]
 pub mod tdx;
-mod validators;
 
 #[cfg(feature = "tee-testing")]
 pub use mosaik_attest::testing;
 pub use {
+    crate::attestation::revocable::{Attests, Machine, Revocable},
     mosaik_attest::{KeyOrigin, MAX_LIFETIME, Platform, Refusal, tsm},
-    revocable::{Attests, Machine, Revocable},
 };

@@ -74,13 +74,6 @@ impl Denial {
     }
 }
 
-#[cfg(feature = "tee")]
-impl From<mosaik_attest::Refusal> for Denial {
-    fn from(refusal: mosaik_attest::Refusal) -> Self {
-        Self::new(refusal.label(), refusal.to_string())
-    }
-}
-
 impl From<InvalidTicket> for Denial {
     fn from(_: InvalidTicket) -> Self {
         Self::fixed("invalid", "the ticket is not valid")

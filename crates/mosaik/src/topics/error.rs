@@ -182,6 +182,14 @@ impl Error {
         }
     }
 
+    pub(crate) const fn ahead(next: u64) -> Self {
+        Self::Ahead { next }
+    }
+
+    pub(crate) const fn damaged(first: u64, next: u64) -> Self {
+        Self::Damaged { first, next }
+    }
+
     pub(crate) fn invalid(why: impl core::fmt::Display) -> Self {
         Self::Invalid(why.to_string())
     }

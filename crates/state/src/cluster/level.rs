@@ -1,4 +1,4 @@
-//! [`Level`]: which formats and commands the servers of a cluster use (ADR 58).
+//! [`Level`]: which formats and commands the servers of a cluster use (ADR 73).
 
 use {
     crate::collections::LacksLevel,

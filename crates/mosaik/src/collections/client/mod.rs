@@ -64,7 +64,7 @@ macro_rules! client {
                 store_id: impl Into<$crate::collections::StoreId>,
                 config: impl Into<$crate::collections::CollectionConfig>,
             ) -> $client {
-                use $crate::collections::replicated::Typed;
+                use crate::collections::replicated::Typed;
                 <$client>::of(Remote::open(network, Self::blueprint(store_id.into(), config.into())))
             }
         }

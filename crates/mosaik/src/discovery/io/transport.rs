@@ -529,7 +529,9 @@ impl Transport {
                     transport.received(peer, opened.reply.len(), Input::Feed(opened.reply));
                 }
                 Ok(_) => {}
-                Err(error) => tracing::debug!(peer = %peer.fmt_short(), %error, "duplicate identity check failed"),
+                Err(error) => {
+                    tracing::debug!(peer = %peer.fmt_short(), %error, "duplicate identity check failed");
+                }
             }
         });
     }

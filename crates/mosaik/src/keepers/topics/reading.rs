@@ -149,10 +149,7 @@ impl Replica {
         if let Some(bytes) = self.verify(segment).await {
             return Ok(bytes.into());
         }
-        let damaged = Error::Damaged {
-            first: segment.start.offset,
-            next: segment.end.offset,
-        };
+        let damaged = Error::damaged(segment.start.offset, segment.end.offset);
         let bytes = Bytes::from(self.fetch(&segment, is_urgent).await.ok_or(damaged)?);
         Ok(self
             .blocking(move |store| {
@@ -316,9 +313,7 @@ impl Replica {
                 Seek::First => return Ok(state.first()),
                 Seek::Now => return Ok(state.end),
                 Seek::Offset(offset) if offset > state.end.offset => {
-                    return Err(Error::Ahead {
-                        next: state.end.offset,
-                    });
+                    return Err(Error::ahead(state.end.offset));
                 }
                 Seek::Offset(offset) => {
                     return Ok(Place {

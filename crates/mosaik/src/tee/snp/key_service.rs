@@ -3,7 +3,7 @@
 use {
     super::{Product, Report, SigningKey},
     crate::{
-        tee::http,
+        attestation::http,
         transport::Preset,
         util::{impl_debug, variables},
     },

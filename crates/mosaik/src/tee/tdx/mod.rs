@@ -37,15 +37,15 @@
 #[cfg(feature = "tdx-builder")]
 pub mod build;
 mod challenge;
-mod collateral;
 mod error;
 mod network;
-mod service;
-mod supply;
 mod ticket;
-mod validator;
 
 pub use {
+    crate::attestation::tdx::{
+        service::{CollateralService, FetchError},
+        supply::COLLATERAL_ENV,
+    },
     challenge::Challenged,
     error::{NetworkTdxError, TdxTicketError},
     mosaik_attest::{
@@ -59,8 +59,6 @@ pub use {
         tsm::Error as QuoteGenerationError,
     },
     network::{NetworkTdxExt, NetworkTdxOps},
-    service::{CollateralService, FetchError},
-    supply::COLLATERAL_ENV,
     ticket::TdxTicket,
 };
 

@@ -3,9 +3,10 @@
 use {
     super::{
         Challenged, CollateralStore, Measurement, Measurements, NetworkTdxError, Quote,
-        QuoteGenerationError, Tdx, TdxTicket, challenge, collateral, supply::Supply,
+        QuoteGenerationError, Tdx, TdxTicket, challenge,
     },
     crate::{
+        attestation::tdx::{collateral, supply::Supply},
         discovery::Discovery,
         network::Network,
         peer::Ticket,

@@ -74,7 +74,7 @@ impl HealthChecker {
             if let Some(text) = relay.unknown_ticket() {
                 match ticket::show(self, &relay.url, &text).await {
                     Ok(()) | Err(ticket::RenewalError::Unsupported) => {
-                        relay.mark_ticket_known(&text)
+                        relay.mark_ticket_known(&text);
                     }
                     // Only log the failure, because iroh gets the same error when it connects.
                     Err(why) => tracing::debug!(relay = %relay.url, %why, "ticket renewal failed"),

@@ -1,4 +1,4 @@
-//! Shows and raises the cluster's feature level (ADR 58).
+//! Shows and raises the cluster's feature level (ADR 73).
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry::Command},

@@ -18,8 +18,8 @@ mod cut;
 mod describing;
 mod erasing;
 mod grants;
+mod handle;
 mod holding;
-mod keeper;
 mod level;
 mod logs;
 mod machines;
@@ -49,4 +49,4 @@ pub use {
     cluster::ClusterId,
     level::{FeatureLevel, ServerLevel},
 };
-pub(crate) use {keeper::Keeper, requests::CollectionHost};
+pub(crate) use {handle::Keeper, requests::CollectionHost};

@@ -1,4 +1,4 @@
-//! Keeps a [`CollateralStore`](super::CollateralStore) filled while nodes verify peers with it.
+//! Keeps a [`CollateralStore`](mosaik_attest::tdx::CollateralStore) filled while nodes verify peers with it.
 //!
 //! Validators only note which families they need. `worker` gets the collateral in the background,
 //! from a server and from `files`, and `schedule` decides when to fetch and when to warn.
@@ -8,4 +8,4 @@ mod schedule;
 mod worker;
 
 pub use files::COLLATERAL_ENV;
-pub(super) use worker::Supply;
+pub(crate) use worker::Supply;

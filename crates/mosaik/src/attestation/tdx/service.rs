@@ -1,13 +1,16 @@
 //! [`CollateralService`]: a client of Intel's Provisioning Certification Service (PCS).
 
 use {
-    super::{Collateral, CollateralStore, Family, MAX_COLLATERAL, supply::Supply},
+    super::supply::Supply,
     crate::{
-        tee::http::{self, Client, Response},
+        attestation::http::{self, Client, Response},
         util::variables,
     },
     core::{fmt, time::Duration},
-    mosaik_attest::{Refusal, tdx::Answers},
+    mosaik_attest::{
+        Refusal,
+        tdx::{Answers, Collateral, CollateralStore, Family, MAX_COLLATERAL},
+    },
     reqwest::Url,
     std::fs,
 };

@@ -1,12 +1,12 @@
 //! [`Files`]: collateral that an operator puts on a machine without access to a server.
 
 use {
-    crate::{
-        tee::tdx::{Collateral, CollateralStore, MAX_BUNDLE},
-        util::variables,
-    },
+    crate::util::variables,
     chrono::Utc,
-    mosaik_attest::Refusal,
+    mosaik_attest::{
+        Refusal,
+        tdx::{Collateral, CollateralStore, MAX_BUNDLE},
+    },
     std::{
         collections::{BTreeMap, BTreeSet},
         fs::{self, File},

@@ -6,16 +6,20 @@ use {
         schedule::{Schedule, Shortage},
     },
     crate::{
-        network::host::Host,
-        tee::tdx::{
-            CollateralService, CollateralStore, Family, FetchError, Quote, TrustAnchor, collateral,
+        attestation::tdx::{
+            collateral,
+            host::Host,
+            service::{CollateralService, FetchError},
         },
         transport::Preset,
         util::{NetworkId, variables},
     },
     chrono::Utc,
     core::time::Duration,
-    mosaik_attest::Refusal,
+    mosaik_attest::{
+        Refusal,
+        tdx::{CollateralStore, Family, Quote, TrustAnchor},
+    },
     parking_lot::Mutex,
     std::{
         path::PathBuf,
@@ -33,7 +37,7 @@ static CACHES: Mutex<Vec<(PathBuf, Weak<Host>)>> = Mutex::new(Vec::new());
 
 /// What is kept with a store to supply it. Any number of policies and nodes can share it.
 #[derive(Default)]
-pub(in crate::tee::tdx) struct Supply {
+pub(crate) struct Supply {
     choice: Mutex<Choice>,
     /// The nodes that have verified a peer with the store.
     hosts: Mutex<Vec<Weak<Host>>>,
@@ -53,12 +57,12 @@ enum Choice {
 }
 
 impl Supply {
-    pub(in crate::tee::tdx) fn of(store: &CollateralStore) -> Arc<Self> {
+    pub(crate) fn of(store: &CollateralStore) -> Arc<Self> {
         let supply = store.attachment();
         supply.expect("nothing else is attached to stores")
     }
 
-    pub(in crate::tee::tdx) fn choose(&self, service: Option<CollateralService>) {
+    pub(crate) fn choose(&self, service: Option<CollateralService>) {
         *self.choice.lock() = service.map_or(Choice::Never, |it| Choice::Server(Box::new(it)));
         self.schedule.lock().restart(Instant::now());
         self.wake.notify_one();
@@ -68,7 +72,7 @@ impl Supply {
     ///
     /// The first call for a node reads its cache before it returns, so that no peer is verified
     /// without the revocations that the node knew before it restarted.
-    pub(in crate::tee::tdx) fn start(store: &CollateralStore, network: &NetworkId) -> Arc<Self> {
+    pub(crate) fn start(store: &CollateralStore, network: &NetworkId) -> Arc<Self> {
         let supply = Self::of(store);
         let mut hosts = supply.hosts.lock();
         for host in Host::of(network) {
@@ -96,13 +100,13 @@ impl Supply {
     }
 
     /// Notes that a peer has `family`, and returns whether its collateral is looked after already.
-    pub(in crate::tee::tdx) fn touch(&self, family: Family) -> bool {
+    pub(crate) fn touch(&self, family: Family) -> bool {
         self.schedule.lock().touch(family, Instant::now())
     }
 
     /// Starts looking after the collateral of the quote's family, if a genuine processor signed the
     /// quote. Anybody can write any family into a forged one. Returns whether to wait for it.
-    pub(in crate::tee::tdx) fn want(&self, quote: &Quote, anchor: &TrustAnchor) -> bool {
+    pub(crate) fn want(&self, quote: &Quote, anchor: &TrustAnchor) -> bool {
         let Ok(family) = quote.check_origin(anchor).and_then(|()| quote.family()) else {
             return false;
         };

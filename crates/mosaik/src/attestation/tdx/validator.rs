@@ -1,14 +1,17 @@
 //! [`Tdx`] as a validator of tickets.
 
 use {
-    super::{Quote, Tdx, collateral::OFFER_CLASS, supply::Supply},
+    super::{collateral::OFFER_CLASS, supply::Supply},
     crate::{
+        attestation::revocable::{Attests, Machine},
         peer::PeerEntry,
-        tee::{Attests, Machine},
         tickets::Denial,
     },
     chrono::Utc,
-    mosaik_attest::{Refusal, Ticket},
+    mosaik_attest::{
+        Refusal, Ticket,
+        tdx::{Quote, Tdx},
+    },
 };
 
 impl Attests for Tdx {

@@ -1,8 +1,8 @@
 //! [`Schedule`]: when to fetch the collateral of each family, and when to warn about it.
 
 use {
-    crate::tee::tdx::{Family, MAX_FAMILIES},
     core::time::Duration,
+    mosaik_attest::tdx::{Family, MAX_FAMILIES},
     std::{collections::BTreeMap, time::Instant},
 };
 

@@ -1,7 +1,6 @@
 //! Shares collateral (Intel's data for verifying quotes) with peers, and saves it to disk.
 
 use {
-    super::CollateralStore,
     crate::{
         discovery::Discovery,
         peer::{PeerEntry, Ticket, TicketClass},
@@ -9,6 +8,7 @@ use {
     },
     chrono::Utc,
     core::time::Duration,
+    mosaik_attest::tdx::CollateralStore,
     mosaik_primitives::Digest,
     std::{
         fs, io,
@@ -17,7 +17,7 @@ use {
 };
 
 /// The ticket class under which peers publish collateral, as `Collateral::to_json` writes it.
-pub(super) const OFFER_CLASS: TicketClass = Digest::from_bytes([
+pub(crate) const OFFER_CLASS: TicketClass = Digest::from_bytes([
     0x4c, 0x82, 0x5c, 0xd9, 0x3b, 0x62, 0x7d, 0xcd, 0x6e, 0x83, 0x7f, 0x3b, 0xda, 0xa0, 0xc9, 0x11,
     0x74, 0x9a, 0xc0, 0x9b, 0x1b, 0x7a, 0x13, 0x27, 0x1b, 0x6d, 0x2d, 0xa6, 0x96, 0x07, 0xba, 0xad,
 ]);
@@ -27,7 +27,7 @@ pub(super) const OFFER_CLASS: TicketClass = Digest::from_bytes([
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Publishes the store's collateral whenever it changes.
-pub(super) async fn share(store: CollateralStore, discovery: Discovery) {
+pub(crate) async fn share(store: CollateralStore, discovery: Discovery) {
     let mut published = None;
     loop {
         let version = store.version();
@@ -46,7 +46,7 @@ pub(super) async fn share(store: CollateralStore, discovery: Discovery) {
 }
 
 /// Loads the file written by [`keep`], if it exists.
-pub(super) fn restore(store: &CollateralStore, file: &Path) -> io::Result<()> {
+pub(crate) fn restore(store: &CollateralStore, file: &Path) -> io::Result<()> {
     let saved = match fs::read_to_string(file) {
         Ok(saved) => saved,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -56,7 +56,7 @@ pub(super) fn restore(store: &CollateralStore, file: &Path) -> io::Result<()> {
 }
 
 /// Saves the store's collateral (Intel's data for verifying quotes) to `file` after each change.
-pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
+pub(crate) async fn keep(store: CollateralStore, file: PathBuf) {
     let mut written = None;
     loop {
         let version = store.version();

@@ -1,13 +1,13 @@
 //! The policies of all platforms as validators of tickets.
 
 use {
-    super::{cca::Cca, snp::Snp},
     crate::{
+        attestation::revocable::{Attests, Machine},
         peer::{PeerEntry, TicketClass},
-        tee::{Attests, Machine},
         tickets::{Denial, Expiration, InvalidTicket, TicketValidator},
     },
     chrono::Utc,
+    mosaik_attest::{cca::Cca, snp::Snp},
     mosaik_primitives::UniqueId,
 };
 
@@ -56,4 +56,4 @@ macro_rules! validator {
 validator!(Cca, self_contained);
 validator!(Snp, self_contained);
 #[cfg(feature = "tdx")]
-validator!(super::tdx::Tdx);
+validator!(mosaik_attest::tdx::Tdx);

@@ -4,14 +4,13 @@
 //! finds the nodes that it works for by the id of their network.
 
 use {
-    super::builder::NetworkConfig,
     crate::{
         transport::{Preset, tasks::Tasks},
         util::NetworkId,
     },
     parking_lot::Mutex,
     std::{
-        path::{self, PathBuf},
+        path::{self, Path, PathBuf},
         sync::{Arc, Weak},
     },
 };
@@ -28,18 +27,21 @@ pub(crate) struct Host {
 
 impl Host {
     /// Lists a node until its tasks are cancelled.
-    pub(super) fn register(config: &NetworkConfig, tasks: &Tasks) {
-        let absolute = |path: PathBuf| path::absolute(&path).unwrap_or(path);
-        let store = config.guard.as_ref().and_then(|guard| guard.store.as_ref());
-        let of_zone = store.map(|store| store.inner().directory().to_owned());
+    pub(crate) fn register(
+        network: NetworkId,
+        preset: Preset,
+        data_dir: Option<&Path>,
+        tasks: &Tasks,
+    ) {
+        let absolute = |path: &Path| path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let host = Arc::new(Self {
-            preset: config.preset,
-            data_dir: config.data_dir.clone().map(absolute).or(of_zone),
+            preset,
+            data_dir: data_dir.map(absolute),
             tasks: tasks.clone(),
         });
         let mut running = RUNNING.lock();
         running.retain(|(_, host)| host.strong_count() > 0);
-        running.push((config.network_id, Arc::downgrade(&host)));
+        running.push((network, Arc::downgrade(&host)));
         tasks.spawn(async move {
             let _kept = host;
             core::future::pending::<()>().await;

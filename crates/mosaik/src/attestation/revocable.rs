@@ -22,7 +22,7 @@ pub struct Machine {
     pub until: DateTime<Utc>,
 }
 
-/// An attestation policy: `Tdx`, [`Snp`](super::snp::Snp) or [`Cca`](super::cca::Cca).
+/// An attestation policy: `Tdx`, [`Snp`](mosaik_attest::snp::Snp) or [`Cca`](mosaik_attest::cca::Cca).
 pub trait Attests: TicketValidator {
     /// Validates a ticket, and returns the machine that the peer runs on.
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial>;
@@ -32,7 +32,7 @@ pub trait Attests: TicketValidator {
 ///
 /// The list can be [shared between nodes](crate::tickets::revocations_from_set) and can change at
 /// any time. Revoked peers are dropped within a few seconds. Unlike
-/// [`deny_processor`](super::snp::Snp::deny_processor), the list is not part of the policy's
+/// [`deny_processor`](mosaik_attest::snp::Snp::deny_processor), the list is not part of the policy's
 /// identity, so nodes need not update it simultaneously.
 ///
 /// A revocation of the form `processor ID issued before TIME` rejects only attestations made before
