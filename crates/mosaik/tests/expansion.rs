@@ -12,7 +12,7 @@ use {
     mosaik_primitives::{Digest, Tag},
 };
 
-pub use mosaik_primitives::UniqueId;
+pub use mosaik_primitives::{self as primitives, UniqueId};
 
 macro_rules! stream {
     ($($input:tt)*) => { mosaik_macros::__stream_impl! { $crate; $($input)* } };

@@ -212,10 +212,12 @@ impl TopicServer {
                     match reconciled.and(self.report_lost_moves(&log, lost).await) {
                         Ok(()) => *compared = inputs,
                         // The log, the registry and the erasure report what keeps failing.
-                        Err(refusal) => tracing::debug!(
-                            ?refusal,
-                            "cannot compare the shared log with the registry"
-                        ),
+                        Err(refusal) => {
+                            tracing::debug!(
+                                ?refusal,
+                                "cannot compare the shared log with the registry"
+                            );
+                        }
                     }
                 }
             }

@@ -94,10 +94,8 @@ async fn a_server_that_has_not_loaded_its_data_does_not_report_itself_as_blank()
             (None, "is starting"),
             (Some(Halted::Storage("a bad sector".into())), "a bad sector"),
         ] {
-            let unloaded = GroupStatus {
-                halted,
-                ..GroupStatus::default()
-            };
+            let mut unloaded = GroupStatus::default();
+            unloaded.halted = halted;
             let loaded = core::mem::replace(&mut *status.lock(), unloaded);
             let cause = keeper.check_registry().unwrap_err().to_string();
             *status.lock() = loaded;
