@@ -28,7 +28,9 @@
 mod permit;
 
 use {
-    crate::{
+    bytes::{Buf, BufMut, Bytes, BytesMut},
+    iroh::EndpointAddr,
+    mosaik_peers::{
         credentials::{Gate, Side, Terms},
         discovery::Discovery,
         primitives::UniqueId,
@@ -38,8 +40,6 @@ use {
         },
         util::{PeerId, impl_debug},
     },
-    bytes::{Buf, BufMut, Bytes, BytesMut},
-    iroh::EndpointAddr,
     parking_lot::Mutex,
     permit::{Permit, Rule},
     std::{collections::HashMap, sync::Arc},

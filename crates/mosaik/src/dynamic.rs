@@ -23,8 +23,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-pub use mosaik_primitives::{
-    Unreadable,
-    dynamic::{Value, ValueError},
-    shape::{Field, Id, Mismatch, Node, Number, Record, Shape, ShapeError, Variant},
+pub use mosaik_peers::dynamic::{
+    Field, Id, Mismatch, Node, Number, Record, Shape, ShapeError, Unreadable, Value, ValueError,
+    Variant,
 };

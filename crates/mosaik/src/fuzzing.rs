@@ -4,18 +4,18 @@
 
 use {
     crate::{
-        deployments::fuzzing as deployments,
+        deployments::fuzzing as deployments, functions::fuzzing as functions,
+        groups::fuzzing as groups, streams::fuzzing as streams,
+    },
+    bytes::Bytes,
+    mosaik_peers::{
         discovery::fuzzing as discovery,
-        functions::fuzzing as functions,
-        groups::fuzzing as groups,
         peer::SignedPeerEntry,
-        streams::fuzzing as streams,
         transport::links::{
             self,
             header::{Answer, Header},
         },
     },
-    bytes::Bytes,
     mosaik_primitives::{Limits, codec::decode_bounded},
 };
 
@@ -136,5 +136,5 @@ pub fn export(bytes: &[u8]) -> bool {
 
 /// Credentials files, their tickets, and the notices of servers.
 pub fn credentials(bytes: &[u8]) -> bool {
-    crate::credentials::fuzz(bytes)
+    mosaik_peers::credentials::fuzz(bytes)
 }

@@ -12,18 +12,22 @@ pub use {
     rivals::Rivals,
 };
 
-pub use crate::{
-    collections::{
-        claims::detached::QueueLease,
-        remote::pages::{Page, Piece, Pieces},
-        types::lock::LockLease,
+pub use {
+    crate::{
+        collections::{
+            claims::detached::QueueLease,
+            remote::pages::{Page, Piece, Pieces},
+            types::lock::LockLease,
+        },
+        groups::naming::MACHINE_PREFIX,
+        topics::client::{detached::TopicLease, reader::Location},
     },
-    credentials::token::TokenInfo,
-    groups::naming::MACHINE_PREFIX,
-    topics::client::{detached::TopicLease, reader::Location},
-    util::texts::{MissingType, Rejection, is_denial, is_stranded, is_unanswered},
-    util::{
-        leases::{Action, LeaseId},
-        logged::AlreadyLogged,
+    mosaik_peers::{
+        credentials::token::TokenInfo,
+        util::{
+            leases::{Action, LeaseId},
+            logged::AlreadyLogged,
+            texts::{MissingType, Rejection, is_denial, is_stranded, is_unanswered},
+        },
     },
 };

@@ -45,8 +45,6 @@
 
 #![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has control sockets"))]
 
-#[cfg(feature = "tee")]
-mod attestation;
 pub mod channels;
 pub mod collections;
 pub mod credentials;
@@ -65,7 +63,6 @@ pub mod groups;
 pub mod keepers;
 pub mod machines;
 pub mod network;
-mod peer;
 pub mod primitives;
 pub mod streams;
 #[cfg(feature = "tee")]
@@ -73,8 +70,6 @@ pub mod tee;
 pub mod testing;
 pub mod tickets;
 pub mod topics;
-mod transport;
-mod util;
 #[cfg(feature = "zones")]
 pub mod zones;
 

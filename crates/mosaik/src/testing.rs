@@ -2,13 +2,12 @@
 
 use {
     crate::{
-        discovery,
         keepers::{Role, Server},
         network::{Network, NetworkBuilder, Preset},
         topics,
-        util::impl_debug,
     },
     core::ops::Deref,
+    mosaik_peers::{discovery, util::impl_debug},
     mosaik_primitives::Digest,
     std::{io, sync::Arc},
     tempfile::TempDir,

@@ -12,11 +12,16 @@ use std::borrow::Cow;
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
     ("mosaik::keepers::object", "mosaik::keepers::admin::object"),
-    ("mosaik::peer::entry", "mosaik::discovery::entry"),
-    ("mosaik::peer::signed", "mosaik::discovery::signed"),
-    ("mosaik::peer::ticket", "mosaik::tickets::ticket"),
-    ("mosaik::peer::version", "mosaik::discovery::version"),
-    ("mosaik::tickets::group_key", "mosaik::groups::key"),
+    ("mosaik_peers::credentials::certificate", "mosaik::credentials::certificate"),
+    ("mosaik_peers::discovery::config", "mosaik::discovery::config"),
+    ("mosaik_peers::peer::entry", "mosaik::discovery::entry"),
+    ("mosaik_peers::peer::signed", "mosaik::discovery::signed"),
+    ("mosaik_peers::peer::ticket", "mosaik::tickets::ticket"),
+    ("mosaik_peers::peer::version", "mosaik::discovery::version"),
+    ("mosaik_peers::tickets::expiration", "mosaik::tickets::expiration"),
+    ("mosaik_peers::tickets::group_key", "mosaik::groups::key"),
+    ("mosaik_peers::util::inspection::plan", "mosaik::util::inspection::plan"),
+    ("mosaik_peers::util::inspection::report", "mosaik::util::inspection::report"),
 ];
 
 /// Returns [`type_name`](core::any::type_name), with the released paths of the library's types.

@@ -1,7 +1,7 @@
 //! [`Permit`]: applies grants to a channel, when it opens and for as long as it lasts (ADR 75).
 
 use {
-    crate::{
+    mosaik_peers::{
         credentials::{Gate, Side, Terms},
         discovery::Discovery,
         peer::PeerInfo,

@@ -9,11 +9,9 @@ use {
     crate::{
         groups::{ConsensusConfig, Groups, LogReplaySync, StateMachine, secrets::GroupSecret},
         network::Secret,
-        primitives::Digest,
-        tickets::TicketValidator,
-        util::impl_debug,
     },
     core::{num::NonZero, time::Duration},
+    mosaik_peers::{primitives::Digest, tickets::TicketValidator, util::impl_debug},
     parking_lot::Mutex,
     std::{
         collections::BTreeSet,

@@ -20,10 +20,9 @@ use {
             secrets::GroupSecret,
         },
         network::keepers::Refusal,
-        tickets::TicketValidator,
-        util::GroupId,
     },
     core::{any::TypeId, cmp::Reverse},
+    mosaik_peers::{tickets::TicketValidator, util::GroupId},
     mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},
     std::sync::Arc,
@@ -259,7 +258,7 @@ impl Description {
     }
 }
 
-crate::util::pinned::shapes!("descriptions of collections": Description);
+mosaik_peers::util::pinned::shapes!("descriptions of collections": Description);
 
 #[test]
 fn malformed_and_oversized_descriptions_are_refused() {

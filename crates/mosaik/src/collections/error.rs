@@ -2,13 +2,12 @@
 
 use {
     super::{Unreadable, state::Schema},
-    crate::{
-        groups::{CommandError, Halted, QueryError, StateMachine},
-        primitives::encoding::EncodeError,
-        util::texts,
-        util::{GroupId, PeerId},
-    },
+    crate::groups::{CommandError, Halted, QueryError, StateMachine},
     core::fmt,
+    mosaik_peers::{
+        primitives::encoding::EncodeError,
+        util::{GroupId, PeerId, texts},
+    },
     mosaik_primitives::ShortFmtExt,
     std::sync::Arc,
 };

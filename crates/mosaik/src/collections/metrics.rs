@@ -1,7 +1,7 @@
 //! The collections' metrics.
 
 use {
-    crate::util::{self, label, meter},
+    mosaik_peers::util::{self, label, meter},
     mosaik_primitives::Digest,
 };
 

@@ -132,7 +132,6 @@ pub(crate) mod wire;
 pub use locks::holding::Holding;
 pub(crate) use mosaik_state::collections as state;
 pub use {
-    crate::util::progress::{JobState, MAX_DELAY, Progress},
     claims::{Claim, RetryPolicy},
     config::{CollectionConfig, SyncConfig},
     definition::{
@@ -141,6 +140,7 @@ pub use {
     },
     error::{Error, Mismatch},
     migration::Migratable,
+    mosaik_peers::util::progress::{JobState, MAX_DELAY, Progress},
     reading::unreadable::Unreadable,
     replicated::{
         displaced::Displaced,
@@ -167,7 +167,7 @@ pub use {
 };
 
 /// The id of a collection. A name converts to an id by hashing.
-pub type StoreId = crate::primitives::UniqueId;
+pub type StoreId = mosaik_peers::primitives::UniqueId;
 
 /// Marks handles that can write.
 pub const WRITER: bool = true;

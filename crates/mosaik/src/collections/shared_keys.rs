@@ -7,7 +7,6 @@
 use {
     crate::{
         collections::{Error, Map},
-        discovery::Discovery,
         functions::{
             CallContext,
             handler::{
@@ -15,11 +14,14 @@ use {
                 keys::{ClaimedCall, Claiming, Kept, KeyStore, SharedClaim, SharedKeys},
             },
         },
-        primitives::{Digest, UniqueId},
-        transport::close::{Cancelled, functions::AnswerTooLarge},
     },
     core::time::Duration,
     futures::future::BoxFuture,
+    mosaik_peers::{
+        discovery::Discovery,
+        primitives::{Digest, UniqueId},
+        transport::close::{Cancelled, functions::AnswerTooLarge},
+    },
     mosaik_primitives::backoff::Backoff,
     std::sync::Arc,
 };

@@ -4,13 +4,12 @@
 use {
     super::{remote::Calls, replicated::service::Services},
     crate::{
-        discovery::Discovery,
         functions::Functions,
         groups::{Groups, sweep::Scope},
         network::{Audience, Network, Preset, keepers},
-        util::GroupId,
     },
     core::time::Duration,
+    mosaik_peers::{discovery::Discovery, util::GroupId},
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
     tokio::time::timeout,
@@ -50,7 +49,7 @@ impl Site {
     /// Returns the text by which claims name this node.
     pub(crate) fn worker(&self) -> String {
         let links = self.discovery.links();
-        crate::util::progress::worker_label(links.probes().name(), &links.local_id())
+        mosaik_peers::util::progress::worker_label(links.probes().name(), &links.local_id())
     }
 
     pub(crate) fn of(network: &Network) -> Arc<Self> {

@@ -4,7 +4,7 @@
 //! that they can evolve: any struct matches any struct, and any enum matches any enum.
 
 use {
-    crate::primitives::{
+    mosaik_peers::primitives::{
         Datum, Digest,
         shape::{Node, Shape},
     },

@@ -2,9 +2,9 @@
 
 use {
     super::error::WriteRejection,
-    crate::primitives::{Datum, encoding::DecodeError},
     bytes::{Bytes, BytesMut},
     core::hash::Hash,
+    mosaik_peers::primitives::{Datum, encoding::DecodeError},
     mosaik_primitives::{EncodeError, datum::Audience},
 };
 

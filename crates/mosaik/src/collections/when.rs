@@ -2,11 +2,9 @@
 
 use {
     super::{Error, Version},
-    crate::{
-        groups::{self, Index, Stall},
-        util::{PeerId, impl_debug},
-    },
+    crate::groups::{self, Index, Stall},
     core::{future::Future, pin::Pin, time::Duration},
+    mosaik_peers::util::{PeerId, impl_debug},
     std::sync::Arc,
 };
 

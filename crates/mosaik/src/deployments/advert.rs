@@ -7,7 +7,7 @@ use {
         error::ServeError,
         fingerprint::{DeploymentId, FieldDigest, Fingerprint, Intent},
     },
-    crate::peer::{PeerEntry, Ticket, TicketClass},
+    mosaik_peers::peer::{PeerEntry, Ticket, TicketClass},
     mosaik_primitives::codec::Versioned,
     serde::{Deserialize, Serialize},
     std::collections::HashSet,
@@ -117,7 +117,7 @@ fn missing<'f>(of: &'f [FieldDigest], from: &[FieldDigest]) -> impl Iterator<Ite
     absent.map(|field| field.name.as_str())
 }
 
-crate::util::pinned::shapes!("adverts": Advert);
+mosaik_peers::util::pinned::shapes!("adverts": Advert);
 
 #[cfg(test)]
 mod tests {

@@ -2,8 +2,8 @@
 
 use {
     super::canonical::{Canonical, encoded},
-    crate::tickets::TicketValidator,
     core::fmt,
+    mosaik_peers::tickets::TicketValidator,
     mosaik_primitives::UniqueId,
     std::{borrow::Cow, collections::BTreeMap, sync::Arc},
 };

@@ -6,7 +6,7 @@ use {
         fingerprint::DeploymentId,
         successor::Successor,
     },
-    crate::{tickets::Denial, util::PeerId},
+    mosaik_peers::{tickets::Denial, util::PeerId},
 };
 
 /// Why a node did not bind to a deployment. Nothing was sent to the service, so it is safe to retry.

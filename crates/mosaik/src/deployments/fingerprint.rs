@@ -6,7 +6,7 @@ use {
         configuration::{Configuration, Encoded, Fields, Instance},
         surface::Item,
     },
-    crate::util::impl_debug,
+    mosaik_peers::util::impl_debug,
     mosaik_primitives::{Digest, UniqueId},
     serde::{Deserialize, Serialize},
 };

@@ -6,7 +6,7 @@ use {
         fingerprint::{DeploymentId, Fingerprint, Intent},
         successor::Successor,
     },
-    crate::peer::PeerEntry,
+    mosaik_peers::peer::PeerEntry,
     std::collections::{BTreeMap, btree_map::Entry},
 };
 

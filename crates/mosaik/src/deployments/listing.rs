@@ -7,7 +7,7 @@ use {
         history::History,
         successor::Successor,
     },
-    crate::{discovery::Catalog, util::PeerId},
+    mosaik_peers::{discovery::Catalog, util::PeerId},
     std::collections::{BTreeMap, BTreeSet, HashMap},
 };
 

@@ -6,13 +6,13 @@ use {
         fingerprint::{DeploymentId, Fingerprint},
         history::History,
     },
-    crate::{
+    core::time::Duration,
+    metrics::Counter,
+    mosaik_peers::{
         discovery::{Discovery, Held},
         peer::{PeerEntry, PeerEntryVersion},
         util::{self, ByReason, PeerId, meter},
     },
-    core::time::Duration,
-    metrics::Counter,
     mosaik_primitives::ShortFmtExt,
     parking_lot::Mutex,
     std::{

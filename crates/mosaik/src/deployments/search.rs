@@ -9,11 +9,11 @@ use {
         observer::{Observer, Peers, READ_INTERVAL},
         surface::Item,
     },
-    crate::{
+    core::{pin::pin, time::Duration},
+    mosaik_peers::{
         tickets::{Denial, Policy},
         util::PeerId,
     },
-    core::{pin::pin, time::Duration},
     std::collections::BTreeMap,
     tokio::time::sleep,
 };

@@ -10,7 +10,7 @@ use {
         successor::Successor,
         surface::Node,
     },
-    crate::discovery::Held,
+    mosaik_peers::discovery::Held,
     mosaik_primitives::UniqueId,
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},

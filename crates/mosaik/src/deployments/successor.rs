@@ -6,12 +6,12 @@ use {
         error::SuccessorError,
         fingerprint::{DeploymentId, Fingerprint, Intent},
     },
-    crate::{
+    bytes::Bytes,
+    iroh::{PublicKey, SecretKey, Signature},
+    mosaik_peers::{
         peer::{PeerEntry, Ticket, TicketClass},
         util::impl_debug,
     },
-    bytes::Bytes,
-    iroh::{PublicKey, SecretKey, Signature},
     mosaik_primitives::{Digest, UniqueId, codec::Versioned},
     serde::{Deserialize, Serialize},
 };
@@ -225,7 +225,7 @@ impl_debug! {
     }
 }
 
-crate::util::pinned::shapes!("successor records": Successor, Record);
+mosaik_peers::util::pinned::shapes!("successor records": Successor, Record);
 
 #[cfg(test)]
 mod tests {

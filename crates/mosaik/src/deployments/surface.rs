@@ -6,14 +6,16 @@ use {
     super::{canonical::hash, configuration::Access, fingerprint::DeploymentId},
     crate::{
         collections::{CollectionConfig, CollectionFromDef},
-        discovery::Discovery,
         functions::{Functions, caller, handler},
         network::Network,
-        primitives::{Datum, UniqueId},
         streams::{Streams, consumer, producer},
-        tickets::{Policy, TicketValidator},
     },
     core::time::Duration,
+    mosaik_peers::{
+        discovery::Discovery,
+        primitives::{Datum, UniqueId},
+        tickets::{Policy, TicketValidator},
+    },
     std::sync::Arc,
 };
 

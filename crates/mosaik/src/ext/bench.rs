@@ -1,8 +1,8 @@
 //! Entry points for the benchmarks of ticket validation.
 
 use {
-    crate::{
-        network::Network,
+    crate::network::Network,
+    mosaik_peers::{
         peer::{PeerEntry, PeerInfo, Ticket},
         tickets::{Policy, TicketValidator},
         util::PeerId,

@@ -1,9 +1,11 @@
 //! Opens declared functions on a [`Network`].
 
-use crate::{
-    functions::{CallContext, handler::BuilderError},
-    network::Network,
-    primitives::Datum,
+use {
+    crate::{
+        functions::{CallContext, handler::BuilderError},
+        network::Network,
+    },
+    mosaik_peers::primitives::Datum,
 };
 
 /// Opens handlers of one function. Implemented by the types that `function!` declares.

@@ -3,11 +3,10 @@
 use {
     crate::{
         network::Network,
-        primitives::Datum,
         streams::{StreamDef, consumer, definition::definition, producer},
-        util::StreamId,
     },
     core::marker::PhantomData,
+    mosaik_peers::{primitives::Datum, util::StreamId},
 };
 
 /// Opens the producer of one stream. Implemented by the types that `stream!` declares.

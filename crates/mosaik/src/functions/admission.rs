@@ -1,7 +1,7 @@
 //! Mixes a function's ticket requirements into its id.
 
 use {
-    crate::{tickets::TicketValidator, util::FunctionId},
+    mosaik_peers::{tickets::TicketValidator, util::FunctionId},
     std::sync::Arc,
 };
 
@@ -24,7 +24,7 @@ pub(super) fn effective_id(
 mod tests {
     use {
         super::*,
-        crate::tickets::{Hs256, Jwt},
+        mosaik_peers::tickets::{Hs256, Jwt},
     };
 
     #[test]

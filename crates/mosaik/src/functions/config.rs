@@ -25,7 +25,7 @@ pub struct ConfigBuilder {
     call_timeout: Option<Duration>,
 }
 
-crate::util::builder_error!(ConfigBuilderError);
+mosaik_peers::util::builder_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// The call timeout, including the time to find a handler. Default: 30 s.

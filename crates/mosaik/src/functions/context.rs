@@ -2,16 +2,16 @@
 
 use {
     super::trace::TraceContext,
-    crate::{
-        discovery::Discovery,
-        peer::{PeerEntry, PeerInfo},
-        primitives::{Digest, UniqueId},
-        util::impl_debug,
-    },
     core::{
         future::Future,
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
+    },
+    mosaik_peers::{
+        discovery::Discovery,
+        peer::{PeerEntry, PeerInfo},
+        primitives::{Digest, UniqueId},
+        util::impl_debug,
     },
     std::sync::Arc,
     tokio::{sync::Notify, time::Instant},

@@ -2,14 +2,14 @@
 
 use {
     super::{caller, context::CallContext, handle::Functions, handler},
-    crate::{
-        primitives::Datum,
-        util::{FunctionId, impl_debug},
-    },
     core::{
         future::Future,
         hash::{Hash, Hasher},
         marker::PhantomData,
+    },
+    mosaik_peers::{
+        primitives::Datum,
+        util::{FunctionId, impl_debug},
     },
     mosaik_primitives::stable_type_name,
 };

@@ -12,7 +12,8 @@ use {
         metrics::Meter,
         requirements::{INQUIRY, Variants},
     },
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         credentials::{Owner, guest::Guest},
         discovery::Discovery,
         peer::PeerInfo,
@@ -26,7 +27,6 @@ use {
             label,
         },
     },
-    core::time::Duration,
     parking_lot::RwLock,
     std::{collections::HashMap, sync::Arc},
     tokio::time::timeout,

@@ -1,6 +1,6 @@
 //! The functions' metrics.
 
-use crate::util::meter;
+use mosaik_peers::util::meter;
 
 meter! {
     pub(super) struct Meter {

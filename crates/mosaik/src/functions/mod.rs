@@ -57,16 +57,14 @@ mod types;
 mod wire;
 
 pub use {
-    crate::{
-        ext::functions::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf},
-        util::FunctionId,
-    },
+    crate::ext::functions::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf},
     caller::{CallError, Caller, Preference},
     config::{Config, ConfigBuilder, ConfigBuilderError},
     context::CallContext,
     definition::{Function, FunctionDef},
     handle::Functions,
     handler::Handler,
+    mosaik_peers::util::FunctionId,
     trace::{InvalidTrace, TraceContext},
     types::Shapes,
 };

@@ -14,7 +14,7 @@
 
 use {
     super::admission::Validators,
-    crate::util::FunctionId,
+    mosaik_peers::util::FunctionId,
     mosaik_primitives::codec::{BoundedDecodeError, Versioned},
     serde::{Deserialize, Serialize},
 };
@@ -104,7 +104,7 @@ impl Variants {
     }
 }
 
-crate::util::pinned::shapes!("call requirements": Variants);
+mosaik_peers::util::pinned::shapes!("call requirements": Variants);
 
 #[cfg(test)]
 mod tests {

@@ -5,12 +5,12 @@
 //! running it. Types without a shape always match.
 
 use {
-    crate::{
+    bytes::Bytes,
+    core::error::Error,
+    mosaik_peers::{
         dynamic::{Node, Value, ValueError},
         primitives::Datum,
     },
-    bytes::Bytes,
-    core::error::Error,
     mosaik_primitives::{
         Digest,
         codec::Versioned,
@@ -63,7 +63,7 @@ impl Shapes {
         Self {
             request: shape(&described.request),
             response: shape(&described.answer)
-                .inspect(|shape| crate::util::warn_if_doubtful(shape)),
+                .inspect(|shape| mosaik_peers::util::warn_if_doubtful(shape)),
             error: shape(&described.error),
             is_streaming: false,
         }
@@ -273,7 +273,7 @@ fn reading(reader: Option<&Arc<Shape>>, writer: &[u8]) -> Result<Reading, Mismat
     }
 }
 
-crate::util::pinned::shapes!("call types": Described);
+mosaik_peers::util::pinned::shapes!("call types": Described);
 
 #[cfg(test)]
 mod tests {

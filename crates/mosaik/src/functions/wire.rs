@@ -14,10 +14,10 @@
 
 use {
     super::trace::TraceContext,
-    crate::transport::links::Reader,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     core::time::Duration,
     iroh::endpoint::ReadExactError,
+    mosaik_peers::transport::links::Reader,
     mosaik_primitives::{
         Digest, EncodeError,
         codec::{self, BoundedDecodeError},
@@ -245,7 +245,7 @@ pub(super) async fn next(
     Ok(head.frame(value))
 }
 
-crate::util::pinned::shapes!("call handshakes": Ask);
+mosaik_peers::util::pinned::shapes!("call handshakes": Ask);
 
 #[cfg(test)]
 mod tests {
@@ -267,7 +267,7 @@ mod tests {
         let samples = frames
             .into_iter()
             .flat_map(|frame| frame.encode(reply.encode().into()));
-        crate::util::pinned::bytes("call frames", samples);
+        mosaik_peers::util::pinned::bytes("call frames", samples);
     }
 
     fn ask(request_bytes: u32) -> Ask {

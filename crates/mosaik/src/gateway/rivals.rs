@@ -1,9 +1,10 @@
 //! [`Rivals`]: reports the functions for which a gateway's calls may reach more than one service.
 
 use {
-    crate::{
+    crate::network::Network,
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Discovery,
-        network::Network,
         util::{
             FunctionId, impl_debug,
             inspection::{
@@ -13,7 +14,6 @@ use {
             report,
         },
     },
-    core::time::Duration,
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},
     tokio::time::Instant,

@@ -25,8 +25,8 @@ use {
         query::QueryResultAt,
         replica::Replica,
     },
-    crate::{transport::tasks::Tasks, util::PeerId},
     bytes::Bytes,
+    mosaik_peers::{transport::tasks::Tasks, util::PeerId},
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{
         self, CommittedEntry, LogIndex, Outcome, ReadOutcome, SnapshotMeta,

@@ -5,13 +5,13 @@
 
 use {
     super::machine::StateMachine,
-    crate::{
+    core::{fmt, future::Future, marker::PhantomData, time::Duration},
+    iroh::endpoint::ApplicationClose,
+    mosaik_peers::{
         peer::SignedPeerEntry,
         transport::CloseReason,
         util::{PeerId, impl_debug},
     },
-    core::{fmt, future::Future, marker::PhantomData, time::Duration},
-    iroh::endpoint::ApplicationClose,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::Level,
     parking_lot::Mutex,

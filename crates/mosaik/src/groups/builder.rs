@@ -15,7 +15,7 @@ use {
         replica::MachineFactory,
         secrets::GroupSecret,
     },
-    crate::{tickets::TicketValidator, util::impl_debug},
+    mosaik_peers::{tickets::TicketValidator, util::impl_debug},
     mosaik_primitives::shape::Shape,
     std::sync::Arc,
 };

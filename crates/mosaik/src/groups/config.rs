@@ -10,12 +10,12 @@ use {
         secrets::{self, GroupSecret},
         sync::StateSync,
     },
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         peer::{Membership, SignedPeerEntry},
         tickets::{Expiration, InvalidTicket, TicketValidator},
         util::{GroupId, impl_debug, inspection::report::Subject, report},
     },
-    core::time::Duration,
     mosaik_primitives::{Datum, Digest, UniqueId, shape::Shape, stable_type_name},
     std::sync::Arc,
 };
@@ -52,7 +52,7 @@ impl Config {
 #[must_use = "a builder does nothing until it is built"]
 pub struct ConfigBuilder(Config);
 
-crate::util::builder_error!(ConfigBuilderError);
+mosaik_peers::util::builder_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// Sets [`Config::handshake_timeout`].
@@ -369,7 +369,8 @@ impl_debug! {
 mod tests {
     use {
         super::*,
-        crate::{discovery::PeerEntry, groups::NoOp, tickets::TicketClass},
+        crate::groups::NoOp,
+        mosaik_peers::{discovery::PeerEntry, tickets::TicketClass},
     };
 
     struct Signed(&'static str);

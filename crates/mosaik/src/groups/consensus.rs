@@ -238,7 +238,7 @@ impl ConsensusConfig {
 #[must_use = "a builder does nothing until it is built"]
 pub struct ConsensusConfigBuilder(ConsensusConfig);
 
-crate::util::builder_error!(ConsensusConfigBuilderError);
+mosaik_peers::util::builder_error!(ConsensusConfigBuilderError);
 
 macro_rules! setters {
     ($($setter:ident: $field:ident: $type:ty),* $(,)?) => { $(

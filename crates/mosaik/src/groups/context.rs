@@ -7,8 +7,8 @@ use {
         index::Term,
         machine::{QueryResult, StateMachine},
     },
-    crate::util::{GroupId, NetworkId, PeerId},
     core::{cell::Cell, time::Duration},
+    mosaik_peers::util::{GroupId, NetworkId, PeerId},
     mosaik_primitives::time::UnixMillis,
     std::time::SystemTime,
 };

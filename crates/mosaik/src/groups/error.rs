@@ -2,8 +2,10 @@
 
 use {
     super::{Link, cursor::Cursor, index::Index, machine::StateMachine},
-    crate::{discovery, primitives::encoding::EncodeError, transport::LinkError, util::texts},
     core::fmt,
+    mosaik_peers::{
+        discovery, primitives::encoding::EncodeError, transport::LinkError, util::texts,
+    },
     mosaik_state::collections::LacksLevel,
     std::sync::Arc,
 };

@@ -6,8 +6,8 @@ use {
         index::{Index, Term},
         stall::Stall,
     },
-    crate::util::PeerId,
     iroh::endpoint::ApplicationClose,
+    mosaik_peers::util::PeerId,
     mosaik_primitives::Digest,
 };
 

@@ -9,7 +9,7 @@ use {
         keeping::{HostingMode, NodeRole},
         peer_policy::{Side, Verdict},
     },
-    crate::{
+    mosaik_peers::{
         credentials::{Access, Refused},
         peer::PeerEntry,
     },

@@ -21,12 +21,12 @@ use {
         status::GroupStatus,
         when::When,
     },
-    crate::{
+    bytes::{Bytes, BytesMut},
+    core::{fmt, future::Future, panic::AssertUnwindSafe},
+    mosaik_peers::{
         primitives::Datum,
         util::{GroupId, PeerId, impl_debug, inspection::report::GroupReport},
     },
-    bytes::{Bytes, BytesMut},
-    core::{fmt, future::Future, panic::AssertUnwindSafe},
     mosaik_primitives::{ShortFmtExt, datum::Audience},
     mosaik_protocol::consensus::{NotDone, Outcome, limits},
     std::{panic::catch_unwind, sync::Arc},
@@ -40,7 +40,7 @@ const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 pub(super) struct Inner<M: StateMachine> {
     pub(super) slot: Slot,
     pub(super) local: PeerId,
-    pub(super) discovery: crate::discovery::Discovery,
+    pub(super) discovery: mosaik_peers::discovery::Discovery,
     pub(super) config: Arc<GroupConfig>,
     pub(super) shared: Arc<Shared>,
     pub(super) applier: Arc<Applier<M>>,
@@ -218,7 +218,7 @@ impl<M: StateMachine> Group<M> {
     /// longer.
     ///
     /// ```
-    #[doc = crate::util::example!(group)]
+    #[doc = mosaik_peers::util::example!(group)]
     /// let first = group.execute(2).await?;
     /// let second = group.execute(3).await?;
     /// assert!(first < second);
@@ -293,7 +293,7 @@ impl<M: StateMachine> Group<M> {
     /// `query_timeout`, unless applying those commands takes longer.
     ///
     /// ```
-    #[doc = crate::util::example!(group)]
+    #[doc = mosaik_peers::util::example!(group)]
     /// group.execute_many([2, 3]).await?;
     /// let sum: u64 = group.query((), mosaik::Strong).await?.into();
     /// assert_eq!(sum, 5);
@@ -477,7 +477,7 @@ enum NotSent {
     Nothing,
     TooMany,
     TooLarge(usize),
-    Encoding(crate::primitives::encoding::EncodeError),
+    Encoding(mosaik_peers::primitives::encoding::EncodeError),
     Unreadable(String),
     Overloaded,
     NotAllowed,

@@ -8,15 +8,15 @@ use {
         leading::Leading,
         peer_policy::{Intent, PeerPolicy},
     },
-    crate::{
+    bytes::Bytes,
+    core::sync::atomic::AtomicBool,
+    mosaik_peers::{
         credentials::Access,
         util::{
             GroupId, PeerId,
             inspection::report::{Problem, Subject, TopicReport},
         },
     },
-    bytes::Bytes,
-    core::sync::atomic::AtomicBool,
     mosaik_protocol::consensus::Keeping,
     mosaik_state::cluster::Generation,
     parking_lot::Mutex,

@@ -4,8 +4,8 @@ use {
     super::{
         driver::Action, handle::Group, machine::StateMachine, stall::Stall, status::GroupStatus,
     },
-    crate::util::PeerId,
     core::time::Duration,
+    mosaik_peers::util::PeerId,
     tokio::time::{Instant, sleep},
 };
 

@@ -2,7 +2,8 @@
 
 use {
     super::{ConsensusConfig, GroupConfig, GroupKey, NoOp},
-    crate::{
+    iroh::{EndpointAddr, SecretKey},
+    mosaik_peers::{
         discovery::{
             Catalog,
             waiting::{Need, explanation},
@@ -13,7 +14,6 @@ use {
         },
         util::NetworkId,
     },
-    iroh::{EndpointAddr, SecretKey},
     std::{collections::BTreeSet, sync::Arc},
 };
 

@@ -1,6 +1,6 @@
 //! The groups' metrics.
 
-use crate::util::meter;
+use mosaik_peers::util::meter;
 
 meter! {
     /// The metrics of one group on one node.

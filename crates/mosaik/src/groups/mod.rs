@@ -72,7 +72,6 @@ pub(crate) use {
 pub(crate) use driver::warden::{Permit, Warden};
 
 pub use {
-    crate::{tickets::group_key::GroupKey, transport::group_link::Link, util::GroupId},
     bond::{Bond, Bonds},
     builder::GroupBuilder,
     config::{Config, ConfigBuilder, ConfigBuilderError, Durability, GroupConfig},
@@ -91,6 +90,7 @@ pub use {
         Command, LeadershipPreference, NoOp, Query, QueryResult, StateMachine, StateMachineMessage,
     },
     manage::ManageError,
+    mosaik_peers::{tickets::group_key::GroupKey, transport::group_link::Link, util::GroupId},
     query::{Consistency, QueryResultAt},
     registry::Groups,
     stall::Stall,

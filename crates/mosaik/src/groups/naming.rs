@@ -1,7 +1,7 @@
 //! The names that the layers below collections need: earlier groups with the same name, and the
 //! tags and functions that their nodes publish.
 
-use {crate::util::GroupId, mosaik_primitives::Digest};
+use {mosaik_peers::util::GroupId, mosaik_primitives::Digest};
 
 /// The functions through which handles without a replica reach collections.
 pub(crate) const CALL: &str = "mosaik.clients.call";

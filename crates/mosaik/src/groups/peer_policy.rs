@@ -44,7 +44,7 @@ pub(crate) struct PeerPolicy {
     /// For the registry, the only cluster that this keeper joins.
     pub(crate) pinned: Option<u64>,
     /// Makes a member with credentials review its bonds when the grants have changed.
-    pub(crate) grants: Option<crate::credentials::Version>,
+    pub(crate) grants: Option<mosaik_peers::credentials::Version>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

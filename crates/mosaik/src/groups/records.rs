@@ -6,8 +6,8 @@
 
 use {
     super::{GroupConfig, Halted, has_history},
-    crate::util::{GroupId, replace_file},
     bytes::Bytes,
+    mosaik_peers::util::{GroupId, replace_file},
     mosaik_primitives::{Digest, shape::Shape},
     mosaik_storage::{DiskStore, LogStore},
     parking_lot::Mutex,
@@ -165,4 +165,4 @@ impl Records {
     }
 }
 
-crate::util::pinned::shapes!("the records of programs' groups": Content);
+mosaik_peers::util::pinned::shapes!("the records of programs' groups": Content);

@@ -33,16 +33,16 @@ use {
         sync::LogReplaySync,
         when::When,
     },
-    crate::{
-        discovery::{Discovery, StartOrder, waiting},
-        transport::links::Links,
-        util::{GroupId, PeerId, impl_debug, label},
-    },
     core::{
         any::{Any, TypeId},
         time::Duration,
     },
     managed::Managed,
+    mosaik_peers::{
+        discovery::{Discovery, StartOrder, waiting},
+        transport::links::Links,
+        util::{GroupId, PeerId, impl_debug, label},
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_protocol::consensus::{self, GroupKeyId, PeerKey},
     mosaik_storage::{DiskStore, LogStore},
@@ -395,7 +395,7 @@ impl Groups {
     pub(crate) fn take_role(
         &self,
         is_client: bool,
-        access: Option<Arc<crate::credentials::Access>>,
+        access: Option<Arc<mosaik_peers::credentials::Access>>,
     ) -> Arc<Signals> {
         Arc::clone(
             &self

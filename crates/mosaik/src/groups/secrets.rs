@@ -9,7 +9,8 @@ use {
         naming::closed_tag,
         registry::{Groups, Overview},
     },
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Discovery,
         util::{
             GroupId, PeerId,
@@ -17,7 +18,6 @@ use {
             report,
         },
     },
-    core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_storage::{DiskStore, LogStore},
     std::collections::{BTreeSet, HashMap},
@@ -69,7 +69,8 @@ async fn stored_groups(store: Option<DiskStore>) -> Result<Vec<GroupId>, String>
     let Some(mut store) = store else {
         return Ok(Vec::new());
     };
-    let read = crate::util::spawn_blocking(move || store.groups().map_err(|why| why.to_string()));
+    let read =
+        mosaik_peers::util::spawn_blocking(move || store.groups().map_err(|why| why.to_string()));
     read.await.map_err(|why| why.to_string())?
 }
 

@@ -2,11 +2,8 @@
 
 use {
     super::status::Role,
-    crate::{
-        util::texts::VOTERS_MISSING,
-        util::{GroupId, NetworkId, PeerId},
-    },
     core::fmt,
+    mosaik_peers::util::{GroupId, NetworkId, PeerId, texts::VOTERS_MISSING},
     mosaik_primitives::ShortFmtExt,
 };
 

@@ -6,7 +6,7 @@ use {
         index::{Index, Term},
         stall::Stall,
     },
-    crate::util::{PeerId, inspection::report::Problem},
+    mosaik_peers::util::{PeerId, inspection::report::Problem},
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Member},
 };

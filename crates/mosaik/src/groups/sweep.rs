@@ -6,11 +6,11 @@
 
 use {
     super::Groups,
-    crate::util::GroupId,
     core::{
         sync::atomic::{AtomicU64, Ordering::Relaxed},
         time::Duration,
     },
+    mosaik_peers::util::GroupId,
     parking_lot::Mutex,
     std::{
         collections::{BTreeMap, BTreeSet, VecDeque},

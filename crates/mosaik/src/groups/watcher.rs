@@ -5,8 +5,8 @@ use {
         index::{Index, IndexRange},
         when::Progress,
     },
-    crate::util::impl_debug,
     core::{fmt, future::Future, marker::PhantomData},
+    mosaik_peers::util::impl_debug,
     tokio::sync::watch,
 };
 

@@ -11,8 +11,8 @@ use {
         stall::Stall,
         watcher::{CursorWatcher, Place},
     },
-    crate::util::PeerId,
     core::future::Future,
+    mosaik_peers::util::PeerId,
     tokio::sync::watch,
 };
 

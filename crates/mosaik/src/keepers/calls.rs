@@ -3,13 +3,13 @@
 
 use {
     super::object::Error,
-    crate::{
-        collections::wire::is_proof,
+    crate::collections::wire::is_proof,
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId},
     },
-    bytes::Bytes,
-    core::time::Duration,
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{Generation, Stamp},

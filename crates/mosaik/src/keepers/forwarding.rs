@@ -17,11 +17,11 @@ use {
             positional::{self, Caller, Message, Refused},
         },
         topics::state::Rules,
-        util::{GroupId, PeerId, inspection::report::TopicReport},
     },
     bytes::Bytes,
     core::time::Duration,
     futures::{Stream, StreamExt},
+    mosaik_peers::util::{GroupId, PeerId, inspection::report::TopicReport},
     serde::{Deserialize, Serialize},
     std::sync::Arc,
     tokio::time::timeout,
@@ -156,4 +156,4 @@ impl Forwarder {
     }
 }
 
-crate::util::pinned::shapes!("errands between servers": Call<ForwardedRequest>, Finding);
+mosaik_peers::util::pinned::shapes!("errands between servers": Call<ForwardedRequest>, Finding);

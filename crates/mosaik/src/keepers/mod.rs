@@ -35,8 +35,8 @@ use {
 };
 pub use {
     crate::network::keepers::{ClusterId, FeatureLevel, Role, RoleError, ServerLevel},
-    crate::util::inspection::plan::{Plan, PlanState, PlannedServer, PlannedStep},
     admin::{Cluster, Grants, Limit, export_backup},
+    mosaik_peers::util::inspection::plan::{Plan, PlanState, PlannedServer, PlannedStep},
     mosaik_state::cluster::grants::{Grant, Right},
     object::{Erasure, Error, Listing, Object, ObjectState, Selection},
     server::Server,

@@ -2,15 +2,12 @@
 
 use {
     super::{admin, collections::CollectionServer, topics},
-    crate::{
-        discovery::Validators,
-        network::{
-            Network,
-            keepers::{Keeper, RoleError},
-        },
-        tickets::TicketValidator,
+    crate::network::{
+        Network,
+        keepers::{Keeper, RoleError},
     },
     core::convert::Infallible,
+    mosaik_peers::{discovery::Validators, tickets::TicketValidator},
     std::sync::Arc,
 };
 

@@ -2,9 +2,10 @@
 
 use {
     super::Error,
-    crate::{groups::ConsensusConfig, tickets::TicketValidator, topics, util::impl_debug},
+    crate::{groups::ConsensusConfig, topics},
     core::{ops::RangeInclusive, time::Duration},
     mosaik_machines::MAX_SHARDS,
+    mosaik_peers::{tickets::TicketValidator, util::impl_debug},
     std::sync::Arc,
 };
 

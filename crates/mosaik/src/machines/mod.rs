@@ -31,7 +31,7 @@
 //!
 //! mosaik::machine!(Total = Sum, "total");
 //!
-#![doc = crate::util::example!(two_nodes)]
+#![doc = mosaik_peers::util::example!(two_nodes)]
 //! let _member = Total::member(network)?;
 //! let total = Total::client(other);
 //! assert_eq!(total.execute(2).id("first").await?, 2);

@@ -2,9 +2,10 @@
 
 use {
     super::{Error, Types},
-    crate::{groups::naming::MACHINE_PREFIX, topics::state::check_name, util::FunctionId},
+    crate::{groups::naming::MACHINE_PREFIX, topics::state::check_name},
     bytes::Bytes,
     mosaik_machines::{Encoded, Link, MAX_COMMAND_BYTES, Order, Page, Pair, Pending, Shard},
+    mosaik_peers::util::FunctionId,
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{MachineDescription, Stamp, grants::Need},
@@ -151,4 +152,4 @@ pub(super) fn unexpected() -> Refusal {
     .uncertain(true)
 }
 
-crate::util::pinned::shapes!("machines' messages": Call, Response, Refusal);
+mosaik_peers::util::pinned::shapes!("machines' messages": Call, Response, Refusal);

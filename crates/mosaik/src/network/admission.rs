@@ -7,14 +7,14 @@ use {
         environment::{self, NETWORK_KEY, NETWORK_KEY_FILE},
         keys::{self, KeyFile},
     },
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         transport::{
             Audience,
             keys::{Key, Keyring},
         },
         util::{NetworkId, blocking, impl_debug, paths::anchored},
     },
-    core::time::Duration,
     std::{path::PathBuf, sync::Arc},
     tokio::sync::watch,
 };
@@ -38,7 +38,7 @@ impl_debug! { Choices { files, is_open, is_open_by_option, .. } }
 impl Choices {
     pub(super) fn add_file(&mut self, path: PathBuf) {
         // A key that was given as a path must stay recognizable, or an error would show it.
-        let is_key = crate::util::paths::is_content(&path);
+        let is_key = mosaik_peers::util::paths::is_content(&path);
         self.files.push(if is_key { path } else { anchored(path) });
     }
 

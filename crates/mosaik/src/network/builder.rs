@@ -14,11 +14,14 @@ use {
         ticket_file::TicketFile,
     },
     crate::{
-        credentials::Required,
-        discovery::{self, Location, Reach, Seed, Validators},
         functions,
         groups::{self, NodeStore, Warden},
         streams,
+    },
+    iroh::{RelayMode, SecretKey},
+    mosaik_peers::{
+        credentials::Required,
+        discovery::{self, Location, Reach, Seed, Validators},
         tickets::{Ticket, TicketValidator},
         transport::{Audience, Preset},
         util::{
@@ -26,7 +29,6 @@ use {
             paths::{anchored, shown_path},
         },
     },
-    iroh::{RelayMode, SecretKey},
     mosaik_primitives::Limits,
     rustls_pki_types::CertificateDer,
     std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc},

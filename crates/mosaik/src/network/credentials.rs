@@ -2,15 +2,17 @@
 //! problems.
 
 use {
-    super::{
-        Network, NetworkId, environment::check_private, keepers::Role, ticket_file::read_text,
-    },
-    crate::{
+    super::{Network, environment::check_private, keepers::Role, ticket_file::read_text},
+    chrono::{DateTime, Utc},
+    core::time::Duration,
+    futures::future::join_all,
+    mosaik_peers::{
         credentials::{Access, Credentials, Error, Holder, Refused},
         discovery::Discovery,
         peer::{PeerEntry, PeerInfo},
         tickets::Ticket,
         util::{
+            NetworkId,
             inspection::{
                 Probe, problem_kind,
                 report::{Problem, Report, Subject},
@@ -19,9 +21,6 @@ use {
             report,
         },
     },
-    chrono::{DateTime, Utc},
-    core::time::Duration,
-    futures::future::join_all,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::{
@@ -128,7 +127,7 @@ impl CredentialsFile {
             Arc::clone(&self.access),
             self.path.display(),
         );
-        let outcome = crate::util::blocking(move || access.replace(read(&path)?)).await;
+        let outcome = mosaik_peers::util::blocking(move || access.replace(read(&path)?)).await;
         let before = core::mem::replace(&mut *self.failure.lock(), outcome.clone().err());
         match &outcome {
             Ok(true) => {

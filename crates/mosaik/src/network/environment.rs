@@ -4,13 +4,13 @@ mod mistakes;
 
 pub use {
     super::ticket_file::bare_token,
-    crate::util::{
+    mistakes::Mistake,
+    mosaik_peers::util::{
         paths::{anchored, has_secret_label, shown_path, sync_parent},
         private_file::check_private,
         replace_file, replace_public_file,
         variables::{RUNTIME_DIR, is_set, path, text},
     },
-    mistakes::Mistake,
     mosaik_state::cluster::placement::check_tag,
 };
 use {
@@ -19,12 +19,12 @@ use {
         keepers::Role,
         ticket_file::{TicketFile, read_text},
     },
-    crate::{
+    core::{fmt::Display, net::SocketAddr, num::NonZero},
+    iroh::SecretKey,
+    mosaik_peers::{
         discovery::{Location, Seed},
         tickets::Unproven,
     },
-    core::{fmt::Display, net::SocketAddr, num::NonZero},
-    iroh::SecretKey,
     mosaik_primitives::{Digest, text::strip_bom},
     std::{
         env,

@@ -1,11 +1,12 @@
 //! Why a network could not start, and the reasons for which connections end.
 
 use {
-    crate::{discovery, functions, groups, streams, transport::UnknownPreset},
+    crate::{functions, groups, streams},
     iroh::endpoint::{BindError, InvalidSocketAddr},
+    mosaik_peers::{discovery, transport::UnknownPreset},
 };
 
-pub use crate::transport::close::CloseReason;
+pub use mosaik_peers::transport::close::CloseReason;
 
 /// Why a network could not start. No part of it is left running.
 #[derive(Debug, thiserror::Error)]
@@ -77,7 +78,7 @@ pub enum Error {
     Role(#[from] super::keepers::RoleError),
     /// The credentials file cannot be used, or a secured server lacks one.
     #[error("Credentials error: {0}")]
-    Credentials(#[from] crate::credentials::Error),
+    Credentials(#[from] mosaik_peers::credentials::Error),
     /// A network key is empty, short or an unexpanded variable, or its file is unreadable or not
     /// private.
     #[error("Network key error: {0}")]

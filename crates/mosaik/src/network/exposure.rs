@@ -1,12 +1,12 @@
 //! Finds the setting by which a node would reach other machines, or be reached from them.
 
 use {
-    crate::{
+    core::net::{IpAddr, SocketAddr},
+    iroh::RelayMode,
+    mosaik_peers::{
         discovery::{ConfigBuilder, Seed},
         transport::Preset,
     },
-    core::net::{IpAddr, SocketAddr},
-    iroh::RelayMode,
     std::collections::BTreeSet,
 };
 

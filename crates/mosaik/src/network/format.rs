@@ -6,8 +6,8 @@
 
 use {
     super::error::Error,
-    crate::{discovery::Discovery, util::spawn_blocking},
     core::time::Duration,
+    mosaik_peers::{discovery::Discovery, util::spawn_blocking},
     mosaik_storage::{DiskStore, StoreError},
     std::io,
 };

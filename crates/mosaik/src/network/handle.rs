@@ -13,13 +13,12 @@ use {
         store,
         subsystems::Subsystems,
     },
-    crate::{
-        channels::Channels,
+    crate::{channels::Channels, functions::Functions, groups::Groups, streams::Streams},
+    core::{any::Any, time::Duration},
+    iroh::RelayMode,
+    mosaik_peers::{
         credentials::{self, Holder, guest::Guest},
         discovery::Discovery,
-        functions::Functions,
-        groups::Groups,
-        streams::Streams,
         transport::{
             self, Audience,
             address_book::Listing,
@@ -33,8 +32,6 @@ use {
         },
         util::{NetworkId, inspection::Probe},
     },
-    core::{any::Any, time::Duration},
-    iroh::RelayMode,
     mosaik_storage::Sealed,
     std::{
         net::SocketAddr,
@@ -178,7 +175,7 @@ impl Network {
         let unowned = tasks.cancel_on_drop();
         #[cfg(feature = "tdx")]
         {
-            use crate::attestation::tdx::host::Host;
+            use mosaik_peers::attestation::tdx::host::Host;
             let store = config.guard.as_ref().and_then(|guard| guard.store.as_ref());
             let of_zone = store.map(|store| store.inner().directory());
             let data_dir = config.data_dir.as_deref().or(of_zone);
@@ -330,7 +327,7 @@ impl Network {
 
     /// Returns the preset with which the node runs.
     #[doc(hidden)]
-    pub fn preset(&self) -> crate::transport::Preset {
+    pub fn preset(&self) -> mosaik_peers::transport::Preset {
         self.inherited.preset
     }
 

@@ -5,8 +5,8 @@
 
 use {
     super::environment::check_private,
-    crate::util::{IDENTITY_FILE, PeerId},
     iroh::SecretKey,
+    mosaik_peers::util::{IDENTITY_FILE, PeerId},
     mosaik_storage::create_private,
     std::{
         fs::{self, File, OpenOptions},

@@ -1,9 +1,9 @@
 //! [`LocalNode`]: this node as others see it.
 
 use {
-    crate::util::{NetworkId, PeerId},
     core::fmt,
     iroh::{Endpoint, EndpointAddr, SecretKey, Watcher},
+    mosaik_peers::util::{NetworkId, PeerId},
 };
 
 /// This node: its identity and its socket.

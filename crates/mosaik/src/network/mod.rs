@@ -41,18 +41,18 @@ mod ticket_file;
 pub(crate) use {builder::Guard, store::open_strictly};
 
 pub use {
-    crate::{
-        transport::{
-            Audience, CloseReason, IncompatiblePeer, LinkError, PeerPath, Preset, UnknownPreset,
-        },
-        util::{NetworkId, PeerId},
-    },
     builder::{NetworkBuilder, NetworkConfig},
     derived::{DeriveError, DerivedBuilder, Secret},
     error::{Error, Error as NetworkError},
     handle::Network,
     iroh::RelayMode,
     local::LocalNode,
+    mosaik_peers::{
+        transport::{
+            Audience, CloseReason, IncompatiblePeer, LinkError, PeerPath, Preset, UnknownPreset,
+        },
+        util::{NetworkId, PeerId},
+    },
     relay::RelayTokenError,
     shutdown::shutdown_signal,
     status::{NetworkStatus, NotDirect, PeerStatus, RelayHealth},

@@ -8,9 +8,9 @@ pub(crate) mod recorder;
 use {
     self::recorder::Recorder,
     super::http::HttpServer,
-    crate::{transport::tasks::Tasks, util::late},
     core::time::Duration,
     hyper::{Method, Request, Response, StatusCode, body::Incoming},
+    mosaik_peers::{transport::tasks::Tasks, util::late},
     mosaik_primitives::{Digest, ShortFmtExt},
     parking_lot::Mutex,
     std::{
@@ -102,7 +102,7 @@ async fn respond(
     } else if request.uri().path() == "/health" {
         (StatusCode::OK, "OK".to_owned())
     } else {
-        let rendering = crate::util::spawn_blocking(move || metrics.render());
+        let rendering = mosaik_peers::util::spawn_blocking(move || metrics.render());
         (StatusCode::OK, rendering.await?)
     };
     let response = Response::builder().header("content-type", "text/plain; version=0.0.4");

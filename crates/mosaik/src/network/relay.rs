@@ -2,11 +2,11 @@
 
 use {
     super::{Error, NetworkConfig},
-    crate::{
+    iroh::{RelayConfig, RelayMode, RelayUrl},
+    mosaik_peers::{
         transport::{Preset, relay::ShowError},
         util::NetworkId,
     },
-    iroh::{RelayConfig, RelayMode, RelayUrl},
     rustls_pki_types::{CertificateDer, pem::PemObject},
     std::sync::Arc,
 };

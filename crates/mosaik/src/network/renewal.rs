@@ -1,15 +1,15 @@
 //! [`Renewal`]: keeps a node's ticket valid.
 
 use {
-    crate::{
+    crate::network::Network,
+    core::{fmt, panic::AssertUnwindSafe, time::Duration},
+    futures::FutureExt,
+    mosaik_peers::{
         discovery::Discovery,
-        network::Network,
         peer::Ticket,
         tickets::Expiration,
         util::{Backoff, impl_debug},
     },
-    core::{fmt, panic::AssertUnwindSafe, time::Duration},
-    futures::FutureExt,
     mosaik_primitives::{Digest, UniqueId},
     tokio_util::task::AbortOnDropHandle,
 };
@@ -113,7 +113,7 @@ where
                     let entry = entry.add_ticket(ticket);
                     let last = last.filter(|last| *last != id);
                     last.into_iter()
-                        .fold(entry, crate::peer::PeerEntry::remove_ticket)
+                        .fold(entry, mosaik_peers::peer::PeerEntry::remove_ticket)
                 });
                 published = Some((id, until));
                 failures = 0;

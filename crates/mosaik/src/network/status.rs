@@ -1,13 +1,13 @@
 //! [`NetworkStatus`]: a node's addresses, relay and peer connections.
 
 use {
-    crate::{
+    core::{fmt, time::Duration},
+    iroh::{RelayUrl, Watcher},
+    mosaik_peers::{
         discovery::Discovery,
         transport::{PeerPath, links::Links, relay::Relays},
         util::PeerId,
     },
-    core::{fmt, time::Duration},
-    iroh::{RelayUrl, Watcher},
     std::net::SocketAddr,
 };
 

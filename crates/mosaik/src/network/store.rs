@@ -2,7 +2,7 @@
 
 use {
     super::error::Error,
-    crate::util::{NetworkId, label, meter},
+    mosaik_peers::util::{NetworkId, label, meter},
     mosaik_storage::{DiskStore, LogStore, OpenError, StoreError, SyncObserver},
     std::{
         io,
@@ -64,7 +64,8 @@ pub(super) async fn open(
     let observer: SyncObserver = Arc::new(move |took| syncs.record(took));
     #[cfg(test)]
     let observer = tests::freezable(directory.clone(), observer);
-    let opening = crate::util::spawn_blocking(move || open_now(directory, damaged, &observer));
+    let opening =
+        mosaik_peers::util::spawn_blocking(move || open_now(directory, damaged, &observer));
     let opened = opening.await.map_err(io::Error::other);
     opened.map_err(Error::DataDir)?
 }
@@ -138,11 +139,12 @@ mod tests {
     use {
         super::*,
         crate::{
-            Digest, Network,
+            Network,
             groups::{ConsensusConfig, NoOp},
             network::Preset,
         },
         core::time::Duration,
+        mosaik_peers::primitives::Digest,
         testkit::{TempDir, future::until},
     };
 

@@ -1,9 +1,9 @@
 //! [`Subsystems`]: the parts of a running node that its role, inspection and control socket use.
 
 use {
-    crate::{
-        discovery::Discovery, functions::Functions, groups::Groups, streams::Streams,
-        transport::relay::Relays, util::inspection::report::Subject,
+    crate::{functions::Functions, groups::Groups, streams::Streams},
+    mosaik_peers::{
+        discovery::Discovery, transport::relay::Relays, util::inspection::report::Subject,
     },
     std::time::Instant,
 };

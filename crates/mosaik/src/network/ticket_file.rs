@@ -1,12 +1,12 @@
 //! [`TicketFile`]: presents the JWT in a file, and follows its renewals.
 
 use {
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Discovery,
         tickets::{Jwt, Ticket, Unproven},
         util::paths::anchored,
     },
-    core::time::Duration,
     mosaik_primitives::text,
     std::{
         fs::File,
@@ -47,7 +47,7 @@ impl TicketFile {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let path = self.path.clone();
-            let read = crate::util::spawn_blocking(move || Self::read(&path)).await;
+            let read = mosaik_peers::util::spawn_blocking(move || Self::read(&path)).await;
             let read = read.unwrap_or_else(|error| Err(error.to_string()));
             let is_news = !core::mem::replace(&mut has_warned, read.is_err());
             match read {

@@ -1,12 +1,12 @@
 //! The streams configuration, which sets the consumers' retry backoff.
 
 use {
-    crate::util::{backoff, impl_debug},
     core::time::Duration,
+    mosaik_peers::util::{backoff, impl_debug},
     std::sync::Arc,
 };
 
-pub use crate::primitives::BackoffFactory;
+pub use mosaik_peers::primitives::BackoffFactory;
 
 /// The streams' configuration.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub struct ConfigBuilder {
 
 impl_debug! { ConfigBuilder { .. } }
 
-crate::util::builder_error!(ConfigBuilderError);
+mosaik_peers::util::builder_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// Sets the delays between a consumer's attempts to reach a producer. Default: an

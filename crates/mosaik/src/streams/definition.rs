@@ -2,11 +2,11 @@
 
 use {
     super::{consumer, handle::Streams, producer},
-    crate::{discovery::waiting::DECLARED_AS, primitives::Datum, util::StreamId},
     core::{
         hash::{Hash, Hasher},
         marker::PhantomData,
     },
+    mosaik_peers::{discovery::waiting::DECLARED_AS, primitives::Datum, util::StreamId},
     mosaik_primitives::stable_type_name,
 };
 
@@ -104,7 +104,7 @@ impl Streams {
     /// If there already is one, that one is returned.
     ///
     /// ```
-    #[doc = crate::util::example!(two_nodes)]
+    #[doc = mosaik_peers::util::example!(two_nodes)]
     /// use mosaik::futures::SinkExt;
     ///
     /// let mut producer = network.streams().produce::<u32>();

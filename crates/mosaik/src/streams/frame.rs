@@ -190,7 +190,7 @@ mod tests {
             Control::End(10_413).encode().to_vec(),
             Reset::new(10_413, Some(9)).to_code().to_string().into(),
         ];
-        crate::util::pinned::bytes("stream frames", samples);
+        mosaik_peers::util::pinned::bytes("stream frames", samples);
     }
 
     fn item(payload: &[u8]) -> Vec<u8> {

@@ -100,4 +100,4 @@ impl Versioned for Reply {
     const VERSION: u16 = 3;
 }
 
-crate::util::pinned::shapes!("stream handshakes": Subscribe, Reply);
+mosaik_peers::util::pinned::shapes!("stream handshakes": Subscribe, Reply);

@@ -5,7 +5,8 @@ use {
         config::Config,
         producer::{Registered, Shared, server},
     },
-    crate::{
+    core::any::TypeId,
+    mosaik_peers::{
         credentials::Owner,
         discovery::Discovery,
         transport::links::{Links, Protocol},
@@ -17,7 +18,6 @@ use {
             },
         },
     },
-    core::any::TypeId,
     mosaik_primitives::ShortFmtExt,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},

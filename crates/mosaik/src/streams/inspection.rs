@@ -2,7 +2,7 @@
 
 use {
     super::status::ChannelInfo,
-    crate::{
+    mosaik_peers::{
         primitives::Datum,
         util::{
             PeerId, StreamId,

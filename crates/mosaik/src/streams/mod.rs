@@ -33,16 +33,14 @@ pub mod status;
 mod types;
 
 pub use {
-    crate::{
-        ext::streams::{
-            ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamProducer,
-        },
-        util::{StreamId, backoff},
+    crate::ext::streams::{
+        ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamProducer,
     },
     config::{BackoffFactory, Config, ConfigBuilder, ConfigBuilderError},
     consumer::Consumer,
     definition::StreamDef,
     handle::Streams,
+    mosaik_peers::util::{StreamId, backoff},
     mosaik_protocol::subscription::{Criteria, CriteriaError, Field, Literal, ParseCriteriaError},
     producer::Producer,
 };

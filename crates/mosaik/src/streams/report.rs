@@ -22,9 +22,9 @@
 //! [`Limits::substream_window_bytes`]: crate::primitives::Limits::substream_window_bytes
 
 use {
-    crate::transport::links::{RecvStream, SendStream},
     core::time::Duration,
     iroh::endpoint::WriteError,
+    mosaik_peers::transport::links::{RecvStream, SendStream},
     std::{
         collections::VecDeque,
         sync::atomic::{AtomicU64, Ordering},

@@ -5,16 +5,16 @@
 //! subscription then ends if an item cannot be decoded.
 
 use {
-    crate::{
-        dynamic::{Node, Value},
-        primitives::{Datum, encoding::EncodeError},
-        util::{LogOnce, PeerId, warn_if_doubtful},
-    },
     bytes::{Bytes, BytesMut},
     core::{
         any::TypeId,
         sync::atomic::{AtomicU32, Ordering},
         time::Duration,
+    },
+    mosaik_peers::{
+        dynamic::{Node, Value},
+        primitives::{Datum, encoding::EncodeError},
+        util::{LogOnce, PeerId, warn_if_doubtful},
     },
     mosaik_primitives::shape::{Mismatch, Reading, Shape},
     parking_lot::Mutex,

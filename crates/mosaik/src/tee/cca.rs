@@ -7,8 +7,9 @@
 pub use mosaik_attest::cca::{Admission, Cca, Claims, Measurement, PlatformKey, Token, verify};
 use {
     super::own_ticket::{self, Issued, Issuer},
-    crate::{discovery::Discovery, network::Network, peer::Ticket, util::impl_debug},
+    crate::network::Network,
     mosaik_attest::{Platform, Refusal, tsm},
+    mosaik_peers::{discovery::Discovery, peer::Ticket, util::impl_debug},
 };
 
 /// Gives [`Network`] its CCA operations.

@@ -20,6 +20,6 @@ pub mod tdx;
 #[cfg(feature = "tee-testing")]
 pub use mosaik_attest::testing;
 pub use {
-    crate::attestation::revocable::{Attests, Machine, Revocable},
     mosaik_attest::{KeyOrigin, MAX_LIFETIME, Platform, Refusal, tsm},
+    mosaik_peers::attestation::revocable::{Attests, Machine, Revocable},
 };

@@ -1,19 +1,19 @@
 //! What all platforms share in issuing and renewing the local node's ticket.
 
 use {
-    crate::{
-        discovery::Discovery,
-        network::{Network, renewal::Renewal},
-        peer::{Ticket, TicketClass},
-        tickets::Expiration,
-        util::BlockingCalls,
-    },
+    crate::network::{Network, renewal::Renewal},
     chrono::{DateTime, TimeDelta, Utc},
     core::time::Duration,
     futures::{FutureExt, future::ok},
     mosaik_attest::{
         KeyOrigin, Platform, Refusal, Statement,
         tsm::{self, Reader, Source},
+    },
+    mosaik_peers::{
+        discovery::Discovery,
+        peer::{Ticket, TicketClass},
+        tickets::Expiration,
+        util::BlockingCalls,
     },
     std::sync::Arc,
 };

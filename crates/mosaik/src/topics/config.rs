@@ -2,8 +2,8 @@
 
 use {
     super::state::{self, Rules, Settings},
-    crate::{tickets::TicketValidator, util::inspection::millis},
     core::time::Duration,
+    mosaik_peers::{tickets::TicketValidator, util::inspection::millis},
     serde::{Deserialize, Serialize},
     std::time::SystemTime,
 };

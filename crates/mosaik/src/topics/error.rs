@@ -2,7 +2,7 @@
 
 use {
     super::state::Refusal as StoredError,
-    crate::util::texts::denial,
+    mosaik_peers::util::texts::denial,
     mosaik_state::request::{self, Kind, ObjectError},
     serde::{Deserialize, Serialize},
 };
@@ -119,7 +119,7 @@ pub enum Error {
     #[error("a batch can have at most 8,192 items and 2 MiB")]
     BatchTooLarge,
     /// The item would be due after more than [`MAX_DELAY`](super::MAX_DELAY).
-    #[error("{}", crate::util::progress::DELAY_TOO_LONG)]
+    #[error("{}", mosaik_peers::util::progress::DELAY_TOO_LONG)]
     DelayTooLong,
     /// The topic does not end where a batch [expects](super::Batch::expect_end).
     #[error("the topic does not end at the expected offset; its next item will have offset {next}")]

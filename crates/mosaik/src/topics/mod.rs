@@ -33,7 +33,6 @@ pub(crate) mod wire;
 
 pub(crate) use mosaik_state::topics as state;
 pub use {
-    crate::util::progress::{JobState, MAX_DELAY, Progress},
     client::{
         Topic,
         item::{DeadLetter, Item},
@@ -48,6 +47,7 @@ pub use {
     },
     config::{Config, Start, WhenFull},
     error::Error,
+    mosaik_peers::util::progress::{JobState, MAX_DELAY, Progress},
 };
 
 /// The largest encoded item.
@@ -60,4 +60,4 @@ pub const MAX_BATCH_ITEMS: usize = state::MAX_BATCH;
 /// The limit on the values, keys and headers of a [`Batch`].
 pub const MAX_BATCH_BYTES: usize = 2 << 20;
 
-crate::util::pinned::shapes!("topics' commands and state": state::Command, state::State, DeadLetter);
+mosaik_peers::util::pinned::shapes!("topics' commands and state": state::Command, state::State, DeadLetter);

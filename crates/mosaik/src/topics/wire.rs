@@ -5,11 +5,11 @@ use {
         Error, Start,
         state::{Claim, Filter, Operation, Outcome, Place, Rank, Reach, Settings, Turn, Type},
     },
-    crate::{
+    crate::{functions::Functions, groups::naming::TOPICS, network::keepers::positional::Caller},
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Discovery,
-        functions::Functions,
-        groups::naming::TOPICS,
-        network::keepers::positional::Caller,
         peer::PeerInfo,
         tickets::{Denial, Policy},
         util::{
@@ -17,8 +17,6 @@ use {
             inspection::{millis, report::TopicReport},
         },
     },
-    bytes::Bytes,
-    core::time::Duration,
     mosaik_state::{
         cluster::Stamp,
         request::{Class, Repeat},
@@ -324,4 +322,4 @@ pub(crate) fn unguarded(who: &str) -> Error {
     ))
 }
 
-crate::util::pinned::shapes!("requests to topics": Call, Reply, Refusal);
+mosaik_peers::util::pinned::shapes!("requests to topics": Call, Reply, Refusal);

@@ -11,13 +11,15 @@ use {
     crate::{
         functions::{Caller, handler},
         network::Network,
-        peer::{PeerEntry, TicketClass},
-        primitives::Datum,
         streams::{Consumer, Producer},
-        tickets::{Changes, Denial, Expiration, InvalidTicket, TicketValidator},
     },
     chrono::Utc,
     core::time::Duration,
+    mosaik_peers::{
+        peer::{PeerEntry, TicketClass},
+        primitives::Datum,
+        tickets::{Changes, Denial, Expiration, InvalidTicket, TicketValidator},
+    },
     mosaik_primitives::{Digest, UniqueId},
     std::{collections::BTreeSet, sync::Arc},
     tokio::time::{Instant, sleep},

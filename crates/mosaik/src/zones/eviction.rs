@@ -6,14 +6,14 @@
 
 use {
     super::trust::Trust,
-    crate::{
+    chrono::TimeDelta,
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Discovery,
         peer::{PeerEntry, TicketClass},
         tickets::{Changes, Denial, Expiration, InvalidTicket, TicketValidator},
         util::blocking,
     },
-    chrono::TimeDelta,
-    core::time::Duration,
     mosaik_primitives::UniqueId,
 };
 

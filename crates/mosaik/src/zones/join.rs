@@ -12,7 +12,6 @@ use {
         trust::Trust,
     },
     crate::{
-        discovery::Held,
         groups::NodeStore,
         network::{self, DeriveError, Guard, Network},
         tee::{
@@ -20,10 +19,13 @@ use {
             tdx::{Measurements, NetworkTdxError, NetworkTdxExt, Tdx},
             tsm::{self, Source},
         },
-        util::{blocking, impl_debug},
     },
     core::{pin::pin, time::Duration},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_peers::{
+        discovery::Held,
+        util::{blocking, impl_debug},
+    },
     mosaik_storage::{LogStore, Sealed},
     std::{
         collections::BTreeSet,
@@ -141,7 +143,7 @@ impl<'n> JoinBuilder<'n> {
     /// Keeps the member's groups and collections in a directory, encrypted and authenticated.
     /// Default: everything is kept in memory, and is lost when all members have stopped.
     pub fn with_data_dir(mut self, directory: impl Into<PathBuf>) -> Self {
-        self.directory = Some(crate::util::paths::anchored(directory));
+        self.directory = Some(mosaik_peers::util::paths::anchored(directory));
         self
     }
 

@@ -5,10 +5,10 @@
 
 use {
     super::envelope::{self, Recipient, random},
-    crate::util::{GroupId, PeerId},
     bytes::Bytes,
     chacha20poly1305::{AeadInOut, KeyInit, XChaCha20Poly1305},
     core::sync::atomic::{AtomicU64, Ordering},
+    mosaik_peers::util::{GroupId, PeerId},
     mosaik_primitives::Digest,
     mosaik_storage::{Cipher, CipherError},
     parking_lot::RwLock,
@@ -222,7 +222,7 @@ impl Cipher for StoreCipher {
     }
 }
 
-crate::util::pinned::shapes!("keyrings": Keyring, Backup);
+mosaik_peers::util::pinned::shapes!("keyrings": Keyring, Backup);
 
 #[cfg(test)]
 mod tests {

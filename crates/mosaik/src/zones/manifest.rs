@@ -5,19 +5,17 @@
 
 use {
     super::{Corridor, OwnerKey, OwnerSecret, Zone, corridor},
-    crate::{
-        tee::{
-            Revocable,
-            tdx::{
-                CollateralStore, Measurement, Measurements, MeasurementsCriteria, Requirements, Tdx,
-            },
+    crate::tee::{
+        Revocable,
+        tdx::{
+            CollateralStore, Measurement, Measurements, MeasurementsCriteria, Requirements, Tdx,
         },
-        tickets::{Revocation, Revocations},
     },
     bytes::Bytes,
     chrono::{DateTime, SubsecRound, Utc},
     core::fmt::Display,
     data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE},
+    mosaik_peers::tickets::{Revocation, Revocations},
     mosaik_primitives::{Digest, UniqueId, text},
     serde::{Deserialize, Serialize},
     std::sync::Arc,

@@ -7,15 +7,12 @@ use {
         orders::can_lose,
         trust::{Trust, measurements_of},
     },
-    crate::{
+    crate::{functions::Functions, network::Network, streams::Streams, tee::tdx::NetworkTdxError},
+    core::{ops::Deref, time::Duration},
+    mosaik_peers::{
         discovery::Discovery,
-        functions::Functions,
-        network::Network,
-        streams::Streams,
-        tee::tdx::NetworkTdxError,
         util::{blocking, impl_debug},
     },
-    core::{ops::Deref, time::Duration},
     mosaik_primitives::UniqueId,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},

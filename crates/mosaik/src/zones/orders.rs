@@ -14,10 +14,10 @@ use {
     crate::{
         functions::{Caller, Functions, Handler, handler::BuilderError},
         groups::{Groups, Role},
-        util::{GroupId, PeerId, blocking},
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_peers::util::{GroupId, PeerId, blocking},
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     serde::{Deserialize, Serialize},
@@ -360,7 +360,7 @@ async fn report(guest: &Guest, nonce: Digest) -> Result<Report, OrderError> {
     })
 }
 
-crate::util::pinned::shapes!("zone orders": OrderError, Order, Request, Report);
+mosaik_peers::util::pinned::shapes!("zone orders": OrderError, Order, Request, Report);
 
 #[cfg(test)]
 mod tests {

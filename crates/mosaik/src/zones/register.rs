@@ -10,12 +10,14 @@ use {
         collections::{CollectionConfig, Map},
         groups::{ConsensusConfig, MergePolicy, Permit, Warden},
         network::Network,
-        transport::tasks::Tasks,
-        util::{GroupId, PeerId},
     },
     bytes::Bytes,
     core::{future::ready, time::Duration},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_peers::{
+        transport::tasks::Tasks,
+        util::{GroupId, PeerId},
+    },
     serde::{Deserialize, Serialize},
     std::{
         collections::BTreeMap,
@@ -221,4 +223,4 @@ impl Warden for RegisterWarden {
     }
 }
 
-crate::util::pinned::shapes!("zone registers": Key, Record, Keys);
+mosaik_peers::util::pinned::shapes!("zone registers": Key, Record, Keys);

@@ -4,19 +4,19 @@
 
 use {
     super::{Manifest, ManifestError, Zone},
-    crate::{
-        discovery::{Discovery, Held},
-        peer::{PeerEntry, SignedPeerEntry, Ticket, TicketClass},
-        tee::{
-            Revocable,
-            tdx::{Measurements, Tdx, TdxTicket},
-        },
-        tickets::{self, Changes, Denial, Expiration, InvalidTicket, TicketValidator},
-        util::blocking,
+    crate::tee::{
+        Revocable,
+        tdx::{Measurements, Tdx, TdxTicket},
     },
     bytes::Bytes,
     chrono::{DateTime, Utc},
     core::time::Duration,
+    mosaik_peers::{
+        discovery::{Discovery, Held},
+        peer::{PeerEntry, SignedPeerEntry, Ticket, TicketClass},
+        tickets::{self, Changes, Denial, Expiration, InvalidTicket, TicketValidator},
+        util::blocking,
+    },
     mosaik_primitives::{Tag, UniqueId},
     parking_lot::Mutex,
     std::{

@@ -2,16 +2,14 @@
 
 use {
     super::{Claim, Ending, Grant, Source, retry::delay_ms},
-    crate::{
-        collections::{
-            Error, Key, OrderedKey, Token, Value,
-            remote::Remote,
-            state::{Next, QueueOperation, timers::millis},
-        },
-        util::{GroupId, leases::Action},
+    crate::collections::{
+        Error, Key, OrderedKey, Token, Value,
+        remote::Remote,
+        state::{Next, QueueOperation, timers::millis},
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_peers::util::{GroupId, leases::Action},
     mosaik_state::{
         cluster::Stamp,
         work::{MAX_ERROR_BYTES, clip},
@@ -101,4 +99,4 @@ impl QueueLease {
     }
 }
 
-crate::util::pinned::shapes!("leases of queues": QueueLease);
+mosaik_peers::util::pinned::shapes!("leases of queues": QueueLease);

@@ -6,18 +6,16 @@ use {
         next::RETRY_DELAY,
         search::{Outcome, Search},
     },
-    crate::{
-        collections::{
-            Error, Key, OrderedKey, Value,
-            reading::cancelled::Terms,
-            remote::Remote,
-            state::{QueueOperation, timers::millis},
-            wire::{MAX_SKIPPED, Request, Take},
-        },
-        util::leases::LeaseId,
+    crate::collections::{
+        Error, Key, OrderedKey, Value,
+        reading::cancelled::Terms,
+        remote::Remote,
+        state::{QueueOperation, timers::millis},
+        wire::{MAX_SKIPPED, Request, Take},
     },
     bytes::Bytes,
     core::{sync::atomic::Ordering, time::Duration},
+    mosaik_peers::util::leases::LeaseId,
     mosaik_primitives::Digest,
     tokio::{sync::oneshot, time::Instant},
 };

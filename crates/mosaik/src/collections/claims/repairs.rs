@@ -1,17 +1,15 @@
 //! Delays, retries, skips and discards jobs. All four handles of a queue share this code.
 
 use {
-    crate::{
-        collections::{
-            Error, OrderedKey, Progress, Unreadable, Version,
-            remote::{Listing, Remote},
-            replicated::Replicated,
-            state::{Item, Queue, QueueOperation, Raw, Repair},
-            wire::{STANDING, Selection},
-        },
-        util::progress::DELAY_TOO_LONG,
+    crate::collections::{
+        Error, OrderedKey, Progress, Unreadable, Version,
+        remote::{Listing, Remote},
+        replicated::Replicated,
+        state::{Item, Queue, QueueOperation, Raw, Repair},
+        wire::{STANDING, Selection},
     },
     futures::{StreamExt, TryStreamExt, future::try_join_all},
+    mosaik_peers::util::progress::DELAY_TOO_LONG,
     mosaik_state::work::Due,
 };
 

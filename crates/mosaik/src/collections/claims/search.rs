@@ -6,15 +6,11 @@
 
 use {
     super::{Claim, Ending},
-    crate::{
-        collections::{
-            Error, Key, OrderedKey, Value,
-            reading::cancelled::{ParkedSearches, Terms},
-            replicated::release::release_with_retry,
-            state::Item,
-        },
-        transport::tasks::Tasks,
-        util::leases::{MAX_PARKED, parking_time},
+    crate::collections::{
+        Error, Key, OrderedKey, Value,
+        reading::cancelled::{ParkedSearches, Terms},
+        replicated::release::release_with_retry,
+        state::Item,
     },
     core::{
         future::poll_fn,
@@ -26,6 +22,10 @@ use {
     futures::{
         FutureExt,
         future::{BoxFuture, MaybeDone, maybe_done},
+    },
+    mosaik_peers::{
+        transport::tasks::Tasks,
+        util::leases::{MAX_PARKED, parking_time},
     },
     parking_lot::Mutex,
     std::sync::Arc,

@@ -2,20 +2,18 @@
 
 use {
     super::client,
-    crate::{
-        collections::{
-            Error, Guard, Lock, Locks, MAX_KEY_BYTES,
-            locks::target::LockTarget,
-            remote::Remote,
-            types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
-        },
-        util::{
-            PeerId,
-            leases::{Action, LeaseId},
-        },
+    crate::collections::{
+        Error, Guard, Lock, Locks, MAX_KEY_BYTES,
+        locks::target::LockTarget,
+        remote::Remote,
+        types::lock::{Attempt, DEFAULT_LEASE, LockLease, MIN_LEASE},
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_peers::util::{
+        PeerId,
+        leases::{Action, LeaseId},
+    },
 };
 
 fn attempt(remote: &Remote, name: Option<&[u8]>, lease: Duration) -> Result<Attempt, Error<()>> {

@@ -81,7 +81,7 @@ pub(super) use keyed;
 /// A [`Map`] without a replica. See [the module](super).
 ///
 /// ```
-#[doc = crate::util::example!(server)]
+#[doc = mosaik_peers::util::example!(server)]
 /// use mosaik::collections::Map;
 ///
 /// let stock = Map::<String, u64>::client(network, "stock");

@@ -4,7 +4,7 @@
 //! content and is no member of the group, so it starts at once and any number of clients can run.
 //!
 //! ```
-#![doc = crate::util::example!(two_nodes)]
+#![doc = mosaik_peers::util::example!(two_nodes)]
 //! use mosaik::collections::Map;
 //!
 //! # let _kept = Map::<String, u64>::writer(other, "prices");

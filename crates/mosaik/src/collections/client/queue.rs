@@ -19,7 +19,7 @@ use {
 /// A [`PriorityQueue`] without a replica. See [the module](super).
 ///
 /// ```
-#[doc = crate::util::example!(server)]
+#[doc = mosaik_peers::util::example!(server)]
 /// use {mosaik::collections::PriorityQueue, std::time::Duration};
 ///
 /// let mails = PriorityQueue::<u8, u64, String>::client(network, "mails");

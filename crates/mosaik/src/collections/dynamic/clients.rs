@@ -25,13 +25,15 @@ use {
             },
             wire::{Selection, Window},
         },
-        dynamic::{Shape, Value},
         network::Network,
-        util::leases::{Action, LeaseId},
     },
     bytes::Bytes,
     core::time::Duration,
     futures::{StreamExt, stream},
+    mosaik_peers::{
+        dynamic::{Shape, Value},
+        util::leases::{Action, LeaseId},
+    },
     std::sync::Arc,
 };
 

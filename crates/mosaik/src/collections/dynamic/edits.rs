@@ -2,19 +2,15 @@
 
 use {
     super::{CollectionType, codec::Codec},
-    crate::{
-        collections::{
-            Error, Version,
-            error::invalid,
-            reading::ContentAccess,
-            state::{
-                Edit, Entry, Integer, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis,
-            },
-            types::map::Conflicts,
-        },
-        dynamic::Value,
+    crate::collections::{
+        Error, Version,
+        error::invalid,
+        reading::ContentAccess,
+        state::{Edit, Entry, Integer, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
+        types::map::Conflicts,
     },
     core::time::Duration,
+    mosaik_peers::dynamic::Value,
     std::collections::BTreeSet,
 };
 

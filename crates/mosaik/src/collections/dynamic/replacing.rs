@@ -4,17 +4,14 @@
 
 use {
     super::{codec::Codec, edits::Writer},
-    crate::{
-        collections::{
-            Error,
-            reading::ContentAccess,
-            remote::Remote,
-            state::{Item, State},
-        },
-        dynamic::Value,
-        util::undeclared,
+    crate::collections::{
+        Error,
+        reading::ContentAccess,
+        remote::Remote,
+        state::{Item, State},
     },
     core::sync::atomic::Ordering,
+    mosaik_peers::{dynamic::Value, util::undeclared},
     std::sync::Arc,
 };
 

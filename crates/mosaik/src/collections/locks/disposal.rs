@@ -91,7 +91,7 @@ impl Disposal {
         }
         let floor = Arc::clone(&self.floor);
         let raised =
-            crate::util::spawn_blocking(move || floor.raise(token.saturating_add(reserved)));
+            mosaik_peers::util::spawn_blocking(move || floor.raise(token.saturating_add(reserved)));
         if let Err(error) = raised
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))

@@ -2,15 +2,13 @@
 
 use {
     super::target::LockTarget,
-    crate::{
-        collections::{
-            Error,
-            replicated::release::release_with_retry,
-            state::{LeaseOperation, Raw, State},
-        },
-        util::{PeerId, impl_debug},
+    crate::collections::{
+        Error,
+        replicated::release::release_with_retry,
+        state::{LeaseOperation, Raw, State},
     },
     bytes::Bytes,
+    mosaik_peers::util::{PeerId, impl_debug},
 };
 
 /// One acquisition of a lock, by any node. Not a stable API.

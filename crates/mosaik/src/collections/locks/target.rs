@@ -2,21 +2,21 @@
 
 use {
     super::disposal::Disposal,
-    crate::{
-        collections::{
-            Error, Token, Version,
-            machine::Served,
-            remote::Remote,
-            replicated::Replicated,
-            state::{Lease, LeaseOperation, Leases, timers::millis},
-            when::Pending,
-            wire::{Read, Request, View},
-        },
-        transport::tasks::Tasks,
-        util::{GroupId, leases::LeaseId},
+    crate::collections::{
+        Error, Token, Version,
+        machine::Served,
+        remote::Remote,
+        replicated::Replicated,
+        state::{Lease, LeaseOperation, Leases, timers::millis},
+        when::Pending,
+        wire::{Read, Request, View},
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_peers::{
+        transport::tasks::Tasks,
+        util::{GroupId, leases::LeaseId},
+    },
     tokio::sync::watch,
 };
 

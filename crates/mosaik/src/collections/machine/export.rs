@@ -2,19 +2,17 @@
 //! collection in one step.
 
 use {
-    crate::{
-        collections::{
-            OrderedKey,
-            state::{
-                CellKind, Declared, Entry, Failures, Item, Keyed, KeyedOperation, Lease, Leases,
-                List, ListOperation, MapKind, OnceKind, Pushed, Queue, QueueOperation, Queued, Raw,
-                Schema, SetKind, Single, SingleOperation, State,
-                snapshot::{Command, Content, encode},
-                succession::{Attempt, Transition},
-            },
+    crate::collections::{
+        OrderedKey,
+        state::{
+            CellKind, Declared, Entry, Failures, Item, Keyed, KeyedOperation, Lease, Leases, List,
+            ListOperation, MapKind, OnceKind, Pushed, Queue, QueueOperation, Queued, Raw, Schema,
+            SetKind, Single, SingleOperation, State,
+            snapshot::{Command, Content, encode},
+            succession::{Attempt, Transition},
         },
-        util::GroupId,
     },
+    mosaik_peers::util::GroupId,
     mosaik_primitives::Digest,
     std::io,
 };

@@ -2,17 +2,15 @@
 
 use {
     super::export::Export,
-    crate::{
-        collections::{
-            OrderedKey, Token,
-            state::{
-                CellKind, Item, Keyed, Lease, Leases, List, MapKind, OnceKind, Queue,
-                QueueOperation, Raw, SetKind, Single, snapshot::Content,
-            },
-            wire::{STANDING, Take, View},
+    crate::collections::{
+        OrderedKey, Token,
+        state::{
+            CellKind, Item, Keyed, Lease, Leases, List, MapKind, OnceKind, Queue, QueueOperation,
+            Raw, SetKind, Single, snapshot::Content,
         },
-        util::GroupId,
+        wire::{STANDING, Take, View},
     },
+    mosaik_peers::util::GroupId,
     mosaik_primitives::Digest,
 };
 

@@ -3,7 +3,7 @@
 use {
     super::{Packed, Served},
     crate::{
-        Digest, Network,
+        Network,
         collections::{
             self, Cell, CollectionConfig, Error, Lock, Locks, Map, Once, PriorityQueue, Set,
             replicated::{Replicated, Role, Typed},
@@ -16,6 +16,7 @@ use {
         network::{Preset, keepers},
     },
     futures::future::join_all,
+    mosaik_peers::primitives::Digest,
     mosaik_state::cluster::Level,
     testkit::future::{until, within},
 };

@@ -17,15 +17,15 @@ use {
         SyncConfig,
         state::{Cx, LacksLevel, Lease, PREFETCH_BATCH, merge::Findings, snapshot::check_level},
     },
-    crate::{
-        groups::{ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine},
+    crate::groups::{ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine},
+    bytes::{Bytes, BytesMut},
+    mosaik_peers::{
         primitives::{
             Datum, Unreadable,
             encoding::{DecodeError, EncodeError},
         },
         util::level,
     },
-    bytes::{Bytes, BytesMut},
     mosaik_primitives::UniqueId,
     mosaik_state::cluster::Level,
     std::{

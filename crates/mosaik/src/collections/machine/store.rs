@@ -12,15 +12,15 @@ use {
             },
         },
         groups::{Carrier, Handover},
-        util::{
-            inspection::{
-                Timeline,
-                report::{GroupReport, LocksReport, QueueReport},
-            },
-            report,
-        },
     },
     bytes::Bytes,
+    mosaik_peers::util::{
+        inspection::{
+            Timeline,
+            report::{GroupReport, LocksReport, QueueReport},
+        },
+        report,
+    },
     mosaik_primitives::UniqueId,
     mosaik_protocol::consensus::EntryBody,
     mosaik_state::cluster::{Level, grants::Need},

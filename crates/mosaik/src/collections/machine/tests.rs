@@ -3,7 +3,7 @@
 use {
     super::{Served, *},
     crate::{
-        Digest, Network,
+        Network,
         collections::{
             CollectionConfig,
             replicated::{Blueprint, Opening, Replicated, Role},
@@ -18,6 +18,7 @@ use {
         network::Preset,
     },
     core::time::Duration,
+    mosaik_peers::primitives::Digest,
 };
 
 pub(in crate::collections) async fn nodes(count: usize) -> Vec<Network> {

@@ -6,24 +6,22 @@ use {
         entries::{Converter, convert_all},
         plan::{self, Step},
     },
-    crate::{
-        collections::{
-            Error,
-            machine::{
-                Served,
-                export::{Export, Moved},
-            },
-            replicated::{Blueprint, Opening, Replicated, Role},
-            site::Site,
-            state::{
-                Schema, State,
-                snapshot::Content,
-                succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
-            },
+    crate::collections::{
+        Error,
+        machine::{
+            Served,
+            export::{Export, Moved},
         },
-        util::{GroupId, inspection::problem_kind, texts},
+        replicated::{Blueprint, Opening, Replicated, Role},
+        site::Site,
+        state::{
+            Schema, State,
+            snapshot::Content,
+            succession::{Attempt, MAX_ANCESTORS, NEW_MEANING, Phase, Seal, Transition},
+        },
     },
     core::time::Duration,
+    mosaik_peers::util::{GroupId, inspection::problem_kind, texts},
     mosaik_primitives::{Digest, ShortFmtExt},
     std::sync::Arc,
     tokio::time::{Instant, sleep},
@@ -215,8 +213,9 @@ impl<Old: Migratable, New: Migratable> Migrator<Old, New> {
 
     async fn convert(&mut self, state: Old::State) -> Result<Vec<Moved>, String> {
         let (converter, access) = (Arc::clone(&self.converter), self.old().access);
-        let converted =
-            crate::util::spawn_blocking(move || convert_all::<Old>(&converter, &access, &state));
+        let converted = mosaik_peers::util::spawn_blocking(move || {
+            convert_all::<Old>(&converter, &access, &state)
+        });
         converted.await.map_err(|why| why.to_string())?
     }
 

@@ -17,10 +17,10 @@ use {
         replicated::{Opening, Replicated},
         site::Site,
     },
-    crate::util::GroupId,
     core::any::{Any, type_name},
     entries::Entries,
     futures::future::BoxFuture,
+    mosaik_peers::util::GroupId,
     std::sync::Arc,
 };
 

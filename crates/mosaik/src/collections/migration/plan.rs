@@ -2,13 +2,11 @@
 //! can take it.
 
 use {
-    crate::{
-        collections::state::{
-            planted::planted,
-            succession::{Attempt, Phase, Succession},
-        },
-        util::GroupId,
+    crate::collections::state::{
+        planted::planted,
+        succession::{Attempt, Phase, Succession},
     },
+    mosaik_peers::util::GroupId,
     mosaik_primitives::Digest,
 };
 
@@ -104,5 +102,5 @@ pub(super) fn next(new: &Succession, id: &GroupId, old: &Succession) -> Step {
 mod tests {
     use crate::collections::state::succession::{Attempt, Legacy, Succession};
 
-    crate::util::pinned::shapes!("the state of migrations": Succession, Attempt, Legacy);
+    mosaik_peers::util::pinned::shapes!("the state of migrations": Succession, Attempt, Legacy);
 }

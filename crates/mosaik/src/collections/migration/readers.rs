@@ -4,8 +4,8 @@ use {
     crate::{
         collections::{CollectionConfig, description::Description},
         groups::secrets::GroupSecret,
-        tickets::TicketValidator,
     },
+    mosaik_peers::tickets::TicketValidator,
     mosaik_primitives::Digest,
 };
 

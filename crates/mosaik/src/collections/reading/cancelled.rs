@@ -1,11 +1,9 @@
 //! [`ParkedSearches`]: where a handle parks the searches for a job whose calls were cancelled.
 
 use {
-    crate::{
-        collections::{Token, state::Policy},
-        transport::tasks::CLEANUP_TIMEOUT,
-    },
+    crate::collections::{Token, state::Policy},
     core::{any::Any, time::Duration},
+    mosaik_peers::transport::tasks::CLEANUP_TIMEOUT,
     parking_lot::Mutex,
     std::sync::Weak,
     tokio::sync::watch,

@@ -16,7 +16,6 @@ use {
         state::{Fingerprint, Item, Schema, State, Tabled},
         value::Encoded,
     },
-    crate::{primitives::shape::Reading, util::reading_of},
     cancelled::ParkedSearches,
     core::{
         borrow::Borrow,
@@ -24,6 +23,7 @@ use {
         sync::atomic::{AtomicBool, AtomicU64, Ordering},
     },
     jobs::Skipped,
+    mosaik_peers::{primitives::shape::Reading, util::reading_of},
     mosaik_primitives::datum::may_be_same,
     older_types::OlderTypes,
     ordered::IndexCache,

@@ -2,10 +2,8 @@
 
 use {
     super::ContentAccess,
-    crate::{
-        collections::state::{Fingerprint, Schema, State},
-        primitives::shape::Reading,
-    },
+    crate::collections::state::{Fingerprint, Schema, State},
+    mosaik_peers::primitives::shape::Reading,
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},
 };

@@ -1,11 +1,11 @@
 //! [`RecoveryNotice`]: says why a free job or lock is not handed out after a recovery.
 
 use {
-    crate::util::GroupId,
     core::{
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
     },
+    mosaik_peers::util::GroupId,
 };
 
 /// Logs a warning once for each wait.

@@ -7,20 +7,18 @@
 
 use {
     super::{ContentAccess, unreadable::Place},
-    crate::{
-        collections::{
-            MAX_VALUE_BYTES, Value,
-            error::WriteRejection,
-            state::{Fingerprint, Item, State},
-            value::Encoded,
-        },
-        primitives::{
-            Digest,
-            shape::{Shape, Stored},
-        },
+    crate::collections::{
+        MAX_VALUE_BYTES, Value,
+        error::WriteRejection,
+        state::{Fingerprint, Item, State},
+        value::Encoded,
     },
     bytes::Bytes,
     core::{fmt::Display, sync::atomic::Ordering},
+    mosaik_peers::primitives::{
+        Digest,
+        shape::{Shape, Stored},
+    },
     std::sync::Arc,
 };
 

@@ -1,8 +1,9 @@
 //! [`Unreadable`]: an entry that this program cannot decode.
 
 use {
-    crate::{collections::Key, primitives::Digest},
+    crate::collections::Key,
     core::fmt,
+    mosaik_peers::primitives::Digest,
     parking_lot::Mutex,
     std::{collections::HashSet, sync::Arc},
 };

@@ -22,14 +22,16 @@ use {
             client::handshakes::note_stamp,
             positional::{self, Body, Caller, Message, Refused},
         },
-        tickets::Policy,
-        util::{GroupId, PeerId, leases::history_mark},
     },
     core::{
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
     },
     futures::{StreamExt, TryStreamExt},
+    mosaik_peers::{
+        tickets::Policy,
+        util::{GroupId, PeerId, leases::history_mark},
+    },
     mosaik_state::{
         cluster::{History, Stamp},
         request::{Class, Session},

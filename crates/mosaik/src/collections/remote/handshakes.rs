@@ -7,10 +7,10 @@ use {
         collections::wire::{Fault, Refusal, Reply, Request},
         groups::{keeping::HostingMode, naming::KEEPERS},
         network::keepers::{Located, client::handshakes::rank_answer},
-        util::{FunctionId, PeerId, inspection::node},
     },
     core::time::Duration,
     futures::future::{BoxFuture, Either, select},
+    mosaik_peers::util::{FunctionId, PeerId, inspection::node},
     mosaik_primitives::{Digest, backoff::Backoff},
     mosaik_state::{
         cluster::{Rank, Timing},

@@ -3,16 +3,14 @@
 
 use {
     super::{Listing, Remote, streams::change},
-    crate::{
-        collections::{
-            Change, Error, Unreadable,
-            state::Item,
-            wire::{self, Fault, Part, Scan, Selection, Since, Window, unpack},
-        },
-        util::leases::history_mark,
+    crate::collections::{
+        Change, Error, Unreadable,
+        state::Item,
+        wire::{self, Fault, Part, Scan, Selection, Since, Window, unpack},
     },
     bytes::Bytes,
     futures::{StreamExt, stream},
+    mosaik_peers::util::leases::history_mark,
 };
 
 /// Some entries, in the order of their keys.

@@ -2,14 +2,12 @@
 
 use {
     super::connection::Connection,
-    crate::{
-        collections::{
-            replicated::background::{self, Finding},
-            wire::Fault,
-        },
-        util::inspection::{Probe, problem_kind, report::Report},
+    crate::collections::{
+        replicated::background::{self, Finding},
+        wire::Fault,
     },
     core::time::Duration,
+    mosaik_peers::util::inspection::{Probe, problem_kind, report::Report},
     tokio::time::sleep,
 };
 

@@ -6,9 +6,9 @@ use {
     crate::{
         collections::wire::{Answer, Fault, HEARTBEAT, Read, Refusal, Request, Sequence},
         network::keepers::client::{self, Route},
-        util::{Backoff, PeerId},
     },
     core::time::Duration,
+    mosaik_peers::util::{Backoff, PeerId},
     mosaik_state::request::{Repeat, Session, Timeouts},
     tokio::time::{Instant, sleep, timeout_at},
 };

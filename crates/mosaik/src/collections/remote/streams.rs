@@ -10,7 +10,6 @@ use {
             wire::{Fault, Page, Part, Refusal, Scan, Selection, unpack},
         },
         network::keepers::client::{self, Route},
-        util::PeerId,
     },
     bytes::Bytes,
     core::{cell::RefCell, time::Duration},
@@ -18,6 +17,7 @@ use {
         StreamExt,
         stream::{self, BoxStream},
     },
+    mosaik_peers::util::PeerId,
     mosaik_state::{cluster::Stamp, request::Repeat},
     tokio::time::Instant,
 };

@@ -7,16 +7,16 @@ use {
             machine::Served, reading::ContentAccess, site::Site, state::succession::Phase,
         },
         groups::{self, Shared},
-        util::{
-            GroupId,
-            inspection::{
-                problem_kind,
-                report::{Problem, Subject},
-            },
-            report,
-        },
     },
     core::{sync::atomic::Ordering, time::Duration},
+    mosaik_peers::util::{
+        GroupId,
+        inspection::{
+            problem_kind,
+            report::{Problem, Subject},
+        },
+        report,
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     std::sync::Arc,
     tokio::time::{Instant, sleep},

@@ -15,11 +15,13 @@ use {
             type_names,
             value::RawKey,
         },
-        dynamic::Shape,
         groups::{GroupConfig, GroupKey, secrets::differ_in_secret},
-        util::{GroupId, undeclared},
     },
     core::fmt,
+    mosaik_peers::{
+        dynamic::Shape,
+        util::{GroupId, undeclared},
+    },
 };
 
 const MAP: &str = <Keyed<MapKind>>::KIND;

@@ -10,9 +10,9 @@ use {
             when::{Conditions, Pending},
         },
         groups::{Consistency, Group, Halted, Index, Shared},
-        util::texts,
     },
     core::time::Duration,
+    mosaik_peers::util::texts,
     mosaik_state::cluster::grants::Need,
     std::sync::Arc,
     tokio::{

@@ -21,6 +21,8 @@ use {
             secrets::GroupSecret,
         },
         network::Network,
+    },
+    mosaik_peers::{
         tickets::TicketValidator,
         util::{GroupId, level},
     },

@@ -4,11 +4,11 @@
 //! it, a rejected write would look like an outage.
 
 use {
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Discovery,
         tickets::{Denial, Policy, TicketValidator},
     },
-    core::time::Duration,
     parking_lot::Mutex,
     std::{sync::Arc, time::Instant},
 };

@@ -2,14 +2,12 @@
 
 use {
     super::collection_type::CollectionType,
-    crate::{
-        collections::state::{KeyHasher, Queue},
-        primitives::{
-            Datum,
-            encoding::{DecodeError, EncodeError},
-        },
-    },
+    crate::collections::state::{KeyHasher, Queue},
     bytes::Bytes,
+    mosaik_peers::primitives::{
+        Datum,
+        encoding::{DecodeError, EncodeError},
+    },
 };
 
 /// A priority of any integer type. Only a queue's state knows the type, and so the number.

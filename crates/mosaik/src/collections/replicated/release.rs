@@ -1,11 +1,9 @@
 //! Releases locks and claims with retries, so that other nodes need not wait for lease expiry.
 
 use {
-    crate::{
-        collections::{Error, Version},
-        transport::tasks::Tasks,
-    },
+    crate::collections::{Error, Version},
     core::{future::Future, time::Duration},
+    mosaik_peers::transport::tasks::Tasks,
     tokio::time::Instant,
 };
 

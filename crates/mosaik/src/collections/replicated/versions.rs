@@ -6,10 +6,8 @@
 
 use {
     super::Replicated,
-    crate::{
-        collections::{error::WriteRejection, state::State},
-        dynamic::Value,
-    },
+    crate::collections::{error::WriteRejection, state::State},
+    mosaik_peers::dynamic::Value,
     mosaik_primitives::ShortFmtExt,
 };
 

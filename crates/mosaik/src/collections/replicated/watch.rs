@@ -9,7 +9,6 @@ use {
             state::{Item, ItemChange, State, Step},
         },
         groups::{self, Stall},
-        util::impl_debug,
     },
     core::{
         cell::RefCell,
@@ -17,6 +16,7 @@ use {
         task::{Context, Poll, ready},
     },
     futures::{Stream, StreamExt, stream},
+    mosaik_peers::util::impl_debug,
     std::{collections::VecDeque, sync::Arc},
     tokio::sync::watch,
 };

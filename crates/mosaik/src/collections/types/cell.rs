@@ -24,7 +24,7 @@ use {
 /// A replicated optional value.
 ///
 /// ```
-#[doc = crate::util::example!()]
+#[doc = mosaik_peers::util::example!()]
 /// use mosaik::collections::Cell;
 ///
 /// let limit = Cell::<u32>::writer(network, "api.limit");

@@ -22,12 +22,12 @@ use {
         },
         groups::GroupStatus,
         network::Network,
-        util::{
-            GroupId, PeerId, impl_debug,
-            leases::{Action, LeaseId},
-        },
     },
     core::{future::Future, time::Duration},
+    mosaik_peers::util::{
+        GroupId, PeerId, impl_debug,
+        leases::{Action, LeaseId},
+    },
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     tokio::{sync::watch, time::Instant},
@@ -570,4 +570,4 @@ impl LockLease {
     }
 }
 
-crate::util::pinned::shapes!("leases of locks": LockLease);
+mosaik_peers::util::pinned::shapes!("leases of locks": LockLease);

@@ -14,9 +14,9 @@ use {
         },
         groups::GroupStatus,
         network::Network,
-        util::{GroupId, PeerId},
     },
     core::time::Duration,
+    mosaik_peers::util::{GroupId, PeerId},
 };
 
 /// A set of named locks that share one group, for example one lock per customer order.
@@ -26,7 +26,7 @@ use {
 /// Acquiring a free lock takes a single commit, and a free lock takes no space.
 ///
 /// ```
-#[doc = crate::util::example!()]
+#[doc = mosaik_peers::util::example!()]
 /// use mosaik::collections::Locks;
 ///
 /// let orders = Locks::new(network, "orders");

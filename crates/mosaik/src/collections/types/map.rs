@@ -62,7 +62,7 @@ impl Conflicts {
 /// and can be seen on this node, see [`Version`] for how to wait for them on others.
 ///
 /// ```
-#[doc = crate::util::example!(two_nodes)]
+#[doc = mosaik_peers::util::example!(two_nodes)]
 /// use mosaik::collections::Map;
 ///
 /// let prices = Map::<String, u64>::writer(network, "shop.prices");
@@ -332,7 +332,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     /// at all, it fails with [`Error::Unreadable`] without calling `change`.
     ///
     /// ```
-    #[doc = crate::util::example!()]
+    #[doc = mosaik_peers::util::example!()]
     /// # let carts = mosaik::collections::Map::<u64, Vec<String>>::writer(network, "carts");
     /// # carts.when().online().await;
     /// let add = |cart: Option<Vec<String>>| {
@@ -483,7 +483,7 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
     /// if you need the sum.
     ///
     /// ```
-    #[doc = crate::util::example!()]
+    #[doc = mosaik_peers::util::example!()]
     /// # let stock = mosaik::collections::Map::<String, u32>::writer(network, "stock");
     /// # stock.when().online().await;
     /// stock.insert("chair".to_owned(), 1).await?;

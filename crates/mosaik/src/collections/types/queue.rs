@@ -41,7 +41,7 @@ use {
 /// [`insert_evicting_max`](Self::insert_evicting_max).
 ///
 /// ```
-#[doc = crate::util::example!()]
+#[doc = mosaik_peers::util::example!()]
 /// use mosaik::collections::PriorityQueue;
 /// use std::time::Duration;
 ///

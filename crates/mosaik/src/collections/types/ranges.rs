@@ -37,7 +37,7 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     ///
     /// # Examples
     /// ```
-    #[doc = crate::util::example!()]
+    #[doc = mosaik_peers::util::example!()]
     /// # let prices = mosaik::collections::Map::<String, u64>::writer(network, "prices");
     /// # prices.when().online().await;
     /// prices.extend([("apple".to_owned(), 45), ("pear".to_owned(), 60)]).await?;

@@ -21,7 +21,7 @@ use {
 /// A replicated set.
 ///
 /// ```
-#[doc = crate::util::example!()]
+#[doc = mosaik_peers::util::example!()]
 /// use mosaik::collections::Set;
 ///
 /// let taken = Set::<u32>::writer(network, "seats.taken");

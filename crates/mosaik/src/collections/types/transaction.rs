@@ -1,25 +1,23 @@
 //! [`Transaction`]: atomic, conditional changes to a map.
 
 use {
-    crate::{
-        collections::{
-            Error, Key, Value, Version,
-            error::WriteRejection,
-            reading::{
-                ContentAccess,
-                keys::Keys,
-                replacing::{Original, encode},
-                unreadable::Place,
-            },
-            remote::Remote,
-            replicated::Replicated,
-            state::{Edit, Entry, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
-            value::Encoded,
+    crate::collections::{
+        Error, Key, Value, Version,
+        error::WriteRejection,
+        reading::{
+            ContentAccess,
+            keys::Keys,
+            replacing::{Original, encode},
+            unreadable::Place,
         },
-        util::impl_debug,
+        remote::Remote,
+        replicated::Replicated,
+        state::{Edit, Entry, Item, Keyed, KeyedOperation, MapKind, Raw, timers::millis},
+        value::Encoded,
     },
     core::{future::Future, time::Duration},
     futures::future::{Either, try_join_all},
+    mosaik_peers::util::impl_debug,
     std::collections::{BTreeMap, BTreeSet},
 };
 
@@ -27,7 +25,7 @@ use {
 /// hold.
 ///
 /// ```
-#[doc = crate::util::example!()]
+#[doc = mosaik_peers::util::example!()]
 /// # let accounts = mosaik::collections::Map::<String, u64>::writer(network, "accounts");
 /// # accounts.when().online().await;
 /// # accounts.insert("alice".to_owned(), 25).await?;

@@ -20,7 +20,7 @@ use {
 /// A replicated vector.
 ///
 /// ```
-#[doc = crate::util::example!()]
+#[doc = mosaik_peers::util::example!()]
 /// use mosaik::collections::Vec;
 ///
 /// let messages = Vec::<String>::writer(network, "chat.messages");

@@ -10,12 +10,10 @@ use {
             snapshot::Content,
         },
     },
-    crate::{
-        groups::GroupConfig,
-        util::{GroupId, PeerId, inspection::node, texts},
-    },
+    crate::groups::GroupConfig,
     bytes::Bytes,
     core::{fmt, time::Duration},
+    mosaik_peers::util::{GroupId, PeerId, inspection::node, texts},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::Stamp,
@@ -549,4 +547,4 @@ pub(crate) fn fuzz(bytes: &[u8]) -> bool {
     .contains(&true)
 }
 
-crate::util::pinned::shapes!("calls of clients": Call<Request>, Reply, Call<Scan>, Page, Refusal);
+mosaik_peers::util::pinned::shapes!("calls of clients": Call<Request>, Reply, Call<Scan>, Page, Refusal);

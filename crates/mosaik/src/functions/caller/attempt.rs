@@ -7,13 +7,15 @@ use {
         record::{Pending, Slot},
         stream::Distrust,
     },
-    crate::{
-        functions::{
-            handler::server,
-            status::CandidateInfo,
-            types::{Readings, Types, nest},
-            wire::{self, Ask, Frame, FrameError, Frames, Repeat, Reply},
-        },
+    crate::functions::{
+        handler::server,
+        status::CandidateInfo,
+        types::{Readings, Types, nest},
+        wire::{self, Ask, Frame, FrameError, Frames, Repeat, Reply},
+    },
+    core::{sync::atomic::AtomicBool, time::Duration},
+    futures::{FutureExt, future::BoxFuture},
+    mosaik_peers::{
         peer::PeerInfo,
         transport::{
             close::{
@@ -27,8 +29,6 @@ use {
         },
         util::inspection::Cause,
     },
-    core::{sync::atomic::AtomicBool, time::Duration},
-    futures::{FutureExt, future::BoxFuture},
     mosaik_primitives::EncodeError,
     tokio::time::Instant,
 };

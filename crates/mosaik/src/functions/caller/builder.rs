@@ -7,23 +7,23 @@ use {
         pool::{Pool, Settings},
         prefer::Preference,
     },
-    crate::{
+    crate::functions::{
+        Functions,
+        admission::{self, Validators},
+        handler::by_types,
+        requirements::Requirements,
+        status::{HandlerConditions, When},
+        types::{Shapes, Types},
+    },
+    core::{marker::PhantomData, time::Duration},
+    mosaik_peers::{
         credentials::{Side, Terms},
         discovery::waiting,
-        functions::{
-            Functions,
-            admission::{self, Validators},
-            handler::by_types,
-            requirements::Requirements,
-            status::{HandlerConditions, When},
-            types::{Shapes, Types},
-        },
         peer::PeerInfo,
         primitives::Datum,
         tickets::{Policy, Require, TicketValidator, also_require},
         util::{FunctionId, impl_debug, inspection::report::Subject},
     },
-    core::{marker::PhantomData, time::Duration},
     std::sync::Arc,
 };
 

@@ -6,15 +6,15 @@ use {
         pool::Pool,
         record::{IDLE_TIMEOUT, Record},
     },
-    crate::{
+    crate::functions::status::{CandidateInfo, CandidatesMap},
+    core::{convert::Infallible, time::Duration},
+    mosaik_peers::{
         credentials::Gate,
         discovery::{
             eligibility::Eligibility,
             nearness::{self, Measuring},
         },
-        functions::status::{CandidateInfo, CandidatesMap},
     },
-    core::{convert::Infallible, time::Duration},
     std::sync::Arc,
 };
 

@@ -10,14 +10,16 @@ use {
         pool::Pool,
         record::Slot,
     },
-    crate::{
+    crate::functions::{
+        Shapes,
+        handler::description::{self, DESCRIBE, Description, Named},
+        status::CandidateInfo,
+        types::{Peer, Readings, Types},
+    },
+    bytes::Bytes,
+    core::{sync::atomic::AtomicBool, time::Duration},
+    mosaik_peers::{
         dynamic::Value,
-        functions::{
-            Shapes,
-            handler::description::{self, DESCRIBE, Description, Named},
-            status::CandidateInfo,
-            types::{Peer, Readings, Types},
-        },
         primitives::Datum,
         transport::{
             close::{
@@ -27,8 +29,6 @@ use {
             links::{Protocol, Request, Unanswered},
         },
     },
-    bytes::Bytes,
-    core::{sync::atomic::AtomicBool, time::Duration},
     mosaik_primitives::codec::Versioned,
     std::sync::Arc,
     tokio::time::Instant,

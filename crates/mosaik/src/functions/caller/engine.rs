@@ -12,8 +12,15 @@ use {
         record::{Pending, Slot},
         stream::Distrust,
     },
-    crate::{
-        functions::{status::CandidateInfo, trace::TraceContext, types::Readings, wire::Frames},
+    crate::functions::{status::CandidateInfo, trace::TraceContext, types::Readings, wire::Frames},
+    bytes::Bytes,
+    core::{
+        future::pending,
+        sync::atomic::{AtomicBool, Ordering},
+        time::Duration,
+    },
+    futures::{StreamExt, future::join_all, stream::FuturesUnordered},
+    mosaik_peers::{
         transport::{
             close::{
                 ProtocolViolation, Reason,
@@ -26,13 +33,6 @@ use {
         },
         util::PeerId,
     },
-    bytes::Bytes,
-    core::{
-        future::pending,
-        sync::atomic::{AtomicBool, Ordering},
-        time::Duration,
-    },
-    futures::{StreamExt, future::join_all, stream::FuturesUnordered},
     mosaik_primitives::{Digest, EncodeError, shape::Mismatch},
     std::sync::Arc,
     tokio::time::Instant,

@@ -2,12 +2,12 @@
 
 use {
     super::engine::Failure,
-    crate::transport::close::{
+    core::error::Error,
+    iroh::endpoint::{ApplicationClose, VarInt},
+    mosaik_peers::transport::close::{
         Reason,
         functions::{HandlerFailure, NotAllowed},
     },
-    core::error::Error,
-    iroh::endpoint::{ApplicationClose, VarInt},
 };
 
 /// The code of the rejection for different ticket requirements. The caller creates this rejection

@@ -8,18 +8,18 @@ use {
         prefer::Preference,
         stream::Answers,
     },
-    crate::{
-        functions::{
-            context::Inherited,
-            status::{CandidatesMap, When},
-            trace::{TraceContext, fitted_state},
-            types,
-        },
-        primitives::{Datum, UniqueId},
-        util::{FunctionId, PeerId, impl_debug},
+    crate::functions::{
+        context::Inherited,
+        status::{CandidatesMap, When},
+        trace::{TraceContext, fitted_state},
+        types,
     },
     core::{future::IntoFuture, marker::PhantomData, time::Duration},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_peers::{
+        primitives::{Datum, UniqueId},
+        util::{FunctionId, PeerId, impl_debug},
+    },
     std::{collections::HashMap, sync::Arc},
     tokio::{sync::watch, time::Instant},
     tokio_util::task::AbortOnDropHandle,
@@ -77,7 +77,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// future cancels the call.
     ///
     /// ```
-    #[doc = crate::util::example!(two_nodes)]
+    #[doc = mosaik_peers::util::example!(two_nodes)]
     /// use mosaik::{FunctionCaller, FunctionHandler};
     ///
     /// mosaik::function!(Double = u32 -> u32, "double");

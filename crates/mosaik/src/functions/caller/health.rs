@@ -1,6 +1,6 @@
 //! [`Health`]: a circuit breaker that keeps calls away from a handler that fails or hangs.
 
-use {crate::util::Backoff, core::time::Duration, tokio::time::Instant};
+use {core::time::Duration, mosaik_peers::util::Backoff, tokio::time::Instant};
 
 /// Consecutive failures after which a handler is chosen only as a last resort.
 const FAILURE_THRESHOLD: u32 = 5;

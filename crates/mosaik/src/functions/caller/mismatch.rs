@@ -3,16 +3,16 @@
 
 use {
     super::pool::Pool,
-    crate::{
+    crate::functions::requirements::{INQUIRY, Requirements, Variants},
+    bytes::Bytes,
+    core::time::Duration,
+    futures::{StreamExt, stream},
+    mosaik_peers::{
         discovery::Catalog,
-        functions::requirements::{INQUIRY, Requirements, Variants},
         peer::PeerEntry,
         transport::links::{LinkError, Protocol},
         util::{FunctionId, LogOnce, PeerId},
     },
-    bytes::Bytes,
-    core::time::Duration,
-    futures::{StreamExt, stream},
     mosaik_primitives::ShortFmtExt,
     std::collections::{HashMap, HashSet},
 };

@@ -9,15 +9,16 @@ use {
         prefer::Preference,
         record::{FullUntil, Slot},
     },
-    crate::{
+    crate::functions::{
+        CallContext, Functions,
+        requirements::Requirements,
+        status::{CandidateInfo, CandidatesMap, HandlerConditions},
+        types::Types,
+    },
+    core::sync::atomic::{AtomicU64, Ordering},
+    mosaik_peers::{
         credentials::Gate,
         discovery::waiting::Need,
-        functions::{
-            CallContext, Functions,
-            requirements::Requirements,
-            status::{CandidateInfo, CandidatesMap, HandlerConditions},
-            types::Types,
-        },
         tickets::Policy,
         util::{
             FunctionId, PeerId,
@@ -28,7 +29,6 @@ use {
             report,
         },
     },
-    core::sync::atomic::{AtomicU64, Ordering},
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::sync::Arc,

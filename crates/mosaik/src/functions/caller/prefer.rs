@@ -1,8 +1,9 @@
 //! [`Preference`]: which handler is best for a call.
 
 use {
-    crate::{functions::status::CandidateInfo, primitives::UniqueId},
+    crate::functions::status::CandidateInfo,
     core::{fmt, time::Duration},
+    mosaik_peers::primitives::UniqueId,
     mosaik_primitives::Digest,
     std::sync::Arc,
 };
@@ -86,7 +87,8 @@ impl Preference {
             Self::RoundRobin => (0, Duration::ZERO),
             Self::Sticky(key) => (weight(key, candidate), Duration::ZERO),
             Self::Ranked(Ranked(rank)) => {
-                let rank = crate::tickets::ask("the handler ranking function", || rank(candidate));
+                let rank =
+                    mosaik_peers::tickets::ask("the handler ranking function", || rank(candidate));
                 (rank.unwrap_or(u64::MAX), Duration::ZERO)
             }
         }

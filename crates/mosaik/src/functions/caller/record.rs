@@ -2,8 +2,9 @@
 
 use {
     super::health::Health,
-    crate::{functions::types::Types, transport::links::RequestStream, util::Backoff},
+    crate::functions::types::Types,
     core::time::Duration,
+    mosaik_peers::{transport::links::RequestStream, util::Backoff},
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::sync::Arc,

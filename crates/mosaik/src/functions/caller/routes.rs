@@ -5,11 +5,9 @@
 //! it shares its keys.
 
 use {
-    crate::{
-        functions::wire::{KEY_RETENTION, Repeat},
-        util::PeerId,
-    },
+    crate::functions::wire::{KEY_RETENTION, Repeat},
     core::sync::atomic::{AtomicBool, Ordering},
+    mosaik_peers::util::PeerId,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::collections::HashMap,

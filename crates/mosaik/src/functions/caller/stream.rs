@@ -6,18 +6,9 @@ use {
         error::{AnswerTooLarge, CallError},
         record::{Pending, Slot},
     },
-    crate::{
-        functions::{
-            types::Readings,
-            wire::{Frame, FrameError, Frames},
-        },
-        primitives::Datum,
-        transport::{
-            close::{self, Cancelled, functions},
-            links::LinkUse,
-            tasks::Tasks,
-        },
-        util::impl_debug,
+    crate::functions::{
+        types::Readings,
+        wire::{Frame, FrameError, Frames},
     },
     core::{
         marker::PhantomData,
@@ -26,6 +17,15 @@ use {
         time::Duration,
     },
     futures::{Stream, StreamExt, stream::BoxStream},
+    mosaik_peers::{
+        primitives::Datum,
+        transport::{
+            close::{self, Cancelled, functions},
+            links::LinkUse,
+            tasks::Tasks,
+        },
+        util::impl_debug,
+    },
     sync_wrapper::SyncWrapper,
     tokio_util::{sync::CancellationToken, task::AbortOnDropHandle},
 };

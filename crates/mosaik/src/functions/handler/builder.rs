@@ -8,23 +8,23 @@ use {
         serving::{Serve, Serving, Stats},
         timing::Timing,
     },
-    crate::{
+    crate::functions::{
+        CallContext, Function, Functions,
+        admission::{self, Validators},
+        requirements::Requirements,
+        types::{Shapes, Types},
+        wire::KEY_RETENTION,
+    },
+    core::{future::Future, marker::PhantomData, time::Duration},
+    futures::Stream,
+    mosaik_peers::{
         credentials::{Side, Terms},
         dynamic::Value,
-        functions::{
-            CallContext, Function, Functions,
-            admission::{self, Validators},
-            requirements::Requirements,
-            types::{Shapes, Types},
-            wire::KEY_RETENTION,
-        },
         peer::PeerInfo,
         primitives::Datum,
         tickets::{Policy, Require, TicketValidator, also_require},
         util::{FunctionId, LogOnce, impl_debug, inspection::report::Subject},
     },
-    core::{future::Future, marker::PhantomData, time::Duration},
-    futures::Stream,
     mosaik_primitives::stable_type_name,
     std::sync::Arc,
 };

@@ -9,15 +9,15 @@
 
 use {
     super::{server, serving::Serving},
-    crate::{
-        functions::Functions,
+    crate::functions::Functions,
+    bytes::Bytes,
+    mosaik_peers::{
         transport::{
             close::{ProtocolViolation, Reason, UnknownPeer},
             links::Incoming,
         },
         util::{FunctionId, PeerId},
     },
-    bytes::Bytes,
     mosaik_primitives::codec::Versioned,
     serde::{Deserialize, Serialize},
 };
@@ -102,4 +102,4 @@ fn encode(serving: &Serving, has_name: bool) -> Bytes {
     encoded.expect("bytes always encode")
 }
 
-crate::util::pinned::shapes!("handler descriptions": Description);
+mosaik_peers::util::pinned::shapes!("handler descriptions": Description);

@@ -5,12 +5,12 @@ use {
         builder::HandlerConfig,
         serving::{Serving, Stats},
     },
-    crate::{
-        functions::Functions,
+    crate::functions::Functions,
+    core::{marker::PhantomData, time::Duration},
+    mosaik_peers::{
         primitives::Datum,
         util::{FunctionId, impl_debug},
     },
-    core::{marker::PhantomData, time::Duration},
     std::sync::Arc,
 };
 
@@ -60,7 +60,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
     /// Dropping the future drops the handler, which cancels its running calls.
     ///
     /// ```
-    #[doc = crate::util::example!(two_nodes)]
+    #[doc = mosaik_peers::util::example!(two_nodes)]
     /// use mosaik::{FunctionCaller, FunctionHandler};
     ///
     /// mosaik::function!(Double = u32 -> u32, "double");

@@ -2,13 +2,11 @@
 
 use {
     super::run::Outcome,
-    crate::{
-        discovery::Discovery, functions::CallContext, primitives::UniqueId, transport::close,
-        util::PeerId,
-    },
+    crate::functions::CallContext,
     bytes::Bytes,
     core::time::Duration,
     futures::future::BoxFuture,
+    mosaik_peers::{discovery::Discovery, primitives::UniqueId, transport::close, util::PeerId},
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };
@@ -88,4 +86,4 @@ pub(crate) trait SharedClaim: Send + Sync {
     fn settle(self: Box<Self>, outcome: &Outcome) -> BoxFuture<'_, ()>;
 }
 
-crate::util::pinned::shapes!("idempotency keys": ClaimedCall, Kept);
+mosaik_peers::util::pinned::shapes!("idempotency keys": ClaimedCall, Kept);

@@ -1,7 +1,7 @@
 //! [`CallQuota`]: quotas for incoming calls.
 
 use {
-    crate::util::{PeerId, Permit, Quota},
+    mosaik_peers::util::{PeerId, Permit, Quota},
     mosaik_primitives::Limits,
     std::sync::Arc,
 };

@@ -2,18 +2,18 @@
 
 use {
     super::serving::Serve,
-    crate::{
-        functions::{
-            context::CallContext,
-            types::{self, Shapes},
-        },
-        primitives::Datum,
-        transport::close::{Reason, functions::HandlerFailure},
-        util::logged::AlreadyLogged,
+    crate::functions::{
+        context::CallContext,
+        types::{self, Shapes},
     },
     bytes::Bytes,
     core::{any::Any, future::Future, marker::PhantomData, panic::AssertUnwindSafe},
     futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream},
+    mosaik_peers::{
+        primitives::Datum,
+        transport::close::{Reason, functions::HandlerFailure},
+        util::logged::AlreadyLogged,
+    },
     mosaik_primitives::{
         Unreadable,
         shape::{Reading, Shape},

@@ -18,8 +18,11 @@ use {
         serving::{CallPermit, Serving},
         shutdown::{OpenCall, Shutdown},
     },
-    crate::{
-        functions::{Functions, context::CallContext, types::Peer, wire::Ask},
+    crate::functions::{Functions, context::CallContext, types::Peer, wire::Ask},
+    admission::admit,
+    bytes::Bytes,
+    core::{pin::pin, time::Duration},
+    mosaik_peers::{
         peer::PeerInfo,
         tickets,
         transport::{
@@ -34,9 +37,6 @@ use {
         },
         util::{FunctionId, PeerId, inspection::Cause},
     },
-    admission::admit,
-    bytes::Bytes,
-    core::{pin::pin, time::Duration},
     mosaik_primitives::{ShortFmtExt, codec::Versioned, shape::Reading},
     responder::Responder,
     running::RunningCall,

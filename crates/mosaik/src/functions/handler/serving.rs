@@ -5,8 +5,9 @@ use {
         answers::OutcomeCache, builder::HandlerConfig, keys::SharedKeys, run::Work,
         shutdown::Shutdown, timing::Timing,
     },
-    crate::{
-        functions::{context::CallContext, requirements::Requirements, types::Types},
+    crate::functions::{context::CallContext, requirements::Requirements, types::Types},
+    core::sync::atomic::{AtomicUsize, Ordering},
+    mosaik_peers::{
         tickets::Policy,
         util::{
             FunctionId, LogOnce,
@@ -14,7 +15,6 @@ use {
             report,
         },
     },
-    core::sync::atomic::{AtomicUsize, Ordering},
     mosaik_primitives::{Unreadable, shape::Reading},
     std::sync::Arc,
 };

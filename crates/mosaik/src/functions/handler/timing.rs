@@ -1,11 +1,11 @@
 //! [`Timing`]: how long a handler's calls take, for inspection.
 
 use {
-    crate::util::{
+    core::time::Duration,
+    mosaik_peers::util::{
         inspection::{millis, report::HandlerReport},
         report,
     },
-    core::time::Duration,
     parking_lot::Mutex,
     slab::Slab,
     tokio::time::Instant,

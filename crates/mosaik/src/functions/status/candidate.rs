@@ -1,12 +1,12 @@
 //! [`CandidateInfo`]: a handler that a caller can call.
 
 use {
-    crate::{
-        functions::caller::Record,
+    crate::functions::caller::Record,
+    core::time::Duration,
+    mosaik_peers::{
         peer::{PeerEntry, PeerInfo},
         util::{PeerId, impl_debug},
     },
-    core::time::Duration,
     std::{collections::HashMap, sync::Arc},
 };
 

@@ -2,7 +2,7 @@
 
 use {
     super::candidate::{CandidateInfo, CandidatesMap},
-    crate::discovery::conditions::conditions,
+    mosaik_peers::discovery::conditions::conditions,
 };
 
 conditions! {

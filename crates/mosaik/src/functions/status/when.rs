@@ -2,8 +2,8 @@
 
 use {
     super::{candidate::CandidatesMap, conditions::HandlerConditions},
-    crate::discovery::conditions::becomes,
     core::future::Future,
+    mosaik_peers::discovery::conditions::becomes,
     std::sync::Arc,
     tokio::sync::watch,
 };

@@ -15,14 +15,12 @@ use {
         },
         Applied, Applier, MAX_QUERIES, PendingQuery, Work,
     },
-    crate::{
-        groups::driver::{
-            proposing::results::Awaited,
-            setup::{SaveError, SaveRequest, StoredState},
-        },
-        util::warn_while_slow,
+    crate::groups::driver::{
+        proposing::results::Awaited,
+        setup::{SaveError, SaveRequest, StoredState},
     },
     core::{future::poll_fn, task::Poll},
+    mosaik_peers::util::warn_while_slow,
     mosaik_protocol::consensus::{CommittedEntry, Outcome, ReadOutcome},
     std::{
         collections::VecDeque,
@@ -370,7 +368,7 @@ impl<M: StateMachine> Runner<M> {
 
     /// Spawns blocking work. Network shutdown waits for it.
     fn spawn_blocking(&self, what: impl FnOnce() + Send + 'static) {
-        let running = crate::util::spawn_blocking(what);
+        let running = mosaik_peers::util::spawn_blocking(what);
         self.applier.tasks.spawn_to_end(async move {
             // The join result can be ignored, because the task itself catches panics in user code.
             drop(running.await);

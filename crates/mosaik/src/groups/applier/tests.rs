@@ -2,29 +2,28 @@
 
 use {
     super::*,
-    crate::{
-        NetworkId,
-        discovery::PeerEntry,
-        groups::{
-            ApplyContext, ConsensusConfig, Cursor, GroupConfig, GroupKey, Halted, InMemoryLogStore,
-            StateMachine, StateSync, StateSyncProvider, StateSyncSession, SyncContext,
-            SyncProviderContext, SyncSessionContext, Term,
-            bond::{BondControl, BondState, PeerCell},
-            driver::{
-                Action, Command, Propose, Settled,
-                proposing::results::{Filled, ResultSlot},
-            },
-            metrics::Metrics,
-            replica::Outlet,
+    crate::groups::{
+        ApplyContext, ConsensusConfig, Cursor, GroupConfig, GroupKey, Halted, InMemoryLogStore,
+        StateMachine, StateSync, StateSyncProvider, StateSyncSession, SyncContext,
+        SyncProviderContext, SyncSessionContext, Term,
+        bond::{BondControl, BondState, PeerCell},
+        driver::{
+            Action, Command, Propose, Settled,
+            proposing::results::{Filled, ResultSlot},
         },
-        primitives::{Datum, encoding::try_serialize},
-        util::{label, level::newest},
+        metrics::Metrics,
+        replica::Outlet,
     },
     core::{
         task::{Context, Poll},
         time::Duration,
     },
     iroh::{EndpointAddr, SecretKey, endpoint::ApplicationClose},
+    mosaik_peers::{
+        discovery::PeerEntry,
+        primitives::{Datum, encoding::try_serialize},
+        util::{NetworkId, label, level::newest},
+    },
     mosaik_primitives::{UniqueId, time::UnixMillis},
     mosaik_protocol::consensus::{Entry, Member, OpRun, Origin, PeerKey, Position, entry},
     serde::{Deserialize, Serialize},

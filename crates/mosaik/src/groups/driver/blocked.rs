@@ -2,7 +2,8 @@
 
 use {
     super::membership::founding::Reason,
-    crate::{discovery::TicketVersion, groups::stall::Stall, util::PeerId},
+    crate::groups::stall::Stall,
+    mosaik_peers::{discovery::TicketVersion, util::PeerId},
     mosaik_protocol::founding::Bar,
 };
 

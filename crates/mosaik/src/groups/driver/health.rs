@@ -2,14 +2,12 @@
 
 use {
     super::{io::Io, member::Member},
-    crate::{
-        groups::founding::directories::Origin,
-        util::{
-            inspection::{problem_kind, report::Problem},
-            report,
-        },
-    },
+    crate::groups::founding::directories::Origin,
     core::time::Duration,
+    mosaik_peers::util::{
+        inspection::{problem_kind, report::Problem},
+        report,
+    },
     mosaik_primitives::{Digest, ShortFmtExt, time::Instant},
     mosaik_protocol::consensus::{self, LogIndex, RoleName, Status},
     std::path::PathBuf,

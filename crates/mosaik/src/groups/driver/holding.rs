@@ -7,8 +7,9 @@ use {
         inbox::{Command, Inbox},
         run::Driver,
     },
-    crate::{groups::store::Done, util::impl_debug},
+    crate::groups::store::Done,
     core::time::Duration,
+    mosaik_peers::util::impl_debug,
     mosaik_storage::Frozen,
     tokio::{sync::oneshot, time::timeout},
 };

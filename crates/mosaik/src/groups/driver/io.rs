@@ -7,17 +7,17 @@ use {
         membership::{holders::Holders, peers::Peers},
         timers::{Timer, Timers},
     },
-    crate::{
+    crate::groups::{
+        Config, Warden,
+        founding::{directories::OwnNotes, settings::Unopened},
+        store::Disk,
+    },
+    core::time::Duration,
+    mosaik_peers::{
         discovery::{Discovery, Presence},
-        groups::{
-            Config, Warden,
-            founding::{directories::OwnNotes, settings::Unopened},
-            store::Disk,
-        },
         transport::links::Links,
         util::{Backoff, PeerId},
     },
-    core::time::Duration,
     mosaik_primitives::{
         Digest,
         time::{Instant, UnixMillis},
@@ -189,7 +189,7 @@ impl Io {
 
     /// Spawns blocking disk work. Network shutdown waits for it.
     pub(super) fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
-        let running = crate::util::spawn_blocking(work);
+        let running = mosaik_peers::util::spawn_blocking(work);
         self.links.tasks().spawn_to_end(async move {
             // Ignore a panic in `work`: the panic hook reports it, and callers waiting on the work
             // time out.

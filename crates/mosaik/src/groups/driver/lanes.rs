@@ -10,15 +10,15 @@ use {
         membership::peers::Change,
         run::Driver,
     },
-    crate::{
-        groups::lanes::{self, Frame, Greeting, LaneKind, Read, Reader, ReaderError},
+    crate::groups::lanes::{self, Frame, Greeting, LaneKind, Read, Reader, ReaderError},
+    core::time::Duration,
+    mosaik_peers::{
         transport::{
             close::{ProtocolViolation, groups as reasons},
             links::{Incoming, Links, Protocol},
         },
         util::PeerId,
     },
-    core::time::Duration,
     mosaik_primitives::codec::Versioned,
     mosaik_protocol::consensus::{Input, PeerKey},
     parking_lot::Mutex,

@@ -7,10 +7,8 @@ use {
         membership::holders::holds_state,
         timers::Timer,
     },
-    crate::{
-        groups::config::Durability,
-        transport::close::{Cancelled, groups as reasons},
-    },
+    crate::groups::config::Durability,
+    mosaik_peers::transport::close::{Cancelled, groups as reasons},
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::Input,
 };

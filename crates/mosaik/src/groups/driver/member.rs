@@ -13,14 +13,14 @@ use {
         setup::{Join, Machine, SharedGuard},
         timers::Timer,
     },
-    crate::{
-        groups::{config::GroupConfig, error::Halted, event::Event, store::Store},
-        util::PeerId,
-    },
+    crate::groups::{config::GroupConfig, error::Halted, event::Event, store::Store},
     core::time::Duration,
+    mosaik_peers::util::PeerId,
     mosaik_primitives::time::Instant,
-    mosaik_protocol::consensus::{self, Body, Core, Input, Outputs, Restored, StartError},
-    mosaik_protocol::founding::Bar,
+    mosaik_protocol::{
+        consensus::{self, Body, Core, Input, Outputs, Restored, StartError},
+        founding::Bar,
+    },
     std::{collections::VecDeque, sync::Arc},
 };
 

@@ -2,11 +2,8 @@
 
 use {
     super::{io::Io, member::Member, permits::Request, proposing::awaited_in},
-    crate::{
-        discovery::Presence,
-        groups::{error::Halted, event::Event, status::peer_id},
-        util::PeerId,
-    },
+    crate::groups::{error::Halted, event::Event, status::peer_id},
+    mosaik_peers::{discovery::Presence, util::PeerId},
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Input, Outcome, Output, Outputs},
 };

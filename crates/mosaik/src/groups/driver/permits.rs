@@ -7,7 +7,7 @@ use {
         run::Driver,
         warden::Permit,
     },
-    crate::util::GroupId,
+    mosaik_peers::util::GroupId,
     mosaik_protocol::consensus::Input,
     std::sync::Arc,
 };

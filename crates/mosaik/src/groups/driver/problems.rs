@@ -2,8 +2,8 @@
 
 use {
     super::setup::Shared,
-    crate::util::inspection::{problem_kind, report::Problem},
     core::sync::atomic::Ordering,
+    mosaik_peers::util::inspection::{problem_kind, report::Problem},
 };
 
 pub(crate) fn log_problem(problem: &Problem) {

@@ -2,15 +2,13 @@
 
 use {
     super::{io::Io, member::Member, membership::holders::holds_state},
-    crate::{
-        groups::{
-            cursor::Cursor,
-            keeping::HostingMode,
-            status::{self, GroupStatus},
-            when::Leadership,
-        },
-        util::PeerId,
+    crate::groups::{
+        cursor::Cursor,
+        keeping::HostingMode,
+        status::{self, GroupStatus},
+        when::Leadership,
     },
+    mosaik_peers::util::PeerId,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, RoleName, Standing, Status},
 };

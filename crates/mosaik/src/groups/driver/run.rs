@@ -12,18 +12,18 @@ use {
         setup::{Join, Machine},
         timers::Timer,
     },
-    crate::groups::founding::{directories::OwnNotes, settings::Unopened},
-    crate::{
-        discovery::{Catalog, Discovery, SharedKey},
-        groups::{
-            Config, WAKING,
-            error::Halted,
-            keeping::HostingMode,
-            store::{self, Disk, Done, Opened, Store},
-        },
-        transport::links::Links,
+    crate::groups::{
+        Config, WAKING,
+        error::Halted,
+        founding::{directories::OwnNotes, settings::Unopened},
+        keeping::HostingMode,
+        store::{self, Disk, Done, Opened, Store},
     },
     core::time::Duration,
+    mosaik_peers::{
+        discovery::{Catalog, Discovery, SharedKey},
+        transport::links::Links,
+    },
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{NotDone, Outcome, ReadOutcome, Restored},
     mosaik_storage::{DiskStore, StoreError},

@@ -5,29 +5,29 @@ use {
         Command, ErasedQuery, Inbox, Reply, Slot, blocked::Blocked,
         membership::admission::Admission, proposing::results::Awaited,
     },
-    crate::{
+    crate::groups::{
+        bond::BondsSender,
+        carrier::Carrier,
+        config::GroupConfig,
+        error::Halted,
+        event::Event,
+        index::Index,
+        keeping::RoleState,
+        metrics::Metrics,
+        status::{GroupStatus, Role},
+        store::{NodeStore, Saved},
+        when::{Leadership, Progress},
+    },
+    bytes::Bytes,
+    core::ops::Deref,
+    mosaik_peers::{
         discovery::TicketVersion,
-        groups::{
-            bond::BondsSender,
-            carrier::Carrier,
-            config::GroupConfig,
-            error::Halted,
-            event::Event,
-            index::Index,
-            keeping::RoleState,
-            metrics::Metrics,
-            status::{GroupStatus, Role},
-            store::{NodeStore, Saved},
-            when::{Leadership, Progress},
-        },
         transport::close::Cancelled,
         util::{
             GroupId, PeerId, impl_debug,
             inspection::{FailedWrites, report::GroupReport},
         },
     },
-    bytes::Bytes,
-    core::ops::Deref,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{
         self, CommittedEntry, LogIndex, Member, Outcome, ReadOutcome, SnapshotMeta,
@@ -323,7 +323,7 @@ pub(crate) struct Join {
 impl Join {
     /// Ends the group without starting it.
     pub(crate) fn refuse(&self, why: Option<Halted>) {
-        static REFUSED: crate::util::Unlogged = crate::util::Unlogged::new();
+        static REFUSED: mosaik_peers::util::Unlogged = mosaik_peers::util::Unlogged::new();
         if let Some(why) = &why {
             tracing::error!(group = ?self.config.group_id(), %why, "group cannot start on this node");
             REFUSED.tell(format_args!(

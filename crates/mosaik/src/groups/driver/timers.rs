@@ -1,7 +1,7 @@
 //! The driver's timers.
 
 use {
-    super::inbox::Slot, crate::util::PeerId, mosaik_primitives::time::Instant,
+    super::inbox::Slot, mosaik_peers::util::PeerId, mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::PeerKey, std::collections::BTreeSet,
 };
 

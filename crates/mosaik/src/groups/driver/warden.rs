@@ -1,6 +1,6 @@
 //! [`Warden`]: the authority that decides when a guarded group may start or resume.
 
-use {crate::util::GroupId, core::fmt, futures::future::BoxFuture};
+use {core::fmt, futures::future::BoxFuture, mosaik_peers::util::GroupId};
 
 pub(crate) use mosaik_protocol::consensus::Permit;
 

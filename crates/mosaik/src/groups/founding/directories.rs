@@ -14,7 +14,7 @@
 
 use {
     super::{children, note_name, real_path, roots, roots_for},
-    crate::util::{
+    mosaik_peers::util::{
         GroupId, NetworkId,
         inspection::{
             problem_kind,

@@ -14,7 +14,7 @@ pub(crate) mod settings;
 
 pub use reservation::{Reservation, reservation};
 use {
-    crate::{
+    mosaik_peers::{
         discovery::{StateDirectory, runtime_directories},
         util::{NetworkId, unless_missing},
     },

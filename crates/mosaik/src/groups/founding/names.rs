@@ -4,8 +4,8 @@
 //! serves to find stranded data, so a node works without it.
 
 use {
-    crate::{
-        groups::GroupConfig,
+    crate::groups::GroupConfig,
+    mosaik_peers::{
         primitives::Datum,
         util::{GroupId, replace_file},
     },
@@ -146,4 +146,4 @@ impl Names {
     }
 }
 
-crate::util::pinned::shapes!("the names of stored collections": Note);
+mosaik_peers::util::pinned::shapes!("the names of stored collections": Note);

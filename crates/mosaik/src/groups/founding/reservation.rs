@@ -3,12 +3,12 @@
 
 use {
     super::{directories, servers::KnownServers},
-    crate::{
+    core::fmt,
+    mosaik_peers::{
         discovery::Discovery,
         transport::IncompatiblePeer,
         util::{NetworkId, inspection::problem_kind},
     },
-    core::fmt,
     mosaik_primitives::{Digest, ShortFmtExt},
     std::path::PathBuf,
 };

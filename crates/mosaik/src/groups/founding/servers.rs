@@ -15,9 +15,9 @@ use {
     super::{
         Reservation, children, directories, note_name, real_path, roots, roots_for, runtime_roots,
     },
-    crate::{
+    crate::groups::naming::KEEPERS,
+    mosaik_peers::{
         discovery::{Discovery, Obstacle},
-        groups::naming::KEEPERS,
         util::{NetworkId, make_room, remove_if_empty, unless_missing},
     },
     mosaik_primitives::Digest,

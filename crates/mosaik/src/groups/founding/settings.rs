@@ -6,10 +6,8 @@
 
 use {
     super::names::Names,
-    crate::{
-        groups::{ConsensusConfig, GroupConfig, PanicPolicy, secrets::differ_in_secret, stored},
-        util::GroupId,
-    },
+    crate::groups::{ConsensusConfig, GroupConfig, PanicPolicy, secrets::differ_in_secret, stored},
+    mosaik_peers::util::GroupId,
     mosaik_primitives::ShortFmtExt,
     mosaik_storage::{DiskStore, LogStore, StoreError},
     parking_lot::Mutex,
@@ -119,7 +117,7 @@ pub(crate) struct Unopened {
     names: Names,
 }
 
-crate::util::impl_debug! { Unopened { .. } }
+mosaik_peers::util::impl_debug! { Unopened { .. } }
 
 impl Unopened {
     /// Blocks.

@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn bytes_are_pinned() {
         let samples = all().into_iter().map(bytes);
-        crate::util::pinned::bytes("lane frames", samples);
+        mosaik_peers::util::pinned::bytes("lane frames", samples);
     }
 
     fn all() -> Vec<Frame> {

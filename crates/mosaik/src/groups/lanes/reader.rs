@@ -2,10 +2,10 @@
 
 use {
     super::frame::{CONTROL_BYTES, Frame, FrameError, PREFIX_BYTES},
-    crate::transport::links::RecvStream,
     bytes::{Buf, Bytes, BytesMut},
     core::time::Duration,
     iroh::endpoint::{ReadError, VarInt},
+    mosaik_peers::transport::links::RecvStream,
     mosaik_protocol::consensus::limits,
     tokio::time::Instant,
 };

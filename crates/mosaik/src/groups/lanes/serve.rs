@@ -5,13 +5,13 @@ use {
         reader::Reader,
         writer::{Flushes, LaneSender, Writer},
     },
-    crate::{
-        groups::Link,
+    crate::groups::Link,
+    bytes::Bytes,
+    iroh::EndpointAddr,
+    mosaik_peers::{
         transport::links::{Incoming, LinkError, Links, Protocol, SendStream},
         util::level,
     },
-    bytes::Bytes,
-    iroh::EndpointAddr,
     mosaik_primitives::{Digest, codec::Versioned},
     mosaik_state::cluster::Level,
     serde::{Deserialize, Serialize},
@@ -89,4 +89,4 @@ pub(crate) async fn serve(incoming: Incoming) -> Option<(Reader, Link)> {
     Some((Reader::new(recv), Link::new(link)))
 }
 
-crate::util::pinned::shapes!("lane handshakes": Greeting);
+mosaik_peers::util::pinned::shapes!("lane handshakes": Greeting);

@@ -2,7 +2,7 @@
 
 use {
     super::frame::{Frame, PREFIX_BYTES},
-    crate::{groups::Link, transport::links::SendStream},
+    crate::groups::Link,
     bytes::{Bytes, BytesMut},
     core::{
         future::{Future, poll_fn},
@@ -11,6 +11,7 @@ use {
         time::Duration,
     },
     iroh::endpoint::VarInt,
+    mosaik_peers::transport::links::SendStream,
     mosaik_primitives::time::Instant,
     mosaik_state::cluster::Level,
     parking_lot::Mutex,

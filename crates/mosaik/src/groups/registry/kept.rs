@@ -2,15 +2,13 @@
 
 use {
     super::{Groups, Overview},
-    crate::{
-        groups::{
-            Hold,
-            driver::{Action, Command},
-            peer_policy::{Intent, PeerPolicy},
-        },
-        util::PeerId,
+    crate::groups::{
+        Hold,
+        driver::{Action, Command},
+        peer_policy::{Intent, PeerPolicy},
     },
     core::{sync::atomic::Ordering, time::Duration},
+    mosaik_peers::util::PeerId,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, PeerKey},
     mosaik_storage::DiskStore,
@@ -120,7 +118,7 @@ impl Groups {
             .and_then(|disk| (*disk).clone())
             .ok_or_else(closed)?;
         let (done, result) = tokio::sync::oneshot::channel();
-        let running = crate::util::spawn_blocking(move || work(&mut store));
+        let running = mosaik_peers::util::spawn_blocking(move || work(&mut store));
         self.0
             .links
             .tasks()

@@ -1,11 +1,9 @@
 //! [`Managed`]: a type-erased group handle, used to serve requests on the control socket.
 
 use {
-    crate::{
-        groups::{Group, ManageError, StateMachine, handle::Inner},
-        util::PeerId,
-    },
+    crate::groups::{Group, ManageError, StateMachine, handle::Inner},
     futures::future::BoxFuture,
+    mosaik_peers::util::PeerId,
     std::sync::Arc,
 };
 

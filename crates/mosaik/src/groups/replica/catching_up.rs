@@ -17,14 +17,14 @@ use {
         Replica, guarded,
         parts::Kind,
     },
-    crate::{
-        primitives::Datum,
-        transport::close::ProtocolViolation,
-        util::{PeerId, warn_while_slow},
-    },
     core::{
         future::pending,
         task::{Context, Poll},
+    },
+    mosaik_peers::{
+        primitives::Datum,
+        transport::close::ProtocolViolation,
+        util::{PeerId, warn_while_slow},
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Member, Position, SnapshotMeta},

@@ -15,8 +15,8 @@ use {
         guarded,
         parts::Kind,
     },
-    crate::{primitives::encoding::deserialize, util::PeerId},
     core::{num::NonZero, task::Context, time::Duration},
+    mosaik_peers::{primitives::encoding::deserialize, util::PeerId},
     mosaik_primitives::{Digest, codec},
     serde::{Deserialize, Serialize},
     std::{
@@ -233,4 +233,4 @@ impl<M: StateMachine> Replica<M> {
     }
 }
 
-crate::util::pinned::shapes!("digest statements": Statement);
+mosaik_peers::util::pinned::shapes!("digest statements": Statement);

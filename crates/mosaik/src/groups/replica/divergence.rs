@@ -2,21 +2,19 @@
 
 use {
     super::{digests::Statement, parts::Outlet},
-    crate::{
-        groups::{
-            driver::{Action, Command},
-            index::Index,
-        },
-        util::{
-            PeerId,
-            inspection::{
-                problem_kind,
-                report::{Problem, Subject},
-            },
-            report,
-        },
+    crate::groups::{
+        driver::{Action, Command},
+        index::Index,
     },
     core::sync::atomic::Ordering,
+    mosaik_peers::util::{
+        PeerId,
+        inspection::{
+            problem_kind,
+            report::{Problem, Subject},
+        },
+        report,
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     std::collections::BTreeMap,
 };

@@ -28,7 +28,6 @@ use {
         query::QueryResultAt,
         sync::{LogReplaySync, Provider, StateSync, StateSyncProvider},
     },
-    crate::{primitives::Datum, util::NetworkId},
     bytes::Bytes,
     catching_up::CatchingUp,
     core::{
@@ -36,6 +35,7 @@ use {
         panic::AssertUnwindSafe,
     },
     digests::Digests,
+    mosaik_peers::{primitives::Datum, util::NetworkId},
     mosaik_protocol::consensus::{CommittedEntry, EntryBody},
     parts::Parts,
     saving::Initial,

@@ -10,12 +10,12 @@ use {
         machine::StateMachine,
         sync::{Message, Sealed, SyncContext, SyncProviderContext, SyncSessionContext},
     },
-    crate::{
-        groups::driver::setup::Shared,
+    crate::groups::driver::setup::Shared,
+    bytes::{BufMut, BytesMut},
+    mosaik_peers::{
         primitives::{Datum, encoding::EncodeError},
         util::{GroupId, NetworkId, PeerId},
     },
-    bytes::{BufMut, BytesMut},
     mosaik_primitives::{Digest, UniqueId, datum::Audience},
     std::sync::Arc,
 };

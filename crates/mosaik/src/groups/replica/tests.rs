@@ -12,16 +12,15 @@ use {
         },
         *,
     },
-    crate::{
-        PeerId,
-        discovery::{PeerEntry, SignedPeerEntry},
-        groups::{GroupKey, driver::setup::Shared},
-        primitives::encoding,
-        util::label,
-    },
+    crate::groups::{GroupKey, driver::setup::Shared},
     bytes::Bytes,
     core::{future::poll_fn, num::NonZero, ops::RangeInclusive, task::Poll, time::Duration},
     iroh::{EndpointAddr, SecretKey, endpoint::ApplicationClose},
+    mosaik_peers::{
+        discovery::{PeerEntry, SignedPeerEntry},
+        primitives::encoding,
+        util::{PeerId, label},
+    },
     mosaik_primitives::{UniqueId, time::UnixMillis},
     mosaik_protocol::consensus::{
         self, Entry, LogIndex, Member, OpRun, Origin, PeerKey, Position, SnapshotMeta, entry,

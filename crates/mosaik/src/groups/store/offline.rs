@@ -4,13 +4,11 @@
 
 use {
     super::{ChunkReader, Opened, open},
-    crate::{
-        groups::{
-            StateMachine,
-            status::{self, GroupStatus},
-        },
-        util::{GroupId, PeerId},
+    crate::groups::{
+        StateMachine,
+        status::{self, GroupStatus},
     },
+    mosaik_peers::util::{GroupId, PeerId},
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{Config, Core, EntryBody, GroupKeyId, Outputs},
     mosaik_state::collections::Cx,

@@ -4,8 +4,8 @@
 //! after the clock was set back, this bound keeps its new tokens above its old ones.
 
 use {
-    crate::util::replace_file,
     core::sync::atomic::{AtomicU64, Ordering},
+    mosaik_peers::util::replace_file,
     parking_lot::Mutex,
     std::{
         fs, io,

@@ -2,8 +2,8 @@
 
 use {
     super::traits::{Machine, StateSync},
-    crate::{
-        groups::{bond::Bonds, cursor::Cursor, log_store::Storage, machine::StateMachine},
+    crate::groups::{bond::Bonds, cursor::Cursor, log_store::Storage, machine::StateMachine},
+    mosaik_peers::{
         primitives::encoding::EncodeError,
         util::{GroupId, NetworkId, PeerId},
     },

@@ -2,15 +2,13 @@
 
 use {
     super::context::{SyncContext, SyncProviderContext, SyncSessionContext},
-    crate::{
-        groups::{
-            cursor::Cursor,
-            index::{Index, Term},
-            machine::StateMachine,
-        },
-        util::PeerId,
+    crate::groups::{
+        cursor::Cursor,
+        index::{Index, Term},
+        machine::StateMachine,
     },
     core::task::{Context, Poll},
+    mosaik_peers::util::PeerId,
     mosaik_primitives::UniqueId,
     serde::{Serialize, de::DeserializeOwned},
 };

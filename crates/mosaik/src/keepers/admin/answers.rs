@@ -7,7 +7,6 @@ use {
         wire::{Answer, Head, Reply, Request},
     },
     crate::{
-        discovery::Discovery,
         groups::naming::{ADMIN, ERRANDS, EXPORT, RELAYED_EXPORT},
         keepers::{
             calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
@@ -23,18 +22,20 @@ use {
                 positional::{Received, pack, reply},
             },
         },
-        util::{GroupId, slots::Slots},
     },
     bytes::Bytes,
     core::time::Duration,
     futures::future::join_all,
-    mosaik_state::cluster::{
-        Generation, MachineDescription,
-        grants::Need,
-        registry::{Command, Standing, name_of},
+    mosaik_peers::{
+        discovery::Discovery,
+        util::{GroupId, slots::Slots},
     },
     mosaik_state::{
-        cluster::Stamp,
+        cluster::{
+            Generation, MachineDescription, Stamp,
+            grants::Need,
+            registry::{Command, Standing, name_of},
+        },
         request::{self, Class, Repeat},
     },
     std::sync::Arc,

@@ -5,10 +5,8 @@
 
 use {
     super::wire::Head,
-    crate::{
-        keepers::{calls::Piece, object::Error},
-        util::{GroupId, paths::sync_parent},
-    },
+    crate::keepers::{calls::Piece, object::Error},
+    mosaik_peers::util::{GroupId, paths::sync_parent},
     std::{
         collections::BTreeMap,
         fs::{self, File},
@@ -217,7 +215,7 @@ fn every_missing_or_changed_byte_is_noticed() {
     }
     writer.finish().unwrap();
     let mut bytes = fs::read(&path).unwrap();
-    crate::util::pinned::bytes("an export", [&bytes]);
+    mosaik_peers::util::pinned::bytes("an export", [&bytes]);
     let read = |bytes: &[u8]| Reader::new(bytes)?.heads().map(|heads| heads.len());
     assert_eq!(read(&bytes), Ok(1));
     for at in 0..bytes.len() {

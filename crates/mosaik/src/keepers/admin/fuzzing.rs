@@ -11,8 +11,8 @@ use {
             object::Object,
         },
         network::keepers::positional::Message,
-        util::GroupId,
     },
+    mosaik_peers::util::GroupId,
     mosaik_primitives::Datum,
     mosaik_state::{
         collections::{Cx, List, Notes, snapshot::Content},

@@ -4,13 +4,15 @@
 use {
     super::{Error, Grants, Limit, answers::unknown, wire::Request},
     crate::{
-        credentials::{Access, Holder},
         network::keepers::{Keeper, Refusal},
-        peer::PeerInfo,
         topics::wire::unix_ms,
-        util::GroupId,
     },
     core::fmt,
+    mosaik_peers::{
+        credentials::{Access, Holder},
+        peer::PeerInfo,
+        util::GroupId,
+    },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         grants::{Amount, Change, Kind, Need, Target},

@@ -5,7 +5,7 @@ use {
         Cluster, Error, unexpected,
         wire::{Answer, Request},
     },
-    crate::credentials::token::TokenInfo,
+    mosaik_peers::credentials::token::TokenInfo,
     mosaik_primitives::Digest,
     mosaik_state::cluster::grants::{self as state, Amount, Change, Grant, MAX_REVOKED, Serial},
     serde::{Deserialize, Serialize},

@@ -3,16 +3,14 @@
 
 use {
     super::{answers::Admin, transfer::no_machines},
-    crate::{
-        keepers::{
-            calls::{Asker, Call, ObjectRef, Outlet, Piece},
-            forwarding::{Finding, ForwardedRequest, unexpected},
-            object::{Details, Error, Object, ObjectState},
-        },
-        util::GroupId,
+    crate::keepers::{
+        calls::{Asker, Call, ObjectRef, Outlet, Piece},
+        forwarding::{Finding, ForwardedRequest, unexpected},
+        object::{Details, Error, Object, ObjectState},
     },
     bytes::Bytes,
     futures::StreamExt,
+    mosaik_peers::util::GroupId,
     mosaik_state::cluster::MachineDescription,
 };
 

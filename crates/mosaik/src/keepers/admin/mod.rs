@@ -22,7 +22,6 @@ use {
     },
     crate::{
         collections::CollectionConfig,
-        discovery::Discovery,
         functions::Functions,
         groups::{
             naming::{ADMIN, EXPORT},
@@ -35,9 +34,12 @@ use {
                 positional::{Body, Caller},
             },
         },
-        util::{PeerId, impl_debug},
     },
     core::time::Duration,
+    mosaik_peers::{
+        discovery::Discovery,
+        util::{PeerId, impl_debug},
+    },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{MachineDescription, Shard, registry::MAX_GROUPS},
     parking_lot::Mutex,
@@ -61,7 +63,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Administers the servers that a node uses, and their objects. The node needs no role.
 ///
 /// ```
-#[doc = crate::util::example!(server)]
+#[doc = mosaik_peers::util::example!(server)]
 /// use mosaik::{keepers::{Cluster, Selection}, topics::Topic};
 ///
 /// Topic::<String>::new(network, "orders").publisher().publish("tea".to_owned()).await?;

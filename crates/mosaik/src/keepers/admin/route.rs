@@ -12,9 +12,9 @@ use {
             client::{self, Route},
             positional,
         },
-        util::{Backoff, PeerId},
     },
     core::time::Duration,
+    mosaik_peers::util::{Backoff, PeerId},
     mosaik_state::{
         cluster::{Rank, Timing},
         request::{Kind, Repeat, Timeouts},

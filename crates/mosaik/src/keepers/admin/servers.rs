@@ -2,11 +2,9 @@
 
 use {
     super::{Cluster, Error},
-    crate::{
-        network::keepers::{Order, Outcome, client::send_order},
-        util::inspection::{millis, plan::Plan},
-    },
+    crate::network::keepers::{Order, Outcome, client::send_order},
     core::time::Duration,
+    mosaik_peers::util::inspection::{millis, plan::Plan},
     mosaik_primitives::Digest,
 };
 

@@ -8,9 +8,9 @@ use {
             calls::ObjectRef,
             object::{Erasure, Object},
         },
-        util::GroupId,
     },
     bytes::Bytes,
+    mosaik_peers::util::GroupId,
     mosaik_state::{
         cluster::{Generation, Stamp, grants::Change},
         request::Repeat,
@@ -78,4 +78,4 @@ pub(super) enum Answer {
 
 pub(super) type Reply = (Stamp, Answer);
 
-crate::util::pinned::shapes!("administration and exports": super::Call<Request>, Reply, crate::keepers::calls::Refusal, super::Piece);
+mosaik_peers::util::pinned::shapes!("administration and exports": super::Call<Request>, Reply, crate::keepers::calls::Refusal, super::Piece);

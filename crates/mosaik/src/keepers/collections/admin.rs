@@ -12,10 +12,9 @@ use {
             object::{Error, Object, ObjectState},
         },
         network::keepers::{Named, Refusal},
-        peer::PeerInfo,
-        util::GroupId,
     },
     bytes::Bytes,
+    mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         grants::Need, namesakes::Summary, placement::unit_of_store, registry::Standing,
@@ -245,7 +244,7 @@ impl CollectionServer {
         out: &Outlet,
     ) -> Result<(), Error> {
         let (replica, (sender, mut commands)) = (self.current(group).await?, mpsc::channel(1));
-        let encoding = crate::util::spawn_blocking(move || {
+        let encoding = mosaik_peers::util::spawn_blocking(move || {
             replica.export(&mut |command| sender.blocking_send(command).map_err(io::Error::other))
         });
         while let Some(command) = commands.recv().await {

@@ -3,7 +3,8 @@
 
 use {
     super::CollectionServer,
-    crate::{collections::description::Description, peer::PeerInfo, util::GroupId},
+    crate::collections::description::Description,
+    mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_primitives::shape::Shape,
     mosaik_state::cluster::grants::{Need, Target},
 };

@@ -13,7 +13,6 @@ use {
     super::{Server, topics},
     crate::{
         collections::description::{Description, validators},
-        discovery::Discovery,
         groups::{
             Groups, WAKING,
             naming::TOPIC_PREFIX,
@@ -24,13 +23,15 @@ use {
             Network,
             keepers::{CollectionHost, Keeper, Named, Refusal, RoleError, refusals},
         },
-        peer::PeerInfo,
-        tickets::{Denial, Policy, TicketValidator},
-        util::GroupId,
-        util::texts,
     },
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
+    mosaik_peers::{
+        discovery::Discovery,
+        peer::PeerInfo,
+        tickets::{Denial, Policy, TicketValidator},
+        util::{GroupId, texts},
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
         MachineDescription,

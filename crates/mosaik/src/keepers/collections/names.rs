@@ -10,11 +10,12 @@ use {
         },
         groups::{Overview, peer_policy::Intent},
         network::keepers::{Refusal, refusals},
-        peer::PeerInfo,
-        util::texts::STRANDED,
-        util::{GroupId, PeerId},
     },
     futures::{StreamExt, stream::FuturesUnordered},
+    mosaik_peers::{
+        peer::PeerInfo,
+        util::{GroupId, PeerId, texts::STRANDED},
+    },
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{
         Generation,

@@ -14,10 +14,10 @@ use {
         },
         keepers::topics,
         network::keepers::Refusal,
-        util::{GroupId, inspection::problem_kind},
     },
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     futures::future::join_all,
+    mosaik_peers::util::{GroupId, inspection::problem_kind},
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
         Generation, names,
@@ -49,7 +49,7 @@ impl CollectionServer {
             return bytes;
         }
         let replica = Arc::clone(replica);
-        let bytes = crate::util::blocking(move || replica.bytes()).await;
+        let bytes = mosaik_peers::util::blocking(move || replica.bytes()).await;
         self.sizes.lock().insert(id, (version, bytes));
         bytes
     }

@@ -7,12 +7,12 @@ use {
             machine::Packed,
             replicated::{Role, Typed},
         },
-        credentials::{Holder, Root},
         keepers::{self, Cluster, Grant, Right, Server},
         network::{Network, Preset},
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_peers::credentials::{Holder, Root},
     mosaik_primitives::Digest,
     mosaik_state::collections::{
         QueueOperation,

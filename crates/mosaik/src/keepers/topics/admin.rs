@@ -7,15 +7,14 @@ use {
             calls::Outlet,
             object::{Error, Object, ObjectState, rule_names},
         },
-        peer::PeerInfo,
         topics::{
             self,
             state::{Entry, Import, Outcome, check_name, root},
             wire::Refusal,
         },
-        util::GroupId,
     },
     bytes::Bytes,
+    mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_state::cluster::grants::Need,
 };
 
@@ -215,4 +214,4 @@ impl TopicServer {
     }
 }
 
-crate::util::pinned::shapes!("imports of topics": Import);
+mosaik_peers::util::pinned::shapes!("imports of topics": Import);

@@ -2,14 +2,12 @@
 
 use {
     super::{TopicServer, creating::Creation, grants, replica::Replica},
-    crate::{
-        peer::PeerInfo,
-        topics::{
-            Error,
-            state::{Outcome, check_name},
-            wire::{Answer, Attached, Call, Refusal, Reply, Request, admit_client},
-        },
+    crate::topics::{
+        Error,
+        state::{Outcome, check_name},
+        wire::{Answer, Attached, Call, Refusal, Reply, Request, admit_client},
     },
+    mosaik_peers::peer::PeerInfo,
     mosaik_state::{
         cluster::{
             Stamp,

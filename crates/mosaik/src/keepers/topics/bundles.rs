@@ -7,7 +7,6 @@ use {
     super::TopicServer,
     crate::{
         network::keepers::positional::{Message, Received},
-        peer::PeerInfo,
         topics::{
             Error,
             wire::{Call, MAX_BUNDLED, Refusal, Replies},
@@ -16,6 +15,7 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::{FutureExt, StreamExt, stream::FuturesUnordered},
+    mosaik_peers::peer::PeerInfo,
     mosaik_primitives::{Datum, sharing},
     tokio::time::{Instant, timeout_at},
 };

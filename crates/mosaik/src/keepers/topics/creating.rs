@@ -8,15 +8,14 @@ use {
     },
     crate::{
         groups::naming::TOPIC_PREFIX,
-        peer::PeerInfo,
         topics::{
             Error,
             state::{Entry, Operation, Settings, root},
             wire::Refusal,
         },
-        util::GroupId,
     },
     core::time::Duration,
+    mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_state::cluster::grants::Target,
     std::collections::BTreeMap,
     tokio::time::timeout,

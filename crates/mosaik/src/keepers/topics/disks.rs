@@ -14,9 +14,9 @@ use {
             state::{Operation, Segment},
             wire::{Refusal, admit},
         },
-        util::PeerId,
     },
     core::{convert::Infallible, time::Duration},
+    mosaik_peers::util::PeerId,
     mosaik_state::cluster::grants::Target,
     parking_lot::Mutex,
     serde::{Deserialize, Serialize},
@@ -242,4 +242,4 @@ impl Replica {
     }
 }
 
-crate::util::pinned::shapes!("questions about disks": Question, Account);
+mosaik_peers::util::pinned::shapes!("questions about disks": Question, Account);

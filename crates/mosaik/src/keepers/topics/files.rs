@@ -285,7 +285,7 @@ impl Files {
     }
 
     fn low_space(&self) -> Option<Trouble> {
-        (crate::util::space::free_bytes(&self.directory)? < HEADROOM_BYTES)
+        (mosaik_peers::util::space::free_bytes(&self.directory)? < HEADROOM_BYTES)
             .then_some(Trouble::LowSpace)
     }
 

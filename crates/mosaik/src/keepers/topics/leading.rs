@@ -7,11 +7,9 @@ use {
         replica::Replica,
         store::wall_clock,
     },
-    crate::{
-        topics::{state::Operation, wire::POLL},
-        util::inspection::problem_kind,
-    },
+    crate::topics::{state::Operation, wire::POLL},
     core::time::Duration,
+    mosaik_peers::util::inspection::problem_kind,
     tokio::time::Instant,
 };
 

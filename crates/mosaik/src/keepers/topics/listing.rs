@@ -4,14 +4,16 @@ use {
     super::{TopicServer, log::Log},
     crate::{
         keepers::forwarding::{Finding, ForwardedRequest, unexpected},
-        peer::PeerInfo,
         topics::{
             state::{Rules, root},
             wire::{Answer, Refusal},
         },
-        util::{GroupId, inspection::report::TopicReport},
     },
     futures::future::try_join_all,
+    mosaik_peers::{
+        peer::PeerInfo,
+        util::{GroupId, inspection::report::TopicReport},
+    },
     mosaik_state::cluster::grants::Need,
     std::collections::BTreeMap,
 };

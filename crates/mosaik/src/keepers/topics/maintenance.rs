@@ -2,14 +2,12 @@
 
 use {
     super::{TopicServer, agenda::INTERVAL, replica::Replica, store::Store},
-    crate::{
-        topics::{
-            Error,
-            state::{Operation, SHELF_POSITIONS, Segment},
-        },
-        util::inspection::{node, problem_kind},
+    crate::topics::{
+        Error,
+        state::{Operation, SHELF_POSITIONS, Segment},
     },
     core::{convert::Infallible, pin::pin, time::Duration},
+    mosaik_peers::util::inspection::{node, problem_kind},
     mosaik_primitives::Digest,
     std::{collections::BTreeSet, io, sync::Arc},
     tokio::time::{sleep, timeout},

@@ -41,7 +41,6 @@ mod throttle;
 use {
     super::{Server, forwarding::Forwarder},
     crate::{
-        discovery::Discovery,
         functions::Functions,
         groups::{
             Groups,
@@ -56,14 +55,17 @@ use {
                 refusals,
             },
         },
-        tickets::{Policy, TicketValidator},
         topics::wire::{self, Call, Calls, Refusal},
-        util::inspection::report::Subject,
     },
     agenda::{Agenda, Task},
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
     log::Site,
+    mosaik_peers::{
+        discovery::Discovery,
+        tickets::{Policy, TicketValidator},
+        util::inspection::report::Subject,
+    },
     mosaik_primitives::Digest,
     mosaik_state::topics::Rules,
     mosaik_storage::segments,

@@ -11,9 +11,9 @@ use {
     crate::{
         groups::{WAKING, naming::TOPIC_PREFIX, sweep::Scope},
         topics::wire::{self, Refusal},
-        util::GroupId,
     },
     core::ops::Bound,
+    mosaik_peers::util::GroupId,
     std::{collections::BTreeMap, sync::Arc},
     tokio::time::timeout,
     tokio_util::task::AbortOnDropHandle,

@@ -10,11 +10,11 @@ use {
             state::{Grant, Kept, Place, Segment},
             wire::{Answer, Call, Request, Seek},
         },
-        util::PeerId,
     },
     bytes::Bytes,
     core::time::Duration,
     futures::future::select_ok,
+    mosaik_peers::util::PeerId,
     mosaik_storage::segments::{self, Record},
     tokio::time::{Instant, sleep, timeout},
 };

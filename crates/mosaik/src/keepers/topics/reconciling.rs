@@ -9,18 +9,16 @@ use {
         log::{Change, Label, Log},
         replica::Replica,
     },
-    crate::{
-        topics::wire::Refusal,
-        util::{
-            GroupId,
-            inspection::{
-                problem_kind,
-                report::{Problem, Subject},
-            },
-            report,
-        },
-    },
+    crate::topics::wire::Refusal,
     core::{convert::Infallible, time::Duration},
+    mosaik_peers::util::{
+        GroupId,
+        inspection::{
+            problem_kind,
+            report::{Problem, Subject},
+        },
+        report,
+    },
     mosaik_state::cluster::{Fate, Generation},
     std::collections::{BTreeMap, BTreeSet},
     tokio::time::timeout,

@@ -7,20 +7,18 @@ use {
         report,
         store::{PROPOSED_BYTES, Store},
     },
-    crate::{
-        topics::{
-            state::{Command, Entry, Operation, Outcome, Turn},
-            wire::Refusal,
-        },
-        util::{
-            inspection::{
-                node,
-                report::{Problem, Subject, TopicReport},
-            },
-            report,
-        },
+    crate::topics::{
+        state::{Command, Entry, Operation, Outcome, Turn},
+        wire::Refusal,
     },
     bytes::Bytes,
+    mosaik_peers::util::{
+        inspection::{
+            node,
+            report::{Problem, Subject, TopicReport},
+        },
+        report,
+    },
     mosaik_state::cluster::Generation,
     std::sync::Arc,
 };
@@ -166,7 +164,7 @@ impl Replica {
             .discovery
             .tasks()
             .spawn_to_end(async move { drop(ended.await) });
-        crate::util::blocking(move || {
+        mosaik_peers::util::blocking(move || {
             let _running = running;
             work(&store)
         })

@@ -5,13 +5,13 @@ use {
     crate::{
         groups::Shared,
         topics::state::{Consumers, State},
-        util::{
-            inspection::{
-                node,
-                report::{ConsumerGroupReport, TopicReport},
-            },
-            report,
+    },
+    mosaik_peers::util::{
+        inspection::{
+            node,
+            report::{ConsumerGroupReport, TopicReport},
         },
+        report,
     },
     mosaik_primitives::Digest,
 };

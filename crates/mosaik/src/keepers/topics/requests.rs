@@ -2,15 +2,12 @@
 
 use {
     super::{TopicServer, grants, reading::PAGE_BYTES, replica::Replica, store::wall_clock},
-    crate::{
-        peer::PeerInfo,
-        topics::{
-            Error, MAX_ITEM_BYTES,
-            state::{Claim, MAX_BATCH, Operation, Outcome, Settings, Turn, check_name, root},
-            wire::{Answer, Applicant, Attached, Refusal, Request},
-        },
-        util::progress::worker_label,
+    crate::topics::{
+        Error, MAX_ITEM_BYTES,
+        state::{Claim, MAX_BATCH, Operation, Outcome, Settings, Turn, check_name, root},
+        wire::{Answer, Applicant, Attached, Refusal, Request},
     },
+    mosaik_peers::{peer::PeerInfo, util::progress::worker_label},
     mosaik_state::cluster::grants::Need,
 };
 

@@ -8,17 +8,15 @@ use {
         marks::Marks,
         quotas::SessionQuota,
     },
-    crate::{
-        topics::{
-            state::{Entry, Frozen, Kept, Outcome, Segment, State},
-            wire::unix_ms,
-        },
-        util::GroupId,
+    crate::topics::{
+        state::{Entry, Frozen, Kept, Outcome, Segment, State},
+        wire::unix_ms,
     },
     core::{
         sync::atomic::{AtomicBool, AtomicU8, Ordering},
         time::Duration,
     },
+    mosaik_peers::util::GroupId,
     mosaik_state::parts,
     parking_lot::{Mutex, RwLock},
     std::{

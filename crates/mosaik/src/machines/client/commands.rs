@@ -11,11 +11,11 @@ use {
             self, Route,
             queue::{self, CAPACITY, Queued},
         },
-        util::PeerId,
     },
     bytes::Bytes,
     core::time::Duration,
     mosaik_machines::{Encoded, Order},
+    mosaik_peers::util::PeerId,
     mosaik_state::{
         request::{Repeat, Session},
         topics::Turn,

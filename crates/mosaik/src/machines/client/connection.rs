@@ -2,7 +2,6 @@
 
 use {
     crate::{
-        discovery::Discovery,
         machines::{
             Config, Error, Types,
             member::service::{self, Service},
@@ -16,14 +15,17 @@ use {
                 positional::{self, Caller},
             },
         },
-        tickets::Policy,
-        util::{Backoff, PeerId, inspection::node},
     },
     core::{
         sync::atomic::{AtomicU32, Ordering::Relaxed},
         time::Duration,
     },
     mosaik_machines::{MAX_SHARDS, Shard},
+    mosaik_peers::{
+        discovery::Discovery,
+        tickets::Policy,
+        util::{Backoff, PeerId, inspection::node},
+    },
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{History, Timing},

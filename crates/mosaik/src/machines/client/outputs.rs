@@ -13,10 +13,10 @@ use {
         },
         network::Network,
         topics::{self, Item, Reader, Start, Topic},
-        util::{impl_debug, progress::system_time},
     },
     bytes::Bytes,
     mosaik_machines::{Codec, Link, Output, Page, Shard, Succession},
+    mosaik_peers::util::{impl_debug, progress::system_time},
     mosaik_primitives::{Datum, Unreadable, shape::Shape},
     mosaik_state::{cluster::MachineDescription, request::Repeat},
     std::{

@@ -7,7 +7,6 @@ use {
             ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
         },
         machines::{Error, Types, raw::Raw},
-        util::{inspection::millis, spawn_blocking},
     },
     bytes::Bytes,
     core::{
@@ -18,6 +17,7 @@ use {
     mosaik_machines::{
         Encoded, Entry, Link, Page, Pending, Place, Replica, Reply, Status, Timers, View,
     },
+    mosaik_peers::util::{inspection::millis, spawn_blocking},
     mosaik_primitives::{Datum, Digest, UniqueId},
     std::{io, panic::catch_unwind, sync::Arc, time::SystemTime},
     tokio::sync::{Notify, watch},

@@ -8,11 +8,11 @@ use {
     crate::{
         groups::{Consistency, Groups, sweep::Scope},
         network::keepers::Keeper,
-        util::inspection::problem_kind,
     },
     core::time::Duration,
     futures::future::join_all,
     mosaik_machines::{Timers, View},
+    mosaik_peers::util::inspection::problem_kind,
     std::sync::Weak,
     tokio::time::{Instant, sleep},
 };

@@ -6,11 +6,11 @@ use {
     crate::{
         groups::Consistency,
         machines::{Error, client::Connection},
-        util::inspection::problem_kind,
     },
     core::time::Duration,
     futures::future::select_all,
     mosaik_machines::{Build, Entry, Link, MAX_COMMAND_BYTES, Reply},
+    mosaik_peers::util::inspection::problem_kind,
     std::{collections::BTreeMap, sync::Arc},
     tokio::{
         sync::Notify,

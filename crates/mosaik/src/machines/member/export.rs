@@ -14,10 +14,10 @@ use {
         groups::Consistency,
         machines::{Types, raw::Raw, wire::LINK_HEADER},
         topics::{self, Publisher, Topic},
-        util::inspection::problem_kind,
     },
     core::time::Duration,
     mosaik_machines::{Entry, Output},
+    mosaik_peers::util::inspection::problem_kind,
     std::sync::Arc,
     tokio::{sync::watch, time::sleep},
 };

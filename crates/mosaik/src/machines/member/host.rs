@@ -5,15 +5,15 @@ use {
     crate::{
         groups::{CommandError, Consistency, Group, QueryError},
         machines::{Error, Types, raw::Raw},
-        util::{
-            inspection::{node, report::Problem},
-            report,
-        },
     },
     bytes::Bytes,
     core::sync::atomic::AtomicU64,
     futures::FutureExt,
     mosaik_machines::{Boxed, Encoded, Entry, Reply, Shard, Status},
+    mosaik_peers::util::{
+        inspection::{node, report::Problem},
+        report,
+    },
     mosaik_primitives::Digest,
     std::sync::Arc,
     tokio::sync::watch,

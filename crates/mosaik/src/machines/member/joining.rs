@@ -10,12 +10,12 @@ use {
         groups::GroupBuilder,
         machines::{Config, Error, Types},
         network::Network,
-        util::{
-            inspection::{node, report::MachineReport},
-            report,
-        },
     },
     mosaik_machines::{Build, Replica, Shard},
+    mosaik_peers::util::{
+        inspection::{node, report::MachineReport},
+        report,
+    },
     mosaik_primitives::Digest,
     mosaik_state::cluster::MachineDescription,
     std::sync::Arc,

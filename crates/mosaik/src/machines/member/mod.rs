@@ -24,12 +24,12 @@ use {
     crate::{
         groups::{GroupBuilder, GroupStatus, Halted, LogReplaySync, StateMachine, When},
         network::Network,
-        util::{PeerId, impl_debug},
     },
     core::{fmt::Display, ops::Deref},
     futures::TryFutureExt,
     host::Host,
     mosaik_machines::{Boxed, Build, Shard},
+    mosaik_peers::util::{PeerId, impl_debug},
     mosaik_primitives::{Datum, UniqueId},
     predecessor::{Plain, Predecessor},
     running::Running,

@@ -7,8 +7,6 @@ use {
         unsent::Unsent,
     },
     crate::{
-        credentials::Holder,
-        discovery::Discovery,
         functions::Functions,
         groups::Consistency,
         machines::{
@@ -17,12 +15,16 @@ use {
             wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
         },
         network::keepers::Keeper,
+    },
+    core::{sync::atomic::Ordering, time::Duration},
+    mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
+    mosaik_peers::{
+        credentials::Holder,
+        discovery::Discovery,
         peer::PeerInfo,
         tickets::{Denial, Policy},
         util::{PeerId, inspection::node},
     },
-    core::{sync::atomic::Ordering, time::Duration},
-    mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{

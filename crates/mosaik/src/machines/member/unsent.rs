@@ -1,13 +1,10 @@
 //! [`Unsent`]: the outcomes that did not fit into the answer to their batch.
 
 use {
-    crate::{
-        discovery::Discovery,
-        machines::{Error, wire::Answer},
-        util::PeerId,
-    },
+    crate::machines::{Error, wire::Answer},
     core::time::Duration,
     mosaik_machines::Encoded,
+    mosaik_peers::{discovery::Discovery, util::PeerId},
     mosaik_state::topics::Turn,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},

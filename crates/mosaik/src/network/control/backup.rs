@@ -14,7 +14,7 @@ use {
 /// The files that are copied with the store.
 const COMPANION_FILES: [&str; 4] = [
     crate::groups::records::FILE,
-    crate::util::IDENTITY_FILE,
+    mosaik_peers::util::IDENTITY_FILE,
     crate::groups::founding::names::FILE,
     crate::groups::naming::GENERATIONS_FILE,
 ];
@@ -22,7 +22,7 @@ const COMPANION_FILES: [&str; 4] = [
 /// The [`COMPANION_FILES`] that a spread cluster's backup takes only from its coordinator.
 #[cfg(unix)]
 pub(super) const COORDINATOR_FILES: [&str; 2] = [
-    crate::util::IDENTITY_FILE,
+    mosaik_peers::util::IDENTITY_FILE,
     crate::groups::founding::names::FILE,
 ];
 
@@ -110,7 +110,7 @@ fn done(copied: Result<mosaik_storage::BackUp, BackUpError>, to: &Path) -> Resul
 }
 
 pub(super) fn summary(copied: mosaik_storage::BackUp, to: &Path) -> Result<BackUp, Refused> {
-    let identity = to.join(crate::util::IDENTITY_FILE).try_exists();
+    let identity = to.join(mosaik_peers::util::IDENTITY_FILE).try_exists();
     Ok(BackUp {
         groups: copied.groups,
         bytes: copied.bytes,
@@ -148,7 +148,7 @@ mod tests {
         let written = write(&store, &node, &backup, &|| true).expect("written");
         assert!(written.identity && written.groups == 1);
         restore(&backup, &restored, &|| false).expect_err("the request is cancelled");
-        fs::write(backup.join(crate::util::IDENTITY_FILE), "text").expect("damaged");
+        fs::write(backup.join(mosaik_peers::util::IDENTITY_FILE), "text").expect("damaged");
         let refused = restore(&backup, &restored, &|| true).expect_err("a damaged identity");
         assert!(refused.0.contains("identity"), "{refused}");
         assert!(!restored.exists());

@@ -14,7 +14,9 @@ use {
         overview::{GroupOverview, NodeOverview},
         stopped,
     },
-    crate::{
+    core::time::Duration,
+    futures::{StreamExt, stream},
+    mosaik_peers::{
         primitives::{Datum, Digest},
         transport::{
             IncompatiblePeer,
@@ -22,8 +24,6 @@ use {
         },
         util::{GroupId, PeerId, inspection::report::Report},
     },
-    core::time::Duration,
-    futures::{StreamExt, stream},
     std::{
         io,
         path::{Path, PathBuf},
@@ -84,7 +84,7 @@ impl Target {
     /// Keeps the servers from replacing each other for `duration`. Zero ends the pause.
     pub async fn pause(&self, duration: Duration) -> Result<super::KeepersOverview, Refused> {
         let mut asked = request(message::PAUSE, None, None);
-        asked.duration_ms = crate::util::inspection::millis(duration);
+        asked.duration_ms = mosaik_peers::util::inspection::millis(duration);
         self.change(asked).await
     }
 
@@ -245,7 +245,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Path) -> Result<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {
     let directory = directory.to_owned();
-    let done = crate::util::spawn_blocking(move || work(&directory)).await;
+    let done = mosaik_peers::util::spawn_blocking(move || work(&directory)).await;
     done.map_err(Refused::new)?
 }
 

@@ -6,12 +6,10 @@
 
 use {
     super::Refused,
-    crate::{
-        groups::{Groups, Overview, Term},
-        util::{GroupId, PeerId},
-    },
+    crate::groups::{Groups, Overview, Term},
     core::time::Duration,
     futures::future::join_all,
+    mosaik_peers::util::{GroupId, PeerId},
     mosaik_primitives::{Digest, ShortFmtExt},
     std::{collections::BTreeMap, fs, io, path::Path},
     tokio::time::{sleep, timeout},
@@ -96,7 +94,7 @@ impl Cut {
 }
 
 pub(super) fn record(backup: &Path, outside: &str) -> Result<(), Refused> {
-    crate::util::replace_file(&backup.join(FILE), outside.as_bytes()).map_err(|error| {
+    mosaik_peers::util::replace_file(&backup.join(FILE), outside.as_bytes()).map_err(|error| {
         Refused::new(format_args!(
             "the backup is complete, but its file {FILE} is not: {error}"
         ))

@@ -5,12 +5,9 @@
 //! a process that is killed, and so tells a health check which groups went down with it.
 
 use {
-    crate::{
-        groups::{Durability, Groups},
-        primitives::Datum,
-        util::GroupId,
-    },
+    crate::groups::{Durability, Groups},
     core::time::Duration,
+    mosaik_peers::{primitives::Datum, util::GroupId},
     serde::{Deserialize, Serialize},
     std::{
         ffi::OsString,

@@ -4,7 +4,7 @@
 //! `inspect.<process id>-<network>-<node>-<random>-<name>`.
 
 use {
-    crate::util::{NetworkId, PeerId},
+    mosaik_peers::util::{NetworkId, PeerId},
     mosaik_primitives::{Digest, ShortFmtExt},
     std::path::PathBuf,
 };

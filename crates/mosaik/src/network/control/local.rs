@@ -7,7 +7,7 @@
 
 use {
     super::{Kept, listed::Listed, socket::Socket},
-    crate::{
+    mosaik_peers::{
         discovery::control_directories,
         util::{NetworkId, PeerId},
     },

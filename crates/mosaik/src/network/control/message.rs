@@ -4,7 +4,7 @@
 //! its type's shape (schema) and decoded by field name. New fields have defaults.
 
 use {
-    crate::{
+    mosaik_peers::{
         primitives::{Datum, Digest},
         util::GroupId,
     },
@@ -119,7 +119,7 @@ impl Arrived {
     }
 }
 
-crate::util::pinned::shapes!("control requests": Request);
+mosaik_peers::util::pinned::shapes!("control requests": Request);
 
 #[cfg(test)]
 mod tests {

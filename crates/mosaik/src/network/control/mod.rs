@@ -27,7 +27,7 @@ mod verify;
 
 use {
     super::{keepers::Keeper, store::Opened, subsystems::Subsystems},
-    crate::{
+    mosaik_peers::{
         transport::{links::Links, tasks::Tasks},
         util::inspection::report::Report,
     },
@@ -103,7 +103,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {
     let (done, result) = tokio::sync::oneshot::channel();
-    let running = crate::util::spawn_blocking(work);
+    let running = mosaik_peers::util::spawn_blocking(work);
     tasks.spawn_to_end(async move {
         // The caller may have been cancelled.
         let _ = done.send(running.await);

@@ -2,16 +2,16 @@
 
 use {
     super::OtherSettings,
-    crate::{
+    crate::groups::{GroupMember, GroupStatus, Overview, Standing, Stored},
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Discovery,
-        groups::{GroupMember, GroupStatus, Overview, Standing, Stored},
         transport::IncompatiblePeer,
         util::{
             GroupId, NetworkId, PeerId,
             inspection::report::{GroupReport, LocksReport, Problem, QueueReport, Subject},
         },
     },
-    core::time::Duration,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::{fs, path::Path},

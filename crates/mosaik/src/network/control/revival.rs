@@ -5,8 +5,9 @@
 
 use {
     super::{GroupOverview, Refused, blocking, stopped},
-    crate::{discovery::Discovery, groups::Groups, util::GroupId},
+    crate::groups::Groups,
     core::time::Duration,
+    mosaik_peers::{discovery::Discovery, util::GroupId},
     mosaik_storage::LogStore,
     std::{
         fs, io,
@@ -32,7 +33,7 @@ fn write(path: &Path, groups: &[GroupId]) -> Result<(), Refused> {
     let written = if groups.is_empty() {
         fs::remove_file(path)
     } else {
-        crate::util::replace_file(path, &bytes)
+        mosaik_peers::util::replace_file(path, &bytes)
     };
     written.map_err(|error| Refused::new(format_args!("{}: {error}", path.display())))
 }

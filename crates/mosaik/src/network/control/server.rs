@@ -21,15 +21,16 @@ use {
             store::Opened,
             subsystems::Subsystems,
         },
+    },
+    core::{future::Future, pin::pin, time::Duration},
+    mosaik_peers::{
         primitives::Datum,
-        transport::links::header::VERSION,
-        transport::tasks::Tasks,
+        transport::{links::header::VERSION, tasks::Tasks},
         util::{
             GroupId, NetworkId, PeerId,
             inspection::{problem_kind, report::Report},
         },
     },
-    core::{future::Future, pin::pin, time::Duration},
     mosaik_primitives::Digest,
     mosaik_storage::LogStore,
     std::{

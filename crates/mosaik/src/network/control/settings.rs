@@ -2,11 +2,12 @@
 
 use {
     super::{Refused, blocking},
-    crate::{
-        groups::{
-            GroupConfig, Groups, Overview,
-            founding::{names::Names, settings},
-        },
+    crate::groups::{
+        GroupConfig, Groups, Overview,
+        founding::{names::Names, settings},
+    },
+    core::fmt,
+    mosaik_peers::{
         transport::tasks::Tasks,
         util::{
             GroupId,
@@ -14,7 +15,6 @@ use {
             report,
         },
     },
-    core::fmt,
     mosaik_storage::{DiskStore, LogStore},
     serde::{Deserialize, Serialize},
     std::collections::{BTreeMap, BTreeSet, btree_map::Entry},

@@ -5,8 +5,8 @@ use {
     crate::{
         groups,
         network::{identity, keepers::stored_registry},
-        util::GroupId,
     },
+    mosaik_peers::util::GroupId,
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{MachineDescription, grants::Target, registry::State},
     mosaik_storage::{DiskStore, LogStore},

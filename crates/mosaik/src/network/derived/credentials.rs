@@ -4,12 +4,12 @@
 //! parent gets from the servers. The secret alone decides who may join.
 
 use {
-    crate::{
+    crate::network::Network,
+    chrono::{DateTime, Utc},
+    mosaik_peers::{
         credentials::Access,
-        network::Network,
         tickets::{RECHECK_INTERVAL, Ticket},
     },
-    chrono::{DateTime, Utc},
     std::sync::Arc,
 };
 

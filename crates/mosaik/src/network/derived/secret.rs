@@ -3,8 +3,9 @@
 
 use {
     super::DeriveError,
-    crate::{
-        groups::GroupKey,
+    crate::groups::GroupKey,
+    chrono::DateTime,
+    mosaik_peers::{
         peer::{PeerEntry, Ticket, TicketClass},
         tickets::{
             Changes, Denial, Expiration, Hs256, InvalidTicket, Jwt, JwtTicketBuilder,
@@ -12,7 +13,6 @@ use {
         },
         util::{NetworkId, PeerId, impl_debug},
     },
-    chrono::DateTime,
     mosaik_primitives::{Digest, UniqueId, text::strip_bom},
 };
 

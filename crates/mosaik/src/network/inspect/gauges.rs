@@ -5,13 +5,11 @@
 
 use {
     super::Report,
-    crate::{
-        network::subsystems::Subsystems,
-        util::{inspection::plan::Plan, late, meter},
-    },
+    crate::network::subsystems::Subsystems,
     chrono::Utc,
     core::time::Duration,
     metrics::Label,
+    mosaik_peers::util::{inspection::plan::Plan, late, meter},
     mosaik_primitives::ShortFmtExt,
     std::{collections::BTreeMap, sync::Arc},
 };

@@ -6,17 +6,19 @@ use {
         problems::{error, list, warning},
     },
     crate::{
-        discovery::{Discovery, waiting::Need},
         groups::{
             Durability, GroupStatus, Groups, Halted, Overview, founding::directories, is_forming,
         },
         network::control::{GroupOverview, MemberOverview},
+    },
+    core::time::Duration,
+    mosaik_peers::{
+        discovery::{Discovery, waiting::Need},
         util::{
             inspection::{millis, node, problem_kind},
             report, texts,
         },
     },
-    core::time::Duration,
     mosaik_primitives::ShortFmtExt,
 };
 

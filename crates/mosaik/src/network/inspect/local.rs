@@ -2,13 +2,11 @@
 
 use {
     super::{InspectError, Report, problems},
-    crate::{
-        network::{
-            control::{self, Kept, Listed},
-            refused::Refused,
-        },
-        util::NetworkId,
+    crate::network::{
+        control::{self, Kept, Listed},
+        refused::Refused,
     },
+    mosaik_peers::util::NetworkId,
     mosaik_primitives::ShortFmtExt,
 };
 

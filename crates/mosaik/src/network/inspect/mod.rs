@@ -27,15 +27,15 @@ mod stopped;
 mod topics;
 
 #[doc(hidden)]
-pub use crate::util::inspection::problem_kind;
+pub use mosaik_peers::util::inspection::problem_kind;
 pub(super) use report::report;
 pub use {
-    crate::util::inspection::report::{
+    local::{LocalNode, local_nodes},
+    mosaik_peers::util::inspection::report::{
         CallerReport, ConsumerGroupReport, ConsumerReport, FlowReport, GroupReport, HandlerReport,
         LocksReport, MachineReport, MemberReport, PeerReport, Problem, ProducerReport, QueueReport,
         RefusalReport, Report, Subject, TicketReport, TopicReport, WaitReport,
     },
-    local::{LocalNode, local_nodes},
     remote::Remote,
     stopped::{StoppedDirectory, stopped_directories},
 };

@@ -8,9 +8,10 @@ use {
         ConsumerReport, HandlerReport, Problem, ProducerReport, RefusalReport, Report, Subject,
         TicketReport,
     },
-    crate::{
+    crate::network::NetworkStatus,
+    core::time::Duration,
+    mosaik_peers::{
         discovery::{Discovery, PeerEntry},
-        network::NetworkStatus,
         tickets::{Jwt, Ticket, Unproven},
         transport::IncompatiblePeer,
         util::{
@@ -19,7 +20,6 @@ use {
             report,
         },
     },
-    core::time::Duration,
     mosaik_primitives::{Digest, ShortFmtExt},
 };
 

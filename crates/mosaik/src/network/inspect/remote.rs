@@ -6,11 +6,13 @@ use {
     crate::{
         functions::{Caller, Handler, caller::CallError},
         network::{Network, subsystems::Subsystems},
+    },
+    core::time::Duration,
+    mosaik_peers::{
         peer::PeerInfo,
         tickets::{Policy, TicketValidator},
         util::{FunctionId, PeerId, inspection::node},
     },
-    core::time::Duration,
     std::sync::Arc,
 };
 

@@ -5,6 +5,9 @@ use {
     crate::{
         groups::naming,
         network::{NetworkStatus, keepers::Role, subsystems::Subsystems},
+    },
+    chrono::Utc,
+    mosaik_peers::{
         tickets::{Expiration, Jwt, Unproven},
         transport::PeerPath,
         util::{
@@ -12,7 +15,6 @@ use {
             report,
         },
     },
-    chrono::Utc,
 };
 
 const MAX_SERVERS: usize = 64;
@@ -46,7 +48,7 @@ pub(in crate::network) fn report(local: &Subsystems) -> Report {
         }),
         network: local.network.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        wire_version: crate::transport::links::header::VERSION,
+        wire_version: mosaik_peers::transport::links::header::VERSION,
         audience: local.discovery.audience().to_string(),
         commit: env!("MOSAIK_BUILD_COMMIT").to_owned(),
         process: std::process::id(),
@@ -110,7 +112,7 @@ fn tickets(local: &Subsystems) -> Vec<TicketReport> {
     let has_file = local.discovery.access().is_some();
     let tokens = me
         .tickets_of(Jwt::CLASS)
-        .filter(|ticket| !has_file || !crate::credentials::is_credential(ticket.data()))
+        .filter(|ticket| !has_file || !mosaik_peers::credentials::is_credential(ticket.data()))
         .map(|ticket| {
             let Ok(Unproven { claims, .. }) = Unproven::read(ticket.data()) else {
                 return report!(TicketReport {

@@ -1,10 +1,8 @@
 //! Lists the data directories on this machine that no node uses. For the command-line tool.
 
 use {
-    crate::{
-        groups::founding::directories,
-        util::{GroupId, NetworkId},
-    },
+    crate::groups::founding::directories,
+    mosaik_peers::util::{GroupId, NetworkId},
     std::{
         collections::{BTreeMap, BTreeSet},
         path::PathBuf,

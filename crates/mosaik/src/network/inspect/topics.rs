@@ -6,10 +6,8 @@ use {
         GroupReport, Problem, Report,
         problems::{error, list, warning},
     },
-    crate::{
-        groups::Overview,
-        util::{inspection::problem_kind, report},
-    },
+    crate::groups::Overview,
+    mosaik_peers::util::{inspection::problem_kind, report},
     mosaik_state::stored::{is_delayed_items, is_no_group},
 };
 

@@ -3,9 +3,11 @@
 use {
     super::{Role, Settings, stored_registry},
     crate::{
-        credentials::{self, Notice},
         groups::{Groups, has_history, naming::GENERATIONS_FILE},
         network::{Error, store::Opened},
+    },
+    mosaik_peers::{
+        credentials::{self, Notice},
         util::{GroupId, replace_file},
     },
     mosaik_primitives::Digest,
@@ -101,8 +103,10 @@ impl Notes {
 /// no credentials, because the data would then be open to all nodes.
 async fn load_grants(settings: &Settings, mut store: DiskStore) -> Result<(), Error> {
     // A registry that cannot be read fails later, with its cause.
-    let grants =
-        crate::util::blocking(move || stored_registry(&mut store).unwrap_or_default().grants).await;
+    let grants = mosaik_peers::util::blocking(move || {
+        stored_registry(&mut store).unwrap_or_default().grants
+    })
+    .await;
     match &settings.access {
         Some(access) => access.learn(&Notice {
             revision: grants.revision,
@@ -126,7 +130,7 @@ impl Copies {
         if role != Role::Client {
             load_grants(settings, store.clone()).await?;
         }
-        let read = crate::util::spawn_blocking(move || {
+        let read = mosaik_peers::util::spawn_blocking(move || {
             let mut stored = BTreeSet::new();
             for group in store.groups().map_err(io::Error::other)? {
                 if has_history(&mut store, group).map_err(io::Error::other)? {
@@ -198,4 +202,4 @@ impl Copies {
     }
 }
 
-crate::util::pinned::shapes!("the generations of stored groups": Notes);
+mosaik_peers::util::pinned::shapes!("the generations of stored groups": Notes);

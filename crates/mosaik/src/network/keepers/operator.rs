@@ -1,7 +1,7 @@
 //! The public types of a keeper's view of the registry.
 
 use {
-    crate::util::inspection::{plan::Plan, report::Subject},
+    mosaik_peers::util::inspection::{plan::Plan, report::Subject},
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
 };

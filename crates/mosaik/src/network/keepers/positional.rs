@@ -8,13 +8,11 @@
 
 use {
     super::refusals,
-    crate::{
-        functions::{self, CallError},
-        util::{PeerId, level::newest},
-    },
+    crate::functions::{self, CallError},
     bytes::{Bytes, BytesMut},
     core::{convert::Infallible, fmt::Debug},
     futures::FutureExt,
+    mosaik_peers::util::{PeerId, level::newest},
     mosaik_primitives::{
         Datum,
         codec::{self, BoundedDecodeError, DecodeError, EncodeError},

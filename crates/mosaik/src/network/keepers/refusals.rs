@@ -1,13 +1,12 @@
 //! The refusals that several protocols share, and how a group shows one as a problem.
 
 use {
-    crate::{
-        functions::CallError,
-        groups::Overview,
+    crate::{functions::CallError, groups::Overview},
+    core::time::Duration,
+    mosaik_peers::{
         transport::close::functions::NotAllowed,
         util::{inspection::report::Problem, report},
     },
-    core::time::Duration,
     mosaik_state::request::{self, NoObject},
     tokio::time::Instant,
 };

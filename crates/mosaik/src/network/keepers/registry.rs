@@ -1,13 +1,11 @@
 //! Runs the state of the keepers' registry in a group.
 
 use {
-    crate::{
-        groups::{
-            ApplyContext, ConsensusConfig, GroupConfig, Halted, LogReplaySync, MergePolicy,
-            StateMachine, replay, sweep::Changes,
-        },
-        util::level::newest,
+    crate::groups::{
+        ApplyContext, ConsensusConfig, GroupConfig, Halted, LogReplaySync, MergePolicy,
+        StateMachine, replay, sweep::Changes,
     },
+    mosaik_peers::util::level::newest,
     mosaik_primitives::Digest,
     mosaik_state::collections::LacksLevel,
     mosaik_storage::DiskStore,
@@ -40,7 +38,7 @@ fn check(command: &Command) -> Result<(), LacksLevel> {
     }
 }
 
-pub(super) fn id() -> crate::util::GroupId {
+pub(super) fn id() -> mosaik_peers::util::GroupId {
     *GroupConfig::new(NAME.into(), consensus(), &Registry::default(), Vec::new()).group_id()
 }
 
@@ -131,7 +129,7 @@ impl StateMachine for Registry {
         let now = context
             .committed_time()
             .duration_since(std::time::UNIX_EPOCH)
-            .map_or(0, crate::util::inspection::millis);
+            .map_or(0, mosaik_peers::util::inspection::millis);
         if matches!(command, Command::Raise(level) if level > self.state.borrow().level) {
             self.raised.notify_one();
         }
@@ -174,7 +172,7 @@ impl StateMachine for Registry {
     }
 }
 
-crate::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants, mosaik_state::cluster::logs::Logs, mosaik_state::cluster::placement::Placement, mosaik_state::cluster::registry::Claims);
+mosaik_peers::util::pinned::shapes!("the keepers' registry": Command, State, mosaik_state::cluster::registry::Directory, mosaik_state::cluster::grants::Grants, mosaik_state::cluster::logs::Logs, mosaik_state::cluster::placement::Placement, mosaik_state::cluster::registry::Claims);
 
 #[cfg(test)]
 mod tests {

@@ -1,13 +1,13 @@
 //! [`Role`], how nodes advertise it, and which nodes count as keepers.
 
 use {
-    crate::{
+    core::{fmt, str::FromStr, time::Duration},
+    mosaik_peers::{
         credentials::{Access, Required},
         discovery::{PeerEntry, Validators},
         tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
         util::PeerId,
     },
-    core::{fmt, str::FromStr, time::Duration},
     mosaik_primitives::Digest,
     std::{collections::BTreeSet, sync::Arc},
 };
@@ -139,7 +139,7 @@ pub(crate) struct Settings {
     pub(crate) is_new_cluster: bool,
     pub(crate) offsite: Option<tokio::sync::watch::Receiver<super::offsite::Offsite>>,
     pub(crate) allows_any_server: bool,
-    pub(crate) leader_location: Option<crate::discovery::Location>,
+    pub(crate) leader_location: Option<mosaik_peers::discovery::Location>,
     pub(crate) replace_after: Option<Duration>,
 }
 

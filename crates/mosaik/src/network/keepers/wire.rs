@@ -2,7 +2,7 @@
 
 use {
     super::{FeatureLevel, Refusal},
-    crate::{
+    mosaik_peers::{
         credentials::{Question, Verdicts},
         util::{FunctionId, GroupId, inspection::plan::Plan},
     },
@@ -127,4 +127,4 @@ pub(crate) fn fuzz(bytes: &[u8]) -> bool {
     .contains(&true)
 }
 
-crate::util::pinned::shapes!("requests to keepers": Request, Reply);
+mosaik_peers::util::pinned::shapes!("requests to keepers": Request, Reply);

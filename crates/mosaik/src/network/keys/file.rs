@@ -1,12 +1,10 @@
 //! [`KeyFile`]: a file of network keys, which may change while the node runs.
 
 use {
-    crate::{
-        network::{Secret, ticket_file::read_text},
-        util::{
-            paths::{anchored, shown_path},
-            private_file::check_mode,
-        },
+    crate::network::{Secret, ticket_file::read_text},
+    mosaik_peers::util::{
+        paths::{anchored, shown_path},
+        private_file::check_mode,
     },
     std::path::{Path, PathBuf},
 };

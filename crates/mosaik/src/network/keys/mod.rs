@@ -3,10 +3,10 @@
 mod file;
 mod user;
 
-pub use crate::transport::keys::HOW_TO_SHARE;
+pub use mosaik_peers::transport::keys::HOW_TO_SHARE;
 use {
     super::{Secret, derived::MIN_SECRET_CHARACTERS},
-    crate::transport::keys::MAX_KEYS,
+    mosaik_peers::transport::keys::MAX_KEYS,
     mosaik_primitives::{Digest, text::strip_bom},
     std::path::Path,
 };

@@ -1,7 +1,7 @@
 //! The automatic keys, by which the processes of one user on one machine recognize each other.
 
 use {
-    crate::transport::keys::Key,
+    mosaik_peers::transport::keys::Key,
     mosaik_primitives::Digest,
     std::{
         fs,
@@ -26,13 +26,14 @@ pub(in crate::network) fn user_keys() -> Vec<Key> {
 
 #[cfg(unix)]
 fn directories() -> Vec<io::Result<PathBuf>> {
-    crate::discovery::runtime_directories("user")
+    mosaik_peers::discovery::runtime_directories("user")
 }
 
 /// Windows gives only the user access to `LOCALAPPDATA`.
 #[cfg(not(unix))]
 fn directories() -> Vec<io::Result<PathBuf>> {
-    let directory = crate::util::variables::path("LOCALAPPDATA").map(|base| base.join("mosaik"));
+    let directory =
+        mosaik_peers::util::variables::path("LOCALAPPDATA").map(|base| base.join("mosaik"));
     let create = |directory: PathBuf| fs::create_dir_all(&directory).map(|()| directory);
     directory.map(create).into_iter().collect()
 }

@@ -124,7 +124,10 @@ impl Recorder {
 
     /// Finds or creates a series. Returns `None` if the caller is not the library.
     fn register(&self, key: &Key, caller: &Metadata<'_>, new: fn() -> Value) -> Option<Arc<Value>> {
-        if !caller.target().starts_with("mosaik::") {
+        let module = caller.target();
+        if !module.starts_with("mosaik::")
+            && mosaik_peers::util::logging::target_of(module).is_none()
+        {
             return None;
         }
         let mut all = self.series.lock();

@@ -2,17 +2,20 @@
 
 use {
     crate::{
-        Digest, Network,
+        Network,
+        network::Preset,
+        streams::{Producer, consumer::ConsumerEvent},
+    },
+    core::time::Duration,
+    futures::StreamExt,
+    mosaik_peers::{
         discovery::{
             Config, ConfigBuilder,
             nearness::{INTERVAL_MIN, decides},
         },
-        network::Preset,
-        streams::{Producer, consumer::ConsumerEvent},
+        primitives::Digest,
         transport::close,
     },
-    core::time::Duration,
-    futures::StreamExt,
     testkit::future::within,
 };
 

@@ -5,18 +5,18 @@ use {
         ConsumerEvent, coordinator, gap::StopAt, handle::Consumer, intake::AnyQueue,
         offsets::ResumeOffsets, preferred::Preferred, queue::Queue, sources::Sources,
     },
-    crate::{
+    crate::streams::{
+        Criteria, Streams, backoff, config,
+        inspection::default_id,
+        producer::OnlineWhen,
+        status::{ChannelConditions, ChannelInfo, ChannelsSender, Online, Stats, When},
+        types::Wanted,
+    },
+    mosaik_peers::{
         credentials::{Gate, Side, Terms},
         discovery::waiting,
         peer::{PeerEntry, PeerInfo},
         primitives::{BackoffFactory, Datum, UniqueId},
-        streams::{
-            Criteria, Streams, backoff, config,
-            inspection::default_id,
-            producer::OnlineWhen,
-            status::{ChannelConditions, ChannelInfo, ChannelsSender, Online, Stats, When},
-            types::Wanted,
-        },
         tickets::{Policy, Require, TicketValidator, also_require},
         util::{
             StreamId, impl_debug,

@@ -7,7 +7,7 @@ use {
         nearness::{self, Measuring},
         worker::{self, Target, Unwanted},
     },
-    crate::{
+    mosaik_peers::{
         discovery::{Catalog, eligibility::Eligibility},
         peer::{PeerEntryVersion, PeerInfo},
         tickets::Expiration,

@@ -2,7 +2,7 @@
 
 use {
     super::{builder::Builder, handle::Consumer},
-    crate::dynamic::{Shape, Value},
+    mosaik_peers::dynamic::{Shape, Value},
     std::sync::Arc,
 };
 

@@ -1,13 +1,13 @@
 //! The events of a consumer, other than items.
 
 use {
-    crate::util::{PeerId, impl_debug},
     core::{
         pin::Pin,
         task::{Context, Poll},
     },
     futures::{Stream, StreamExt, stream::BoxStream},
     iroh::endpoint::ApplicationClose,
+    mosaik_peers::util::{PeerId, impl_debug},
     tokio::sync::broadcast,
 };
 

@@ -1,6 +1,6 @@
 //! [`Gap`]: lost items, at which a consumer stops.
 
-use {crate::util::PeerId, core::fmt};
+use {core::fmt, mosaik_peers::util::PeerId};
 
 /// Items of a lossless producer that a consumer will never receive. See
 /// [`Consumer::take_gap`](super::Consumer::take_gap).

@@ -8,16 +8,16 @@ use {
         queue::Queue,
         sources::Source,
     },
-    crate::{
-        primitives::Datum,
-        streams::status::{ChannelInfo, Stats, When},
-        util::{StreamId, impl_debug},
-    },
+    crate::streams::status::{ChannelInfo, Stats, When},
     core::{
         pin::Pin,
         task::{Context, Poll},
     },
     futures::{Stream, StreamExt},
+    mosaik_peers::{
+        primitives::Datum,
+        util::{StreamId, impl_debug},
+    },
     std::{collections::VecDeque, sync::Arc},
     sync_wrapper::SyncWrapper,
     tokio::sync::mpsc::error::TryRecvError,
@@ -114,7 +114,7 @@ impl<D: Datum> Consumer<D> {
     /// the consumer waits some 10 seconds for it to come back. Dropping the future loses no item.
     ///
     /// ```
-    #[doc = crate::util::example!(two_nodes)]
+    #[doc = mosaik_peers::util::example!(two_nodes)]
     /// use mosaik::futures::SinkExt;
     ///
     /// let mut producer = network.streams().produce::<u32>();

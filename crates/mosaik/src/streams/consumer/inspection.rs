@@ -2,9 +2,9 @@
 
 use {
     super::builder::Shared,
-    crate::{
+    crate::streams::inspection::{flow, item_type},
+    mosaik_peers::{
         discovery::waiting::Need,
-        streams::inspection::{flow, item_type},
         util::{
             inspection::{
                 Probe,

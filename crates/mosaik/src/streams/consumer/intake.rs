@@ -7,11 +7,11 @@ use {
         queue::{Batch, LaneGuard, Queue},
         reader::{Read, Reader, ReaderError},
     },
-    crate::{
+    core::task::{Context, Poll},
+    mosaik_peers::{
         primitives::Datum,
         util::{PeerId, inspection::report::ConsumerReport},
     },
-    core::task::{Context, Poll},
     std::sync::Arc,
 };
 

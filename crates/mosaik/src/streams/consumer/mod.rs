@@ -17,7 +17,7 @@ mod sources;
 mod waits;
 mod worker;
 
-use crate::discovery::nearness;
+use mosaik_peers::discovery::nearness;
 
 #[cfg(fuzzing)]
 pub(super) use reader::parse_all;

@@ -3,10 +3,8 @@
 //! On resubscribing, the offset lets the producer avoid duplicates and report missed items.
 
 use {
-    crate::{
-        streams::greeting::{Resume, Subscribed},
-        util::PeerId,
-    },
+    crate::streams::greeting::{Resume, Subscribed},
+    mosaik_peers::util::PeerId,
     parking_lot::Mutex,
     std::collections::VecDeque,
 };

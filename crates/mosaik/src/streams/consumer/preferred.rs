@@ -2,12 +2,12 @@
 
 use {
     super::sources::{SourceState, Sources},
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         peer::{Location, PeerInfo},
         tickets,
         util::PeerId,
     },
-    core::time::Duration,
     std::sync::Arc,
 };
 

@@ -10,12 +10,12 @@
 
 use {
     super::gap::Gap,
-    crate::util::{
+    core::task::{Context, Poll, Waker},
+    mosaik_peers::util::{
         PeerId,
         inspection::{millis, report::ConsumerReport},
         report,
     },
-    core::task::{Context, Poll, Waker},
     parking_lot::Mutex,
     std::{collections::VecDeque, sync::Arc, time::Instant},
 };

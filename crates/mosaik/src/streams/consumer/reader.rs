@@ -2,13 +2,10 @@
 
 use {
     super::queue::Batch,
-    crate::{
-        primitives::Datum,
-        streams::frame::{self, Control, Frame, FrameError, Parsed},
-        transport::links::RecvStream,
-    },
+    crate::streams::frame::{self, Control, Frame, FrameError, Parsed},
     bytes::Bytes,
     iroh::endpoint::ReadError,
+    mosaik_peers::{primitives::Datum, transport::links::RecvStream},
     mosaik_primitives::shape::Reading,
 };
 

@@ -1,8 +1,9 @@
 //! [`Sources`]: the state and item counts of each producer that a consumer has seen.
 
 use {
-    crate::{streams::status::Stats, util::PeerId},
+    crate::streams::status::Stats,
     core::time::Duration,
+    mosaik_peers::util::PeerId,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc, time::Instant},
     tokio::{sync::watch, time},

@@ -3,8 +3,8 @@
 //! A consumer never stops retrying, because a producer may start accepting without notice.
 
 use {
-    crate::{primitives::BackoffFactory, streams::backoff::Backoff},
-    core::time::Duration,
+    crate::streams::backoff::Backoff, core::time::Duration,
+    mosaik_peers::primitives::BackoffFactory,
 };
 
 /// Retry interval for a producer at capacity, short so that a free slot is taken quickly.

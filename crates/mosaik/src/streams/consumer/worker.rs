@@ -12,15 +12,18 @@ use {
         sources::{SourceState, Sources},
         waits::RetryDelays,
     },
-    crate::{
+    crate::streams::{
+        frame::{Control, Reset},
+        greeting::{Reply, Resume, Share, Since, Subscribe, Subscribed},
+        producer::expired,
+        report::{self, Reporter},
+        status::{ChannelInfo, State, Stats},
+    },
+    bytes::Bytes,
+    core::future::poll_fn,
+    iroh::endpoint::{ApplicationClose, ConnectionError, ReadError, VarInt, WriteError},
+    mosaik_peers::{
         peer::PeerInfo,
-        streams::{
-            frame::{Control, Reset},
-            greeting::{Reply, Resume, Share, Since, Subscribe, Subscribed},
-            producer::expired,
-            report::{self, Reporter},
-            status::{ChannelInfo, State, Stats},
-        },
         tickets::{Denial, Expiration},
         transport::{
             close::{
@@ -34,9 +37,6 @@ use {
             inspection::{Cause, report::Subject},
         },
     },
-    bytes::Bytes,
-    core::future::poll_fn,
-    iroh::endpoint::{ApplicationClose, ConnectionError, ReadError, VarInt, WriteError},
     mosaik_primitives::{
         Digest,
         codec::Versioned,
@@ -408,7 +408,7 @@ impl<'s> Attempt<'s> {
     async fn open(
         &self,
         resume: Option<Resume>,
-    ) -> Result<crate::transport::links::Opened, LinkError> {
+    ) -> Result<mosaik_peers::transport::links::Opened, LinkError> {
         let mut nested = None;
         loop {
             let opened = self.greet(resume, nested.clone()).await?;
@@ -425,7 +425,7 @@ impl<'s> Attempt<'s> {
         &self,
         resume: Option<Resume>,
         nested: Option<Arc<Shape>>,
-    ) -> Result<crate::transport::links::Opened, LinkError> {
+    ) -> Result<mosaik_peers::transport::links::Opened, LinkError> {
         let config = &self.shared.config;
         let links = &self.shared.streams.0.links;
         let criteria = config.criteria.to_wire();

@@ -6,7 +6,8 @@
 
 use {
     super::fanout::SubscriptionId,
-    crate::{primitives::Datum, streams::greeting::Resume, util::PeerId},
+    crate::streams::greeting::Resume,
+    mosaik_peers::{primitives::Datum, util::PeerId},
     mosaik_protocol::subscription::Selector,
     std::{
         collections::VecDeque,
@@ -114,24 +115,20 @@ impl Absences {
 mod tests {
     use {
         super::*,
-        crate::{
-            Digest,
-            streams::{
-                Criteria, frame,
-                greeting::{Since, Subscribed},
-                producer::{
-                    ProducerConfig,
-                    fanout::FrameSource,
-                    shared::{Meter, Next, Shared, Subscription},
-                    writer::Ended,
-                },
-                status::ChannelsSender,
+        crate::streams::{
+            Criteria, frame,
+            greeting::{Since, Subscribed},
+            producer::{
+                ProducerConfig,
+                fanout::FrameSource,
+                shared::{Meter, Next, Shared, Subscription},
+                writer::Ended,
             },
-            tickets::Policy,
-            transport::close::StreamNotFound,
+            status::ChannelsSender,
         },
         bytes::BytesMut,
         core::task::{Context, Poll, Waker},
+        mosaik_peers::{primitives::Digest, tickets::Policy, transport::close::StreamNotFound},
         std::sync::Arc,
     };
 

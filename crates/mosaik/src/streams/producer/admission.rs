@@ -2,12 +2,12 @@
 
 use {
     super::fanout::SubscriptionId,
-    crate::{
+    core::{future::pending, time::Duration},
+    mosaik_peers::{
         discovery::{Discovery, eligibility::RTT_CHECK_INTERVAL},
         peer::{PeerEntryVersion, PeerInfo},
         tickets::{Expiration, RECHECK_INTERVAL},
     },
-    core::{future::pending, time::Duration},
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},
     tokio::sync::watch,
@@ -126,8 +126,8 @@ pub(in crate::streams) async fn expired<T>(
 mod tests {
     use {
         super::*,
-        crate::{Digest, discovery::PeerEntry},
         futures::FutureExt,
+        mosaik_peers::{discovery::PeerEntry, primitives::Digest},
     };
 
     #[tokio::test(start_paused = true)]

@@ -2,10 +2,10 @@
 
 use {
     super::{builder::Builder, handle::Producer},
-    crate::{
+    crate::streams::types::Typing,
+    mosaik_peers::{
         dynamic::{Shape, Value},
         primitives::Datum,
-        streams::types::Typing,
     },
     std::sync::Arc,
     tokio::sync::watch,

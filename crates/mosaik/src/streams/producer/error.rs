@@ -2,8 +2,8 @@
 
 use {
     super::handle::Producer,
-    crate::primitives::{Datum, encoding::EncodeError},
     core::fmt,
+    mosaik_peers::primitives::{Datum, encoding::EncodeError},
 };
 
 /// Why an item was not sent. The item is returned, and is certain not to have been sent.

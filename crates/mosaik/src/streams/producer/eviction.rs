@@ -15,13 +15,13 @@ use {
         shared::Shared,
         stall,
     },
-    crate::{
+    crate::streams::Streams,
+    core::time::Duration,
+    mosaik_peers::{
         discovery::Event,
         peer::PeerInfo,
-        streams::Streams,
         transport::close::{NotAllowed, TooSlow},
     },
-    core::time::Duration,
     std::{collections::HashMap, sync::Arc},
     tokio::sync::broadcast::error::RecvError,
 };

@@ -16,9 +16,10 @@ mod resuming;
 mod source;
 
 use {
-    crate::{streams::frame, transport::close::Reason},
+    crate::streams::frame,
     bytes::{Bytes, BytesMut},
     core::task::Waker,
+    mosaik_peers::transport::close::Reason,
     resuming::Unconfirmed,
     std::{
         collections::{BTreeMap, VecDeque},

@@ -8,15 +8,10 @@ use {
         shared::{Pushed, Shared, State, with_scratch},
         tally::{Delivered, Undelivered},
     },
-    crate::{
-        discovery::waiting::Waiting,
-        primitives::{Datum, encoding::EncodeError},
-        streams::{
-            Streams, frame,
-            status::{ChannelInfo, When},
-            types::Offered,
-        },
-        util::{StreamId, impl_debug},
+    crate::streams::{
+        Streams, frame,
+        status::{ChannelInfo, When},
+        types::Offered,
     },
     bytes::BytesMut,
     core::{
@@ -25,6 +20,11 @@ use {
         task::{Context, Poll, Waker},
     },
     futures::{FutureExt, Sink, future::BoxFuture, ready},
+    mosaik_peers::{
+        discovery::waiting::Waiting,
+        primitives::{Datum, encoding::EncodeError},
+        util::{StreamId, impl_debug},
+    },
     parking_lot::MutexGuard,
     std::{
         sync::Arc,
@@ -247,7 +247,7 @@ impl<D: Datum> Producer<D> {
     /// Sends an item if that is possible without waiting. Otherwise the error returns the item.
     ///
     /// ```
-    #[doc = crate::util::example!(two_nodes)]
+    #[doc = mosaik_peers::util::example!(two_nodes)]
     /// let producer = network.streams().produce::<u32>();
     /// assert!(producer.try_send(1).is_err()); // There is no consumer yet.
     ///

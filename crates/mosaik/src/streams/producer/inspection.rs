@@ -2,9 +2,9 @@
 
 use {
     super::{server::subscription_of, shared::Registered},
-    crate::{
+    crate::streams::inspection::{flow, item_type},
+    mosaik_peers::{
         discovery::{Discovery, waiting::Need},
-        streams::inspection::{flow, item_type},
         util::{
             inspection::{
                 millis, node,

@@ -4,12 +4,8 @@
 //! one of them is missing.
 
 use {
-    super::shared::Shared,
-    crate::{streams::Streams, util::PeerId},
-    core::time::Duration,
-    parking_lot::Mutex,
-    std::collections::HashMap,
-    tokio::sync::Notify,
+    super::shared::Shared, crate::streams::Streams, core::time::Duration,
+    mosaik_peers::util::PeerId, parking_lot::Mutex, std::collections::HashMap, tokio::sync::Notify,
 };
 
 /// Time allowed for discovering a consumer that was built just before the producer.

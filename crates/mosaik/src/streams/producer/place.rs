@@ -10,8 +10,8 @@
 
 use {
     super::shared::{STALL_TIMEOUT, Subscription},
-    crate::discovery::Discovery,
     core::time::Duration,
+    mosaik_peers::discovery::Discovery,
 };
 
 /// The default of [`Builder::with_resume_window`](super::Builder::with_resume_window).

@@ -8,15 +8,16 @@ use {
         shared::{Registered, Shared, Subscription},
         writer::{self, Ended},
     },
-    crate::{
+    crate::streams::{
+        Streams,
+        greeting::{Reply, Share, Since, Subscribe, Subscribed},
+        status::{ChannelInfo, State, Stats},
+        types::Offered,
+    },
+    core::{convert::Infallible, future::pending},
+    mosaik_peers::{
         credentials::Gate,
         peer::PeerInfo,
-        streams::{
-            Streams,
-            greeting::{Reply, Share, Since, Subscribe, Subscribed},
-            status::{ChannelInfo, State, Stats},
-            types::Offered,
-        },
         tickets::Expiration,
         transport::{
             close::{
@@ -27,7 +28,6 @@ use {
         },
         util::inspection::Cause,
     },
-    core::{convert::Infallible, future::pending},
     mosaik_primitives::{
         Digest,
         codec::Versioned,

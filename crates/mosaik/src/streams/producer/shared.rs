@@ -16,25 +16,25 @@ use {
         stall::Stall,
         tally::{Loss, Tally},
     },
-    crate::{
-        primitives::Datum,
-        streams::{
-            greeting::Resume,
-            status::{ChannelConditions, ChannelsSender, Online},
-            types::Offered,
-        },
-        tickets::Policy,
-        transport::close::{Reason, StreamNotFound},
-        util::{
-            PeerId,
-            inspection::{Lasting, report::Subject},
-        },
+    crate::streams::{
+        greeting::Resume,
+        status::{ChannelConditions, ChannelsSender, Online},
+        types::Offered,
     },
     bytes::{Bytes, BytesMut},
     core::{
         any::Any,
         sync::atomic::{AtomicBool, Ordering},
         task::{Context, Poll, Waker},
+    },
+    mosaik_peers::{
+        primitives::Datum,
+        tickets::Policy,
+        transport::close::{Reason, StreamNotFound},
+        util::{
+            PeerId,
+            inspection::{Lasting, report::Subject},
+        },
     },
     mosaik_protocol::subscription::Selector,
     parking_lot::Mutex,

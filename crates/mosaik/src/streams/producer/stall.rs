@@ -2,8 +2,8 @@
 
 use {
     super::shared::{STALL_TIMEOUT, Shared},
-    crate::util::PeerId,
     core::{convert::Infallible, time::Duration},
+    mosaik_peers::util::PeerId,
     std::time::Instant,
 };
 

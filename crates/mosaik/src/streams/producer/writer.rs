@@ -7,23 +7,20 @@ use {
         server::Substream,
         shared::{Next, STALL_TIMEOUT, Subscription},
     },
-    crate::{
-        streams::{
-            frame::{self, Control, Frame, Parsed, Reset},
-            report::{FULL_WRITE_BYTES, Reported, SmallWrites},
-            status::Stats,
-        },
-        transport::{
-            close::{
-                DifferentType, GracefulShutdown, NotAllowed, Reason, Success, TooSlow,
-                UnexpectedClose,
-            },
-            links::{LinkUse, SendStream},
-        },
+    crate::streams::{
+        frame::{self, Control, Frame, Parsed, Reset},
+        report::{FULL_WRITE_BYTES, Reported, SmallWrites},
+        status::Stats,
     },
     bytes::{Bytes, BytesMut},
     core::{future::poll_fn, sync::atomic::Ordering, time::Duration},
     iroh::endpoint::{ApplicationClose, ConnectionError, VarInt},
+    mosaik_peers::transport::{
+        close::{
+            DifferentType, GracefulShutdown, NotAllowed, Reason, Success, TooSlow, UnexpectedClose,
+        },
+        links::{LinkUse, SendStream},
+    },
     mosaik_primitives::shape::Shape,
     std::time::Instant,
 };

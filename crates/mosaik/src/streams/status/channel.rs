@@ -2,12 +2,12 @@
 
 use {
     super::stats::Stats,
-    crate::{
+    crate::streams::Criteria,
+    core::future::Future,
+    mosaik_peers::{
         peer::{PeerEntry, PeerInfo},
-        streams::Criteria,
         util::{PeerId, StreamId},
     },
-    core::future::Future,
     mosaik_primitives::Digest,
     std::{collections::HashMap, sync::Arc},
     tokio::sync::watch,
@@ -143,7 +143,7 @@ impl ChannelsSender {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::peer::PeerEntry};
+    use {super::*, mosaik_peers::peer::PeerEntry};
 
     fn channel(peer: PeerInfo) -> ChannelInfo {
         let labels = ["network", "stream"].map(|key| (key, String::new()));

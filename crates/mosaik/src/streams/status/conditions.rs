@@ -2,7 +2,7 @@
 
 use {
     super::channel::{ActiveChannelsMap, ChannelInfo},
-    crate::discovery::conditions::conditions,
+    mosaik_peers::discovery::conditions::conditions,
 };
 
 conditions! {

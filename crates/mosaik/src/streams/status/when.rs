@@ -2,8 +2,8 @@
 
 use {
     super::{channel::ActiveChannelsMap, conditions::ChannelConditions},
-    crate::discovery::{conditions::becomes, waiting::Waiting},
     core::future::Future,
+    mosaik_peers::discovery::{conditions::becomes, waiting::Waiting},
     std::sync::Arc,
     tokio::sync::watch,
 };

@@ -2,12 +2,12 @@
 
 use {
     super::{Product, Report, SigningKey},
-    crate::{
+    core::{fmt, time::Duration},
+    mosaik_peers::{
         attestation::http,
         transport::Preset,
         util::{impl_debug, variables},
     },
-    core::{fmt, time::Duration},
     parking_lot::Mutex,
     reqwest::{StatusCode, Url},
     std::{fs, sync::Arc},

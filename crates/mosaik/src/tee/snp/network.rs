@@ -3,14 +3,16 @@
 use {
     super::{KeyService, KeyServiceError, Report, SigningKey, Snp},
     crate::{
-        discovery::Discovery,
         network::Network,
-        peer::Ticket,
         tee::own_ticket::{self, Issued, Issuer, QUOTE_TIMEOUT},
-        util::{BlockingCalls, impl_debug},
     },
     core::time::Duration,
     mosaik_attest::{Platform, Refusal, Statement, tdx::Measurement, tsm},
+    mosaik_peers::{
+        discovery::Discovery,
+        peer::Ticket,
+        util::{BlockingCalls, impl_debug},
+    },
     parking_lot::Mutex,
     std::{io, sync::Arc},
 };

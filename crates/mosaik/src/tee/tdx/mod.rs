@@ -42,10 +42,6 @@ mod network;
 mod ticket;
 
 pub use {
-    crate::attestation::tdx::{
-        service::{CollateralService, FetchError},
-        supply::COLLATERAL_ENV,
-    },
     challenge::Challenged,
     error::{NetworkTdxError, TdxTicketError},
     mosaik_attest::{
@@ -57,6 +53,10 @@ pub use {
             Quote, Requirements, Tdx, TrustAnchor, predict_boot, predict_mrtd, verify,
         },
         tsm::Error as QuoteGenerationError,
+    },
+    mosaik_peers::attestation::tdx::{
+        service::{CollateralService, FetchError},
+        supply::COLLATERAL_ENV,
     },
     network::{NetworkTdxExt, NetworkTdxOps},
     ticket::TdxTicket,

@@ -6,16 +6,18 @@ use {
         QuoteGenerationError, Tdx, TdxTicket, challenge,
     },
     crate::{
-        attestation::tdx::{collateral, supply::Supply},
-        discovery::Discovery,
         network::Network,
-        peer::Ticket,
         tee::own_ticket::{self, Issuer},
-        tickets::Expiration,
-        util::impl_debug,
     },
     chrono::{DateTime, Utc},
     mosaik_attest::{MAX_LIFETIME, Platform},
+    mosaik_peers::{
+        attestation::tdx::{collateral, supply::Supply},
+        discovery::Discovery,
+        peer::Ticket,
+        tickets::Expiration,
+        util::impl_debug,
+    },
     std::{io, path::PathBuf, sync::Arc},
 };
 
@@ -109,7 +111,7 @@ impl NetworkTdxOps<'_> {
         store: &CollateralStore,
         file: impl Into<PathBuf>,
     ) -> io::Result<()> {
-        let file = crate::util::paths::anchored(file);
+        let file = mosaik_peers::util::paths::anchored(file);
         collateral::restore(store, &file)?;
         let task = collateral::keep(store.clone(), file);
         self.network.discovery().tasks().spawn(task);

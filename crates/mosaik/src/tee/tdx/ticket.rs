@@ -2,14 +2,14 @@
 
 use {
     super::{Measurements, Quote, TICKET_CLASS, TdxTicketError},
-    crate::{
+    chrono::{DateTime, Utc},
+    core::time::Duration,
+    mosaik_attest::{Platform, Refusal, Statement},
+    mosaik_peers::{
         peer::Ticket,
         tickets::Expiration,
         util::{NetworkId, PeerId},
     },
-    chrono::{DateTime, Utc},
-    core::time::Duration,
-    mosaik_attest::{Platform, Refusal, Statement},
     serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _},
 };
 

@@ -3,8 +3,6 @@
 use {
     super::{multiplexer::Multiplexer, types::Types},
     crate::{
-        discovery::Discovery,
-        dynamic::Shape,
         network::{
             Network,
             keepers::{
@@ -17,6 +15,14 @@ use {
             state::{Operation, Outcome, Place, Settings, Turn, check_name},
             wire::{self, Answer, Call, POLL, Refusal, Reply, Request},
         },
+    },
+    core::{
+        sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        time::Duration,
+    },
+    mosaik_peers::{
+        discovery::Discovery,
+        dynamic::Shape,
         util::{
             Backoff, PeerId,
             inspection::{
@@ -26,10 +32,6 @@ use {
             leases::history_mark,
             report,
         },
-    },
-    core::{
-        sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-        time::Duration,
     },
     mosaik_primitives::Digest,
     mosaik_state::{

@@ -6,18 +6,16 @@ use {
         item::Item,
         job::{Job, Lease, Verdicts, rejection},
     },
-    crate::{
-        topics::{
-            Error,
-            state::{MAX_REASON_BYTES, Verdict},
-            wire::Request,
-        },
-        util::{
-            inspection::millis,
-            leases::{Action, LeaseId},
-        },
+    crate::topics::{
+        Error,
+        state::{MAX_REASON_BYTES, Verdict},
+        wire::Request,
     },
     core::time::Duration,
+    mosaik_peers::util::{
+        inspection::millis,
+        leases::{Action, LeaseId},
+    },
     mosaik_state::work::clip,
     serde::{Deserialize, Serialize},
     tokio::time::Instant,
@@ -117,4 +115,4 @@ impl TopicLease {
     }
 }
 
-crate::util::pinned::shapes!("leases of topics": TopicLease);
+mosaik_peers::util::pinned::shapes!("leases of topics": TopicLease);

@@ -5,7 +5,7 @@ use {
         batches,
         job::{Job, Verdicts},
     },
-    crate::{transport::tasks::Tasks, util::leases::parking_time},
+    mosaik_peers::{transport::tasks::Tasks, util::leases::parking_time},
     parking_lot::Mutex,
     std::{collections::VecDeque, sync::Arc},
     tokio::{sync::oneshot, time::sleep},

@@ -12,9 +12,9 @@ use {
             Error,
             state::{MAX_REASON_BYTES, Operation, Outcome, Settlement, Verdict},
         },
-        util::{impl_debug, inspection::millis},
     },
     core::{fmt::Display, ops::Deref, time::Duration},
+    mosaik_peers::util::{impl_debug, inspection::millis},
     mosaik_state::work::clip,
     tokio::{sync::mpsc, time::Instant},
 };

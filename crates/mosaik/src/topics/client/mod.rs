@@ -23,13 +23,13 @@ use {
         state::{DEAD, Operation, Outcome, Settings},
         wire::{Answer, Request},
     },
-    crate::{
-        dynamic::{Shape, Value},
-        network::Network,
-        util::{impl_debug, inspection::report::TopicReport},
-    },
+    crate::network::Network,
     connection::{TopicRef, unexpected},
     core::{marker::PhantomData, ops::Range, time::Duration},
+    mosaik_peers::{
+        dynamic::{Shape, Value},
+        util::{impl_debug, inspection::report::TopicReport},
+    },
     mosaik_primitives::Datum,
     std::sync::Arc,
 };
@@ -38,7 +38,7 @@ use {
 /// [`topic!`](crate::topic) declares one.
 ///
 /// ```
-#[doc = crate::util::example!(server)]
+#[doc = mosaik_peers::util::example!(server)]
 /// use mosaik::topics::{Start, Topic};
 ///
 /// let orders = Topic::<String>::new(network, "orders");

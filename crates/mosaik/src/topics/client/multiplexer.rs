@@ -15,11 +15,10 @@ use {
             Error,
             wire::{self, Call, Calls, MAX_BUNDLED, Refusal, Replies, Reply},
         },
-        transport::tasks::Tasks,
-        util::PeerId,
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_peers::{transport::tasks::Tasks, util::PeerId},
     mosaik_primitives::Datum,
     parking_lot::Mutex,
     std::{

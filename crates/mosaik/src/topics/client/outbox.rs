@@ -8,7 +8,6 @@ use {
         types::Types,
     },
     crate::{
-        dynamic::Value,
         network::keepers::client::queue::Queued,
         topics::{
             Error,
@@ -17,6 +16,7 @@ use {
         },
     },
     bytes::Bytes,
+    mosaik_peers::dynamic::Value,
     mosaik_state::{
         collections::{Raw, Schema},
         work::Due,

@@ -7,18 +7,16 @@ use {
         outbox::{Author, Delivery, Outgoing, Parcel, Queue},
         receipt::Receipt,
     },
-    crate::{
-        topics::{
-            Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, MAX_HEADER_BYTES,
-            state::{Draft, Whole, decode_headers, encode_headers, hash},
-        },
-        util::{
-            impl_debug,
-            progress::{due_after, due_at},
-        },
+    crate::topics::{
+        Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, MAX_HEADER_BYTES,
+        state::{Draft, Whole, decode_headers, encode_headers, hash},
     },
     core::time::Duration,
     futures::{FutureExt, TryFutureExt, future::BoxFuture},
+    mosaik_peers::util::{
+        impl_debug,
+        progress::{due_after, due_at},
+    },
     mosaik_state::work::Due,
     std::time::SystemTime,
 };

@@ -9,18 +9,20 @@ use {
         types::schema_of,
     },
     crate::{
-        dynamic::{Shape, Value},
         network::keepers::client::queue::CAPACITY,
         topics::{
             Error,
             state::{Draft, hash},
             wire::Request,
         },
-        util::impl_debug,
     },
     bytes::Bytes,
     core::{any::Any, borrow::Borrow, marker::PhantomData},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_peers::{
+        dynamic::{Shape, Value},
+        util::impl_debug,
+    },
     mosaik_primitives::Datum,
     mosaik_state::collections::Schema,
     std::sync::Arc,
@@ -149,7 +151,7 @@ impl<T: Datum> Publisher<T> {
     /// get consecutive offsets, except for those whose ids the topic already has.
     ///
     /// ```
-    #[doc = crate::util::example!(server)]
+    #[doc = mosaik_peers::util::example!(server)]
     /// use mosaik::topics::{Error, Topic};
     ///
     /// let ledger = Topic::<i64>::new(network, "ledger").publisher();

@@ -7,17 +7,17 @@ use {
         trail::Trail,
         types::{Decoder, Types},
     },
-    crate::{
-        dynamic::Shape,
-        topics::{
-            Error, Start,
-            state::{Filter, Place},
-            wire::{Answer, Request},
-        },
-        util::{impl_debug, progress::system_time},
+    crate::topics::{
+        Error, Start,
+        state::{Filter, Place},
+        wire::{Answer, Request},
     },
     bytes::{Buf, Bytes},
     core::{marker::PhantomData, time::Duration},
+    mosaik_peers::{
+        dynamic::Shape,
+        util::{impl_debug, progress::system_time},
+    },
     mosaik_primitives::Datum,
     mosaik_protocol::subscription::{Criteria, Selector},
     mosaik_storage::segments::Record,

@@ -2,13 +2,13 @@
 
 use {
     super::{connection::TopicRef, item::Item},
-    crate::{
-        dynamic::{Shape, Value},
-        topics::{Error, state::Type},
-        util::{reading_of, undeclared},
-    },
+    crate::topics::{Error, state::Type},
     bytes::Bytes,
     core::any::TypeId,
+    mosaik_peers::{
+        dynamic::{Shape, Value},
+        util::{reading_of, undeclared},
+    },
     mosaik_primitives::{Datum, shape::Reading},
     mosaik_state::collections::{Schema, Schemas},
     mosaik_storage::segments::Record,

@@ -11,20 +11,22 @@ use {
         types::Decoder,
     },
     crate::{
-        dynamic::Shape,
         network::keepers::client::queue::CAPACITY,
         topics::{
             Error, Start,
             state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
             wire::{Answer, Applicant, Attached, Request},
         },
+    },
+    core::time::Duration,
+    mosaik_peers::{
+        dynamic::Shape,
         util::{
             Backoff, impl_debug,
             inspection::millis,
             leases::{Action, LeaseId},
         },
     },
-    core::time::Duration,
     mosaik_primitives::Datum,
     mosaik_storage::segments::Record,
     std::{collections::VecDeque, sync::Arc},
@@ -44,7 +46,7 @@ type Claimed<T> = Result<Option<Held<T>>, Error>;
 /// worker cannot decode becomes a dead letter.
 ///
 /// ```
-#[doc = crate::util::example!(server)]
+#[doc = mosaik_peers::util::example!(server)]
 /// use {mosaik::topics::Topic, std::time::Duration};
 ///
 /// let orders = Topic::<String>::new(network, "orders");

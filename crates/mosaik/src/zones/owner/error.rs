@@ -1,10 +1,8 @@
 //! [`OwnerError`].
 
 use {
-    crate::{
-        util::{GroupId, PeerId},
-        zones::{ManifestError, OrderError},
-    },
+    crate::zones::{ManifestError, OrderError},
+    mosaik_peers::util::{GroupId, PeerId},
     mosaik_primitives::ShortFmtExt,
 };
 

@@ -17,14 +17,16 @@ use {
         trust::Trust,
     },
     crate::{
-        discovery::Discovery,
         functions::{CallError, Caller},
         network::Network,
-        peer::SignedPeerEntry,
-        util::{PeerId, blocking, impl_debug},
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_peers::{
+        discovery::Discovery,
+        peer::SignedPeerEntry,
+        util::{PeerId, blocking, impl_debug},
+    },
     mosaik_primitives::Digest,
     std::{
         collections::{BTreeMap, BTreeSet},

@@ -2,15 +2,13 @@
 
 use {
     super::{Owner, OwnerError, REPORT_TIMEOUT, Reports, SETTLE_TIME, are_members, pause},
-    crate::{
-        util::{GroupId, PeerId},
-        zones::{
-            ManifestError, OrderError,
-            keyring::Backup,
-            orders::{Order, Report},
-        },
+    crate::zones::{
+        ManifestError, OrderError,
+        keyring::Backup,
+        orders::{Order, Report},
     },
     core::time::Duration,
+    mosaik_peers::util::{GroupId, PeerId},
     std::collections::{BTreeSet, HashMap},
     tokio::time::Instant,
 };

@@ -2,10 +2,8 @@
 
 use {
     super::{Owner, OwnerError, SETTLE_TIME, pause},
-    crate::{
-        util::PeerId,
-        zones::{Manifest, trust::measurements_of},
-    },
+    crate::zones::{Manifest, trust::measurements_of},
+    mosaik_peers::util::PeerId,
     tokio::time::{Instant, sleep},
 };
 

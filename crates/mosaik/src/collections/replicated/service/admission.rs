@@ -9,9 +9,9 @@ use {
         },
         groups::peer_policy::Intent,
         network::keepers::Keeper,
-        peer::PeerInfo,
     },
     bytes::Bytes,
+    mosaik_peers::peer::PeerInfo,
     mosaik_state::{
         cluster::{Stamp, grants::Need},
         request::{self, Class, admit},

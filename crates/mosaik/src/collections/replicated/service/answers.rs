@@ -23,10 +23,10 @@ use {
             },
         },
         groups::{GroupConfig, Role, Shared},
-        util::{inspection::node, undeclared},
     },
     core::time::Duration,
     futures::future::BoxFuture,
+    mosaik_peers::util::{inspection::node, undeclared},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::grants::Need,

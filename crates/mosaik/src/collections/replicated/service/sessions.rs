@@ -1,18 +1,16 @@
 //! The server's side of the sessions in which clients write (ADR 62).
 
 use {
-    crate::{
-        collections::{
-            machine::Served,
-            replicated::Replicated,
-            state::{
-                Item,
-                sessions::{Effect, Recall, Tag},
-            },
-            wire::{Answer, Fault, Request, Sequence, Write, pack},
+    crate::collections::{
+        machine::Served,
+        replicated::Replicated,
+        state::{
+            Item,
+            sessions::{Effect, Recall, Tag},
         },
-        util::PeerId,
+        wire::{Answer, Fault, Request, Sequence, Write, pack},
     },
+    mosaik_peers::util::PeerId,
     mosaik_primitives::Digest,
 };
 

@@ -3,7 +3,6 @@
 use {
     super::*,
     crate::{
-        Digest,
         collections::{
             Map,
             machine::tests::nodes,
@@ -12,6 +11,7 @@ use {
         functions::CallError,
         network::keepers::positional::{Message, Refused},
     },
+    mosaik_peers::primitives::Digest,
     parking_lot::Mutex,
     std::sync::Arc,
 };
@@ -128,7 +128,7 @@ fn a_batch_past_the_limit_is_not_decoded() {
     for count in [wire::MAX_BATCH, wire::MAX_BATCH + 1] {
         let bytes = postcard::to_stdvec(&Request::Read(vec![Read::Len; count])).unwrap();
         assert_eq!(
-            <Request as crate::Datum>::decode(&bytes).is_ok(),
+            <Request as mosaik_peers::primitives::Datum>::decode(&bytes).is_ok(),
             count == wire::MAX_BATCH
         );
     }

@@ -2,13 +2,15 @@
 
 use {
     super::{Call, reading},
-    crate::{
+    crate::functions::{
+        Functions,
+        handler::{serving::Serving, shutdown::OpenCall},
+        wire::Ask,
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_peers::{
         credentials::{Gate, guest},
-        functions::{
-            Functions,
-            handler::{serving::Serving, shutdown::OpenCall},
-            wire::Ask,
-        },
         peer::PeerInfo,
         tickets::Denial,
         transport::close::{
@@ -17,8 +19,6 @@ use {
         },
         util::{FunctionId, PeerId, inspection::Cause},
     },
-    bytes::Bytes,
-    core::time::Duration,
     tokio::time::Instant,
 };
 

@@ -2,24 +2,22 @@
 
 use {
     super::{ACK_TIMEOUT, DEADLINE_GRACE},
-    crate::{
-        functions::{
-            Functions,
-            handler::{quota::QuotaPermit, run::Outcome, serving::Serving},
-            types::{Peer, Types, nest},
-            wire::{Ask, Frame, Reply},
-        },
-        transport::{
-            close::{
-                Cancelled,
-                functions::{AnswerTooLarge, HandlerFailure},
-            },
-            links::{Begun, accepted},
-        },
+    crate::functions::{
+        Functions,
+        handler::{quota::QuotaPermit, run::Outcome, serving::Serving},
+        types::{Peer, Types, nest},
+        wire::{Ask, Frame, Reply},
     },
     bytes::{Bytes, BytesMut},
     core::future::{Future, pending},
     iroh::endpoint::{VarInt, WriteError},
+    mosaik_peers::transport::{
+        close::{
+            Cancelled,
+            functions::{AnswerTooLarge, HandlerFailure},
+        },
+        links::{Begun, accepted},
+    },
     mosaik_primitives::ShortFmtExt,
     std::sync::Arc,
     tokio::{sync::watch, time::Instant},

@@ -2,19 +2,19 @@
 
 use {
     super::{Claims, responder::Responder},
-    crate::{
-        functions::{
-            Functions,
-            context::CallContext,
-            handler::{run::Outcome, serving::CallPermit},
-            wire::Frame,
-        },
-        peer::PeerInfo,
-        transport::{close::Cancelled, links::Begun},
+    crate::functions::{
+        Functions,
+        context::CallContext,
+        handler::{run::Outcome, serving::CallPermit},
+        wire::Frame,
     },
     core::{future::pending, task::Poll},
     futures::{StreamExt, future::BoxFuture, stream::BoxStream},
     iroh::endpoint::WriteError,
+    mosaik_peers::{
+        peer::PeerInfo,
+        transport::{close::Cancelled, links::Begun},
+    },
 };
 
 pub(super) struct RunningCall<'f> {

@@ -1,19 +1,19 @@
 //! Handles a group's loss of its majority: reports it, and resumes from a surviving log or backup.
 
 use {
-    crate::{
-        discovery::Obstacle,
-        groups::{
-            driver::{
-                inbox::Command,
-                io::{Io, peer_key, wall_clock},
-                member::Member,
-            },
-            error::Halted,
-            event::Event,
-            stall::Stall,
-            status::peer_id,
+    crate::groups::{
+        driver::{
+            inbox::Command,
+            io::{Io, peer_key, wall_clock},
+            member::Member,
         },
+        error::Halted,
+        event::Event,
+        stall::Stall,
+        status::peer_id,
+    },
+    mosaik_peers::{
+        discovery::Obstacle,
         util::{PeerId, texts},
     },
     mosaik_primitives::Digest,
@@ -211,7 +211,7 @@ impl Member {
             let copied = store.back_up_with(
                 &to,
                 &[
-                    crate::util::IDENTITY_FILE,
+                    mosaik_peers::util::IDENTITY_FILE,
                     crate::groups::naming::GENERATIONS_FILE,
                     crate::groups::records::FILE,
                 ],

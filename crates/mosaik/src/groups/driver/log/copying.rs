@@ -6,18 +6,16 @@
 
 use {
     super::throttle::QueuePosition,
-    crate::{
-        groups::{
-            driver::{
-                io::{Io, peer_key},
-                member::Member,
-            },
-            keeping::HostingMode,
+    crate::groups::{
+        driver::{
+            io::{Io, peer_key},
+            member::Member,
         },
-        util::PeerId,
+        keeping::HostingMode,
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_peers::util::PeerId,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{Body, CommittedEntry, Entry, LogIndex, Message, PeerKey},
     std::collections::{BTreeMap, VecDeque},

@@ -2,8 +2,9 @@
 //! (ADR 46).
 
 use {
-    crate::{groups::driver::member::Member, util::Backoff},
+    crate::groups::driver::member::Member,
     core::time::Duration,
+    mosaik_peers::util::Backoff,
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{Input, LogIndex, RoleName, Status},
 };

@@ -1,15 +1,15 @@
 //! [`Admission`]: derives a peer's rights in a group from its tickets.
 
 use {
-    crate::{
-        groups::config::GroupConfig,
+    crate::groups::config::GroupConfig,
+    core::time::Duration,
+    iroh::endpoint::ApplicationClose,
+    mosaik_peers::{
         peer::PeerInfo,
         tickets::{Denial, Expiration, Policy},
         transport::close::groups::NotAllowed,
         util::{NetworkId, inspection::Probes},
     },
-    core::time::Duration,
-    iroh::endpoint::ApplicationClose,
     mosaik_primitives::Limits,
 };
 

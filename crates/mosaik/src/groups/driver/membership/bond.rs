@@ -7,19 +7,22 @@ use {
         handshake::Handshake,
         refusals::Evidence,
     },
-    crate::{
-        groups::{
-            bond::{BondControl, BondState},
-            driver::{
-                inbox::{Action, Command, Inbox, Slot},
-                io::{Io, backoff, peer_key, random},
-                member::Member,
-                timers::Timer,
-            },
-            event::{Event, Side},
-            lanes::{Frame, Hello, LaneSender},
-            peer_policy::{Side as Role, Verdict},
+    crate::groups::{
+        bond::{BondControl, BondState},
+        driver::{
+            inbox::{Action, Command, Inbox, Slot},
+            io::{Io, backoff, peer_key, random},
+            member::Member,
+            timers::Timer,
         },
+        event::{Event, Side},
+        lanes::{Frame, Hello, LaneSender},
+        peer_policy::{Side as Role, Verdict},
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    iroh::endpoint::ApplicationClose,
+    mosaik_peers::{
         peer::PeerInfo,
         tickets::Denial,
         transport::{
@@ -28,9 +31,6 @@ use {
         },
         util::PeerId,
     },
-    bytes::Bytes,
-    core::time::Duration,
-    iroh::endpoint::ApplicationClose,
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{Input, PeerKey},
     std::{collections::btree_map::Entry, sync::Arc},

@@ -1,14 +1,14 @@
 //! Uses the discovery catalog to choose the peers that each group connects to.
 
 use {
-    crate::{
-        groups::driver::{
-            backlog::PeerEvent,
-            inbox::Slot,
-            io::{Io, peer_key},
-            member::Member,
-            run::Driver,
-        },
+    crate::groups::driver::{
+        backlog::PeerEvent,
+        inbox::Slot,
+        io::{Io, peer_key},
+        member::Member,
+        run::Driver,
+    },
+    mosaik_peers::{
         peer::{PeerEntryVersion, PeerInfo},
         util::PeerId,
     },
@@ -57,7 +57,7 @@ pub(crate) struct SeenVersions {
     /// The eligible peers that list any group, and the version of the grants.
     listing: (
         HashMap<PeerId, PeerEntryVersion>,
-        Option<crate::credentials::Version>,
+        Option<mosaik_peers::credentials::Version>,
     ),
 }
 

@@ -4,16 +4,16 @@
 //! before any entry is accepted.
 
 use {
-    crate::{
-        groups::{
-            GroupConfig,
-            driver::{
-                inbox::Slot,
-                io::{Io, peer_key},
-                member::Member,
-            },
-            lanes::{Frame, LaneSender},
+    crate::groups::{
+        GroupConfig,
+        driver::{
+            inbox::Slot,
+            io::{Io, peer_key},
+            member::Member,
         },
+        lanes::{Frame, LaneSender},
+    },
+    mosaik_peers::{
         transport::close::groups as reasons,
         util::{
             PeerId,

@@ -2,19 +2,17 @@
 //! waits.
 
 use {
-    crate::{
-        groups::{
-            driver::{io::Io, member::Member},
-            founding::{Reservation, servers},
-            keeping::HostingMode,
-            peer_policy::Side,
-        },
-        util::{
-            inspection::{problem_kind, report::Problem},
-            report,
-        },
+    crate::groups::{
+        driver::{io::Io, member::Member},
+        founding::{Reservation, servers},
+        keeping::HostingMode,
+        peer_policy::Side,
     },
     core::time::Duration,
+    mosaik_peers::util::{
+        inspection::{problem_kind, report::Problem},
+        report,
+    },
     mosaik_primitives::time::Instant,
     mosaik_protocol::{
         consensus::{Founding, Horizon, Input, RoleName},

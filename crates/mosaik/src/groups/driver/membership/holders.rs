@@ -2,21 +2,21 @@
 //! even if that process does not answer.
 
 use {
-    crate::{
-        discovery::Holdings,
-        groups::{
-            driver::{
-                io::{Io, peer_key},
-                member::Member,
-            },
-            founding::{
-                directories::{self, Note},
-                servers::KnownServers,
-            },
+    crate::groups::{
+        driver::{
+            io::{Io, peer_key},
+            member::Member,
         },
-        util::{GroupId, PeerId},
+        founding::{
+            directories::{self, Note},
+            servers::KnownServers,
+        },
     },
     core::time::Duration,
+    mosaik_peers::{
+        discovery::Holdings,
+        util::{GroupId, PeerId},
+    },
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{Input, LogIndex, Status},
     std::collections::HashMap,

@@ -1,21 +1,18 @@
 //! Sends and receives the messages of consensus and state synchronisation over bonds.
 
 use {
-    crate::{
-        groups::{
-            driver::{
-                Action,
-                io::{Io, peer_key},
-                member::Member,
-            },
-            event::Event,
-            lanes::Frame,
-            leading::Leading,
+    crate::groups::{
+        driver::{
+            Action,
+            io::{Io, peer_key},
+            member::Member,
         },
-        transport::close::ProtocolViolation,
-        util::PeerId,
+        event::Event,
+        lanes::Frame,
+        leading::Leading,
     },
     bytes::Bytes,
+    mosaik_peers::{transport::close::ProtocolViolation, util::PeerId},
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{self, Authority, Body, Message},
     mosaik_state::cluster::grants::Need,

@@ -7,17 +7,15 @@
 
 use {
     super::founding::Reason,
-    crate::{
-        groups::{
-            Halted,
-            driver::{io::Io, member::Member, setup::Join},
-            founding::settings::Unopened,
-            has_history,
-            records::Records,
-            stored,
-        },
-        util::{GroupId, inspection::problem_kind},
+    crate::groups::{
+        Halted,
+        driver::{io::Io, member::Member, setup::Join},
+        founding::settings::Unopened,
+        has_history,
+        records::Records,
+        stored,
     },
+    mosaik_peers::util::{GroupId, inspection::problem_kind},
     mosaik_primitives::ShortFmtExt,
     mosaik_storage::{DiskStore, StoreError},
 };

@@ -1,16 +1,12 @@
 //! Enforces a group's [`PeerPolicy`](crate::groups::peer_policy::PeerPolicy) on bonds and messages.
 
 use {
-    crate::{
-        groups::{
-            driver::{io::Io, member::Member},
-            keeping::HostingMode,
-            peer_policy::{Intent, Side, Verdict},
-        },
-        peer::PeerEntry,
-        transport::close::groups::GroupNotFound,
-        util::PeerId,
+    crate::groups::{
+        driver::{io::Io, member::Member},
+        keeping::HostingMode,
+        peer_policy::{Intent, Side, Verdict},
     },
+    mosaik_peers::{peer::PeerEntry, transport::close::groups::GroupNotFound, util::PeerId},
     mosaik_protocol::consensus::{Body, Message, PeerKey},
 };
 

@@ -1,24 +1,24 @@
 //! [`Peers`]: manages the lanes (one-way QUIC streams for group messages) to and from each peer.
 
 use {
-    crate::{
-        discovery::Discovery,
-        groups::{
-            Link,
-            bond::PeerCell,
-            driver::{
-                inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
-                io::backoff,
-                timers::{Timer, Timers},
-            },
-            lanes::{self, DELAY_INTERVAL, Flushes, Frame, LaneKind, LaneSender},
+    crate::groups::{
+        Link,
+        bond::PeerCell,
+        driver::{
+            inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
+            io::backoff,
+            timers::{Timer, Timers},
         },
+        lanes::{self, DELAY_INTERVAL, Flushes, Frame, LaneKind, LaneSender},
+    },
+    core::time::Duration,
+    iroh::EndpointAddr,
+    mosaik_peers::{
+        discovery::Discovery,
         peer::SignedPeerEntry,
         transport::links::{LinkError, Links},
         util::PeerId,
     },
-    core::time::Duration,
-    iroh::EndpointAddr,
     mosaik_primitives::time::Instant,
     std::{
         collections::{BTreeSet, HashMap},

@@ -5,19 +5,17 @@
 //! without the key. If the keys match, both sides report which settings differ.
 
 use {
-    crate::{
-        groups::{
-            GroupKey, Link,
-            driver::{inbox::Slot, io::Io, member::Member, run::Driver, timers::Timer},
-            event::{Event, Mismatch},
-            lanes::{ConfigDigests, Frame, Probe},
-        },
-        util::{
-            Backoff, PeerId,
-            inspection::{Cause, Probes},
-        },
+    crate::groups::{
+        GroupKey, Link,
+        driver::{inbox::Slot, io::Io, member::Member, run::Driver, timers::Timer},
+        event::{Event, Mismatch},
+        lanes::{ConfigDigests, Frame, Probe},
     },
     core::time::Duration,
+    mosaik_peers::util::{
+        Backoff, PeerId,
+        inspection::{Cause, Probes},
+    },
     mosaik_primitives::{Digest, time::Instant},
     std::sync::LazyLock,
 };

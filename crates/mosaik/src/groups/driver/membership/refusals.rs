@@ -5,13 +5,12 @@
 //! if its sender has proven that it knows the group key and has tickets that this node
 //! accepts.
 
-use crate::{
-    discovery::TicketVersion,
-    groups::{
+use {
+    crate::groups::{
         driver::{io::Io, member::Member},
         keeping::HostingMode,
     },
-    util::PeerId,
+    mosaik_peers::{discovery::TicketVersion, util::PeerId},
 };
 
 /// Records whether this node and a peer accepted each other's handshakes. Reset when a

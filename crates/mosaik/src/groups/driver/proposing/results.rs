@@ -5,8 +5,9 @@
 //! kept, and each goes straight to its caller. Results are neither stored nor replicated.
 
 use {
-    crate::{groups::index::Index, util::impl_debug},
+    crate::groups::index::Index,
     core::any::Any,
+    mosaik_peers::util::impl_debug,
     parking_lot::Mutex,
     std::{collections::BTreeMap, sync::Arc},
 };

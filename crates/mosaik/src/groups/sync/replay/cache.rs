@@ -49,7 +49,7 @@ struct Saving {
     position: Cursor,
     lineage: Option<UniqueId>,
     since: Instant,
-    task: crate::util::Blocking<Saved>,
+    task: mosaik_peers::util::Blocking<Saved>,
 }
 
 pub(super) enum Lookup<'a> {
@@ -101,7 +101,7 @@ impl SnapshotCache {
                         position,
                         lineage,
                         since: now,
-                        task: crate::util::spawn_blocking(move || save(&frozen)),
+                        task: mosaik_peers::util::spawn_blocking(move || save(&frozen)),
                     });
                     return Lookup::Saving;
                 }

@@ -5,16 +5,14 @@ use {
         LogReplayProvider, LogReplaySession, LogReplaySyncMessage,
         fetch::{LeftoverParts, Timeouts},
     },
-    crate::{
-        groups::{
-            cursor::Cursor,
-            index::{Index, Term},
-            machine::StateMachine,
-            sync::{StateSync, SyncContext, SyncSessionContext},
-        },
-        util::impl_debug,
+    crate::groups::{
+        cursor::Cursor,
+        index::{Index, Term},
+        machine::StateMachine,
+        sync::{StateSync, SyncContext, SyncSessionContext},
     },
     core::{any::TypeId, marker::PhantomData, num::NonZero, time::Duration},
+    mosaik_peers::util::impl_debug,
     mosaik_primitives::UniqueId,
     std::sync::Arc,
 };

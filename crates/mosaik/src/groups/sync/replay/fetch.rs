@@ -10,12 +10,10 @@ use {
         message::MAX_PARTS,
         window::{MIN_PARTS, Window},
     },
-    crate::{
-        groups::{cursor::Cursor, index::Index},
-        util::PeerId,
-    },
+    crate::groups::{cursor::Cursor, index::Index},
     bytes::{Buf, Bytes},
     core::time::Duration,
+    mosaik_peers::util::PeerId,
     mosaik_primitives::{Digest, UniqueId},
     parking_lot::Mutex,
     std::{

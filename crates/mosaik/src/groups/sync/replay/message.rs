@@ -58,7 +58,7 @@ pub enum LogReplaySyncMessage<C: Command> {
     PartResponse(UniqueId, Option<Bytes>),
 }
 
-crate::util::pinned::shapes!("log replay": LogReplaySyncMessage<u8>);
+mosaik_peers::util::pinned::shapes!("log replay": LogReplaySyncMessage<u8>);
 
 #[cfg(test)]
 mod tests {

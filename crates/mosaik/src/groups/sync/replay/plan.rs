@@ -1,11 +1,9 @@
 //! [`Plan`]: assigns ranges of missing commands to peers. Performs no I/O and reads no clock.
 
 use {
-    crate::{
-        groups::index::{Index, IndexRange},
-        util::PeerId,
-    },
+    crate::groups::index::{Index, IndexRange},
     core::time::Duration,
+    mosaik_peers::util::PeerId,
     std::{
         collections::{BTreeMap, BTreeSet},
         time::Instant,

@@ -7,14 +7,11 @@ use {
         fetch::LeftoverParts,
         message::{RESPONSE_BYTES, RESPONSE_COMMANDS},
     },
-    crate::{
-        groups::{
-            index::{Index, IndexRange},
-            log_store::Storage,
-            machine::{Command, StateMachine},
-            sync::{StateSyncProvider, SyncProviderContext},
-        },
-        util::{PeerId, impl_debug},
+    crate::groups::{
+        index::{Index, IndexRange},
+        log_store::Storage,
+        machine::{Command, StateMachine},
+        sync::{StateSyncProvider, SyncProviderContext},
     },
     core::{
         cell::OnceCell,
@@ -23,6 +20,7 @@ use {
         task::{Context, Poll},
         time::Duration,
     },
+    mosaik_peers::util::{PeerId, impl_debug},
     mosaik_primitives::{Encoded, datum::Audience, time::UnixMillis},
     std::{collections::BTreeMap, sync::Arc},
     tokio::time::{Sleep, sleep_until},

@@ -8,21 +8,19 @@ use {
         message::RESPONSE_COMMANDS,
         plan::Plan,
     },
-    crate::{
-        groups::{
-            context::{Applying, Committed},
-            cursor::Cursor,
-            index::{Index, IndexRange, Term},
-            machine::StateMachine,
-            sync::{StateSyncSession, SyncSessionContext},
-        },
-        util::{PeerId, impl_debug},
+    crate::groups::{
+        context::{Applying, Committed},
+        cursor::Cursor,
+        index::{Index, IndexRange, Term},
+        machine::StateMachine,
+        sync::{StateSyncSession, SyncSessionContext},
     },
     core::{
         pin::Pin,
         task::{Context, Poll, Waker},
         time::Duration,
     },
+    mosaik_peers::util::{PeerId, impl_debug},
     mosaik_primitives::{Encoded, time::UnixMillis},
     std::{
         collections::{BTreeMap, BTreeSet},

@@ -6,12 +6,12 @@ use {
         Key, Table,
         site::parse_directory,
     },
-    crate::{
+    crate::groups::{
+        Shared,
+        keeping::{HeldTopics, IsDropped, TopicSummary},
+    },
+    mosaik_peers::{
         credentials::Access,
-        groups::{
-            Shared,
-            keeping::{HeldTopics, IsDropped, TopicSummary},
-        },
         util::{
             GroupId,
             inspection::report::{Problem, Subject},

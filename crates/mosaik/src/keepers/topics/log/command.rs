@@ -1,11 +1,9 @@
 //! The commands of a log. They are stored and sent by position, so add variants only at the end.
 
 use {
-    crate::{
-        topics::state::{Entry, Import, Operation, Turn},
-        util::GroupId,
-    },
+    crate::topics::state::{Entry, Import, Operation, Turn},
     bytes::Bytes,
+    mosaik_peers::util::GroupId,
     mosaik_state::cluster::Generation,
     serde::{Deserialize, Serialize},
 };
@@ -107,4 +105,4 @@ impl From<Change> for Command {
     }
 }
 
-crate::util::pinned::shapes!("commands of shared logs": Command);
+mosaik_peers::util::pinned::shapes!("commands of shared logs": Command);

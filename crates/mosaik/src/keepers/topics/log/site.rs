@@ -5,7 +5,7 @@ use {
         super::{agenda::Agenda, files::Files, store::Store},
         Key,
     },
-    crate::util::GroupId,
+    mosaik_peers::util::GroupId,
     mosaik_state::cluster::Generation,
     parking_lot::Mutex,
     std::{

@@ -195,4 +195,4 @@ impl Table {
     }
 }
 
-crate::util::pinned::shapes!("snapshots of shared logs": Head, Label, Part);
+mosaik_peers::util::pinned::shapes!("snapshots of shared logs": Head, Label, Part);

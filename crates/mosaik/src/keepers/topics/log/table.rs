@@ -8,12 +8,12 @@ use {
     crate::{
         groups::{Shared, log_problem},
         topics::state::{State, check_name},
-        util::{GroupId, inspection::report::Problem},
     },
     core::{
         ops::Bound,
         sync::atomic::{AtomicBool, Ordering},
     },
+    mosaik_peers::util::{GroupId, inspection::report::Problem},
     mosaik_state::cluster::Generation,
     parking_lot::{Mutex, RwLock},
     std::{

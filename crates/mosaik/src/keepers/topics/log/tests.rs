@@ -103,9 +103,9 @@ fn assert_matches(table: &Table, model: &Model) {
 
 #[test]
 fn ids_and_released_commands_keep_their_bytes() {
-    crate::util::pinned::bytes("a topic's id", [topic_id("orders").as_bytes()]);
-    crate::util::pinned::bytes("the shared log's id", [SHARED.as_bytes()]);
-    crate::util::pinned::bytes("a further shared log's id", [super::log_id(1).as_bytes()]);
+    mosaik_peers::util::pinned::bytes("a topic's id", [topic_id("orders").as_bytes()]);
+    mosaik_peers::util::pinned::bytes("the shared log's id", [SHARED.as_bytes()]);
+    mosaik_peers::util::pinned::bytes("a further shared log's id", [super::log_id(1).as_bytes()]);
     let import = Entry::Import(crate::topics::state::Import::Open);
     for entry in [create(), publish(1), import] {
         let bytes = entry.encode().unwrap();
@@ -281,7 +281,7 @@ fn a_sealed_topic_continues_only_in_its_new_log_whenever_the_old_one_restarts() 
         may_restart(&mut old);
         old.apply(add(&label, 1, &[], 0..0), 6);
         assert_eq!(old.len(), 0);
-        crate::util::pinned::bytes("a split log's snapshot", [written(&old.freeze())]);
+        mosaik_peers::util::pinned::bytes("a split log's snapshot", [written(&old.freeze())]);
         let moved = new.get("a").unwrap();
         moved.files.flush();
         assert_eq!(items(&moved), [1, 2, 3]);
@@ -316,7 +316,7 @@ fn a_truncated_or_later_snapshot_is_refused_and_changes_nothing() {
         table.apply(Command::For(label.key, entry), 1);
     }
     let bytes = written(&table.freeze());
-    crate::util::pinned::bytes("a shared log's snapshot", [&bytes]);
+    mosaik_peers::util::pinned::bytes("a shared log's snapshot", [&bytes]);
     for len in 0..bytes.len() {
         assert!(table.restore(&mut &bytes[..len]).is_err(), "{len}");
     }

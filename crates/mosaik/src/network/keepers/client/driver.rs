@@ -1,8 +1,8 @@
 //! Runs the steps of the pure [`Client`] with real timers and calls.
 
 use {
-    crate::util::PeerId,
     core::time::Duration,
+    mosaik_peers::util::PeerId,
     mosaik_primitives::Digest,
     mosaik_state::request::{Client, Input, ObjectError, Refusal, Repeat, Session, Step, Timeouts},
     tokio::time::{self, Instant},

@@ -1,7 +1,7 @@
 //! The rules of handshakes that the protocols share. Each protocol remembers its own chosen server.
 
 use {
-    crate::util::{PeerId, inspection::node},
+    mosaik_peers::util::{PeerId, inspection::node},
     mosaik_primitives::Digest,
     mosaik_state::{
         cluster::{History, Rank, Stamp},

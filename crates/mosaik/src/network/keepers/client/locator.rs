@@ -9,24 +9,29 @@ use {
         wire::{Reply, Request, function},
     },
     crate::{
-        discovery::Discovery,
         functions::{CallError, Functions},
         groups::{GroupConfig, founding::servers, keeping::HostingMode},
         network::subsystems::Subsystems,
-        tickets::{Jwt, Policy},
-        util::{PeerId, blocking, impl_debug},
     },
     core::{
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
     },
     futures::{FutureExt, StreamExt, stream::FuturesUnordered},
-    mosaik_primitives::{Digest, time::Instant as Time},
-    mosaik_state::cluster::{
-        Distrust, Generation, History, Identity, Input, Output, Rank, Search, Stamp, Timing, Trust,
-        registry::{MAX_GROUPS, name_of},
+    mosaik_peers::{
+        discovery::Discovery,
+        tickets::{Jwt, Policy},
+        util::{PeerId, blocking, impl_debug},
     },
-    mosaik_state::request::Kind,
+    mosaik_primitives::{Digest, time::Instant as Time},
+    mosaik_state::{
+        cluster::{
+            Distrust, Generation, History, Identity, Input, Output, Rank, Search, Stamp, Timing,
+            Trust,
+            registry::{MAX_GROUPS, name_of},
+        },
+        request::Kind,
+    },
     parking_lot::Mutex,
     std::{
         collections::BTreeSet,

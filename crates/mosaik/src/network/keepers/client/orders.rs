@@ -7,11 +7,9 @@ use {
         refusals, request,
         wire::{Order, Outcome, Reply, Request, function},
     },
-    crate::{
-        functions::{CallError, Functions},
-        util::{Backoff, PeerId},
-    },
+    crate::functions::{CallError, Functions},
     core::{marker::PhantomData, time::Duration},
+    mosaik_peers::util::{Backoff, PeerId},
     mosaik_state::{
         cluster::{Rank, Timing},
         request::{Kind, NoObject, ObjectError, Refusal, Repeat, Timeouts},

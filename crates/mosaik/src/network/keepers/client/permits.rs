@@ -2,11 +2,11 @@
 
 use {
     super::{Locator, wire::Request},
-    crate::{
+    core::time::Duration,
+    mosaik_peers::{
         credentials::{Access, Question, Verdicts},
         util::Backoff,
     },
-    core::time::Duration,
 };
 
 const RETRY_MIN: Duration = Duration::from_millis(50);

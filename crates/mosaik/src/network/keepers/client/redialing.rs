@@ -6,10 +6,10 @@
 
 use {
     super::super::{function, role::MAX_KEEPERS},
-    crate::{discovery::Discovery, util::Backoff},
     core::time::Duration,
     futures::future::join_all,
     iroh::EndpointAddr,
+    mosaik_peers::{discovery::Discovery, util::Backoff},
     tokio::time::sleep,
 };
 

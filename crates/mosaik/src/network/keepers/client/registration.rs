@@ -10,17 +10,19 @@ use {
         wire::{MAX_BATCH, Reply, Request},
     },
     crate::{
-        credentials::Access,
         groups::{
             GroupConfig, Groups, Overview, Role,
             keeping::RoleState,
             peer_policy::{PeerPolicy, Side},
         },
         network::subsystems::Subsystems,
-        util::{GroupId, impl_debug, inspection::problem_kind},
     },
     core::{sync::atomic::Ordering, time::Duration},
     futures::{StreamExt, stream},
+    mosaik_peers::{
+        credentials::Access,
+        util::{GroupId, impl_debug, inspection::problem_kind},
+    },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::Founding,
     mosaik_state::cluster::{Stamp, grants::Need},

@@ -2,8 +2,8 @@
 
 use {
     super::{Keeper, Refusal, RoleError, registry::Command},
-    crate::util::GroupId,
     core::{fmt, str::FromStr, sync::atomic::Ordering},
+    mosaik_peers::util::GroupId,
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         Distrust, Epoch, Fate, Generation, Identity, Stamp, registry::Standing, roster::Amendment,

@@ -4,14 +4,12 @@
 use {
     super::{ClusterId, INTERVAL, Keeper, Refusal, registry::Command},
     crate::{
-        discovery::PeerEntry,
         groups::naming::CLUSTER,
         network::keepers::positional::{Caller, Received, ask, pack},
-        tickets::Ticket,
-        util::PeerId,
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_peers::{discovery::PeerEntry, tickets::Ticket, util::PeerId},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Identity, Relation},
     std::sync::Arc,
@@ -212,4 +210,4 @@ impl Keeper {
     }
 }
 
-crate::util::pinned::shapes!("adverts of clusters": Identity);
+mosaik_peers::util::pinned::shapes!("adverts of clusters": Identity);

@@ -2,7 +2,7 @@
 
 use {
     super::{Keeper, Refusal, refusals, registry::Command},
-    crate::{peer::PeerEntry, util::GroupId},
+    mosaik_peers::{peer::PeerEntry, util::GroupId},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{grants::Need, registry::Standing},
 };

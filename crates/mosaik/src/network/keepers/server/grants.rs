@@ -3,13 +3,13 @@
 
 use {
     super::{INTERVAL, Keeper, Refusal, wire::Request},
-    crate::{
+    crate::network::keepers::client::follow_permits,
+    core::fmt,
+    mosaik_peers::{
         credentials::{Access, MAX_QUESTIONS, Notice, Question, Verdicts},
-        network::keepers::client::follow_permits,
         peer::{PeerEntry, PeerInfo},
         util::{GroupId, inspection::node},
     },
-    core::fmt,
     mosaik_state::cluster::grants::{Kind, Need, Target},
     std::sync::Arc,
     tokio::time::{Instant, sleep, timeout},

@@ -20,13 +20,15 @@ use {
             sweep::{Scope, Sweep},
         },
         network::subsystems::Subsystems,
-        peer::PeerInfo,
-        tickets::{Policy, TicketValidator},
-        util::{GroupId, impl_debug, inspection::node},
     },
     core::{
         sync::atomic::{AtomicBool, AtomicU64, Ordering},
         time::Duration,
+    },
+    mosaik_peers::{
+        peer::PeerInfo,
+        tickets::{Policy, TicketValidator},
+        util::{GroupId, impl_debug, inspection::node},
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Founding, Seating},

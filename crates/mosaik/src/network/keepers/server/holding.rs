@@ -10,14 +10,14 @@ use {
             positional::{Caller, Received, ask, pack},
             refusals::not_a_server,
         },
-        util::{
-            GroupId, PeerId,
-            inspection::{node, report::Subject},
-            report,
-        },
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_peers::util::{
+        GroupId, PeerId,
+        inspection::{node, report::Subject},
+        report,
+    },
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::{
         cluster::{
@@ -394,4 +394,4 @@ impl Keeper {
     }
 }
 
-crate::util::pinned::shapes!("holdings of servers": Question, Answer);
+mosaik_peers::util::pinned::shapes!("holdings of servers": Question, Answer);

@@ -2,8 +2,8 @@
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry::Command},
-    crate::{
-        groups::sweep::Scope,
+    crate::groups::sweep::Scope,
+    mosaik_peers::{
         peer::PeerInfo,
         util::{inspection::node, level::newest},
     },

@@ -2,11 +2,9 @@
 
 use {
     super::{Keeper, backoff::unavailable, erasing::COMPACT_TIMEOUT, kept_of},
-    crate::{
-        groups::{Overview, sweep::Scope},
-        util::GroupId,
-    },
+    crate::groups::{Overview, sweep::Scope},
     core::time::Duration,
+    mosaik_peers::util::GroupId,
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, Generation},
     std::io,

@@ -6,17 +6,15 @@
 
 use {
     super::{Keeper, Refusal, kept_of, problems::names},
-    crate::{
-        groups::{
-            Overview,
-            keeping::HostingMode,
-            naming::MACHINE_PREFIX,
-            sweep::{Scope, Sweep},
-        },
-        util::{
-            FunctionId, GroupId,
-            inspection::{node, problem_kind, report::GroupReport},
-        },
+    crate::groups::{
+        Overview,
+        keeping::HostingMode,
+        naming::MACHINE_PREFIX,
+        sweep::{Scope, Sweep},
+    },
+    mosaik_peers::util::{
+        FunctionId, GroupId,
+        inspection::{node, problem_kind, report::GroupReport},
     },
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{MachineDescription, Shard, registry::name_of},

@@ -2,8 +2,9 @@
 
 use {
     super::{Keeper, registry::State},
-    crate::{groups::founding::servers, util::blocking},
+    crate::groups::founding::servers,
     core::time::Duration,
+    mosaik_peers::util::blocking,
     mosaik_primitives::Digest,
     mosaik_state::cluster::registry::{Standing, TOPIC_PREFIX},
     tokio::time::sleep,

@@ -2,16 +2,16 @@
 
 use {
     super::{CollectionHost, Keeper, Refusal, Role, registry::Command},
-    crate::{
-        groups::{
-            NoOp, Overview,
-            peer_policy::{Intent, PeerPolicy, Side},
-            sweep::Scope,
-        },
+    crate::groups::{
+        NoOp, Overview,
+        peer_policy::{Intent, PeerPolicy, Side},
+        sweep::Scope,
+    },
+    core::time::Duration,
+    mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, inspection::millis},
     },
-    core::time::Duration,
     mosaik_state::cluster::{Fate, Generation, registry::Standing},
     std::sync::Arc,
     tokio::time::{Instant, sleep},

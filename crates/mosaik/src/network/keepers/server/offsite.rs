@@ -6,10 +6,8 @@ use {
         ClusterId, Keeper, Refusal,
         registry::{self, State},
     },
-    crate::{
-        network::Network,
-        util::{GroupId, inspection::node},
-    },
+    crate::network::Network,
+    mosaik_peers::util::{GroupId, inspection::node},
     mosaik_state::cluster::registry::Standing,
     mosaik_storage::{DiskStore, LogStore},
     std::{collections::BTreeSet, io},

@@ -5,6 +5,9 @@ use {
     crate::{
         groups::{Overview, keeping::HostingMode},
         network::keepers::{KeeperNode, KeepersOverview, KeptGroup},
+    },
+    core::{fmt, time::Duration},
+    mosaik_peers::{
         peer::PeerInfo,
         util::{
             PeerId,
@@ -12,7 +15,6 @@ use {
             report,
         },
     },
-    core::{fmt, time::Duration},
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{MachineDescription, roster::Amendment},
     std::collections::BTreeMap,

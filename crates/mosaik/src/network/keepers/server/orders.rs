@@ -5,8 +5,8 @@ use {
         Keeper, Refusal, positional,
         wire::{Order, Outcome},
     },
-    crate::{credentials::Refused, peer::PeerInfo, util::level::newest},
     core::time::Duration,
+    mosaik_peers::{credentials::Refused, peer::PeerInfo, util::level::newest},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         Level,

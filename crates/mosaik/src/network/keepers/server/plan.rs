@@ -2,16 +2,14 @@
 
 use {
     super::{Keeper, Refusal, Role, refusals::show},
-    crate::{
-        groups::Overview,
-        util::{
-            inspection::{
-                Probe,
-                plan::{Plan, PlanState, PlannedServer, PlannedStep},
-                problem_kind, report,
-            },
-            report,
+    crate::groups::Overview,
+    mosaik_peers::util::{
+        inspection::{
+            Probe,
+            plan::{Plan, PlanState, PlannedServer, PlannedStep},
+            problem_kind, report,
         },
+        report,
     },
     mosaik_primitives::Digest,
     mosaik_state::cluster::planner::{Decision, View},

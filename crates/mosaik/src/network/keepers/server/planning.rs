@@ -16,13 +16,13 @@ use {
             positional::{Caller, Received, ask, pack},
             refusals::not_a_server,
         },
-        util::{
-            GroupId,
-            inspection::{millis, node, plan::PlanState},
-        },
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_peers::util::{
+        GroupId,
+        inspection::{millis, node, plan::PlanState},
+    },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         MachineDescription,

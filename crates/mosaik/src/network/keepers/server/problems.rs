@@ -2,10 +2,9 @@
 
 use {
     super::{Keeper, Refusal, Role, refusals::show},
-    crate::groups::Shared,
-    crate::{
+    crate::groups::{GroupStatus, Overview, Shared, Standing},
+    mosaik_peers::{
         credentials::Refused,
-        groups::{GroupStatus, Overview, Standing},
         tickets::Denial,
         util::inspection::{node, problem_kind},
     },

@@ -3,11 +3,9 @@
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry},
-    crate::{
-        groups::{GroupStatus, Overview, sweep::Scope},
-        util::{GroupId, inspection::node},
-    },
+    crate::groups::{GroupStatus, Overview, sweep::Scope},
     core::time::Duration,
+    mosaik_peers::util::{GroupId, inspection::node},
     mosaik_primitives::Digest,
     std::collections::BTreeSet,
     tokio::time::{Instant, timeout},

@@ -5,17 +5,15 @@ mod tests;
 
 use {
     super::{Keeper, objects::wall_clock},
-    crate::{
-        groups::{
-            Overview,
-            sweep::{Scope, Sweep},
-        },
-        util::{
-            GroupId,
-            inspection::{node, problem_kind},
-        },
+    crate::groups::{
+        Overview,
+        sweep::{Scope, Sweep},
     },
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
+    mosaik_peers::util::{
+        GroupId,
+        inspection::{node, problem_kind},
+    },
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::planner::Record,
     parking_lot::Mutex,

@@ -6,11 +6,9 @@
 
 use {
     super::{Keeper, Refusal, kept_of, registry::Command},
-    crate::{
-        groups::{Overview, sweep::Scope},
-        util::GroupId,
-    },
+    crate::groups::{Overview, sweep::Scope},
     futures::future::try_join_all,
+    mosaik_peers::util::GroupId,
     mosaik_protocol::consensus::Term,
     mosaik_state::cluster::{Fate, Generation},
 };

@@ -8,11 +8,9 @@ use {
     super::{
         INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of, objects::wall_clock,
     },
-    crate::{
-        groups::{Overview, keeping::HeldTopics, sweep::Scope},
-        util::{GroupId, remove_directory},
-    },
+    crate::groups::{Overview, keeping::HeldTopics, sweep::Scope},
     core::time::Duration,
+    mosaik_peers::util::{GroupId, remove_directory},
     mosaik_primitives::Digest,
     mosaik_state::cluster::planner::Holding,
     mosaik_storage::segments,
@@ -263,7 +261,7 @@ impl Keeper {
             found.map(|release| Arc::clone(&release.member)).collect()
         };
         let all = members(&closed.keys().copied().collect());
-        crate::util::blocking(move || {
+        mosaik_peers::util::blocking(move || {
             let logs = all.iter().filter_map(|member| member.shared.topics.get());
             logs.for_each(|log| log.close_files());
         })

@@ -17,7 +17,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The grants of a server with credentials, as its backup location needs them.
 pub struct Rights(Arc<Keeper>);
 
-crate::util::impl_debug! { Rights { .. } }
+mosaik_peers::util::impl_debug! { Rights { .. } }
 
 impl Rights {
     /// Returns `None` unless the node is a server with credentials.

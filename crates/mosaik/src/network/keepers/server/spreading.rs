@@ -6,7 +6,6 @@
 use {
     super::{Keeper, kept_of},
     crate::{
-        discovery::Location,
         groups::{
             Overview, Role,
             leading::Leading,
@@ -18,10 +17,13 @@ use {
             positional::{Caller, Received, ask, reply},
             refusals::{not_a_server, stopping},
         },
-        util::{GroupId, PeerId, inspection::node},
     },
     core::time::Duration,
     futures::future::try_join_all,
+    mosaik_peers::{
+        discovery::Location,
+        util::{GroupId, PeerId, inspection::node},
+    },
     mosaik_primitives::{Digest, ShortFmtExt, time},
     mosaik_state::cluster::spreading::{Activity, Handover, Report, decide},
     parking_lot::Mutex,
@@ -292,4 +294,4 @@ impl Spreader {
     }
 }
 
-crate::util::pinned::shapes!("offers of leadership": Offer, Report);
+mosaik_peers::util::pinned::shapes!("offers of leadership": Offer, Report);

@@ -2,18 +2,16 @@
 
 use {
     super::Keeper,
-    crate::{
-        groups::{
-            Halted, Overview,
-            sweep::{Scope, Sweep},
-        },
-        util::{
-            GroupId, blocking,
-            inspection::{node, problem_kind},
-            space,
-        },
+    crate::groups::{
+        Halted, Overview,
+        sweep::{Scope, Sweep},
     },
     core::time::Duration,
+    mosaik_peers::util::{
+        GroupId, blocking,
+        inspection::{node, problem_kind},
+        space,
+    },
     mosaik_primitives::Digest,
     mosaik_state::cluster::{
         placement::are_same,
@@ -360,4 +358,4 @@ impl Keeper {
     }
 }
 
-crate::util::pinned::shapes!("reports for the planner": Report, mosaik_state::cluster::roster::Roster);
+mosaik_peers::util::pinned::shapes!("reports for the planner": Report, mosaik_state::cluster::roster::Roster);

@@ -2,8 +2,9 @@
 
 use {
     super::{close, fresh, known, node, node_with_peer, seconds, until, until_met},
-    crate::{Network, NetworkId, discovery::Event},
+    crate::Network,
     iroh::EndpointAddr,
+    mosaik_peers::{discovery::Event, util::NetworkId},
     tokio::time::Instant,
 };
 
@@ -19,7 +20,7 @@ fn crashable_node(id: NetworkId, peer: EndpointAddr) -> (tokio::runtime::Runtime
         .enable_all()
         .build()
         .unwrap();
-    let config = crate::discovery::Config::builder().with_bootstrap(peer);
+    let config = mosaik_peers::discovery::Config::builder().with_bootstrap(peer);
     let network = runtime.block_on(super::start(id, config));
     (runtime, network)
 }

@@ -2,8 +2,9 @@
 
 use {
     super::{Catalog, Config, close, fresh, until},
-    crate::{Network, NetworkId, functions::Caller, network::Preset},
+    crate::{Network, functions::Caller, network::Preset},
     futures::SinkExt,
+    mosaik_peers::util::NetworkId,
     mosaik_primitives::{Limits, UniqueId},
     testkit::{NETWORK_KEY, seconds},
 };

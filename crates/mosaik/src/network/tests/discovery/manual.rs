@@ -2,11 +2,12 @@
 
 use {
     super::{close, fresh, node, node_with_peer, seconds, until, until_met},
-    crate::{
-        NetworkId, SecretKey,
-        discovery::{Event, PeerEntry},
-    },
+    crate::SecretKey,
     iroh::EndpointAddr,
+    mosaik_peers::{
+        discovery::{Event, PeerEntry},
+        util::NetworkId,
+    },
     std::collections::VecDeque,
     tokio::sync::broadcast::error::TryRecvError,
 };

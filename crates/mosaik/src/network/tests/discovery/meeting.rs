@@ -5,14 +5,15 @@ use {
         close, fresh, known, long_timeout, node, node_with_peer, seconds, start, until,
         until_complete, until_met,
     },
-    crate::{
-        Network, PeerId, Tag,
-        discovery::{AnnounceEvent, Catalog, Config, Event, PeerEntry},
-        network::Preset,
-        tickets::Ticket,
-    },
+    crate::{Network, network::Preset},
     bytes::Bytes,
     iroh::{EndpointAddr, SecretKey},
+    mosaik_peers::{
+        discovery::{AnnounceEvent, Catalog, Config, Event, PeerEntry},
+        primitives::Tag,
+        tickets::Ticket,
+        util::PeerId,
+    },
     mosaik_primitives::Digest,
     std::time::Duration,
 };

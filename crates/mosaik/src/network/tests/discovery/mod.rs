@@ -11,10 +11,10 @@ mod seeds;
 mod settling;
 
 use {
-    crate::{
-        Network, NetworkId, PeerId,
+    crate::{Network, network::Preset},
+    mosaik_peers::{
         discovery::{Catalog, Config, ConfigBuilder, Discovery},
-        network::Preset,
+        util::{NetworkId, PeerId},
     },
     std::{collections::BTreeSet, time::Duration},
     testkit::seconds,

@@ -2,10 +2,9 @@
 
 use {
     super::{long_timeout, seconds},
-    crate::{
-        Network,
+    crate::{Network, network::Preset},
+    mosaik_peers::{
         discovery::{Config, Event},
-        network::Preset,
         peer::version,
     },
     std::{
@@ -104,7 +103,7 @@ fn node() {
         };
         let mut builder = Network::builder(network.as_str()).with_preset(Preset::Local);
         if let Ok(key) = std::env::var(KEY) {
-            let key = crate::Digest::hash(key.as_bytes());
+            let key = mosaik_peers::primitives::Digest::hash(key.as_bytes());
             builder = builder.with_secret_key(crate::SecretKey::from_bytes(key.as_bytes()));
         }
         if std::env::var(CLOCK).is_ok() {
@@ -157,7 +156,7 @@ fn node() {
 #[test]
 fn timed_processes_meet_by_name_and_detect_a_killed_one() {
     let scratch = tempfile::tempdir().unwrap();
-    let network = crate::NetworkId::random().to_string();
+    let network = mosaik_peers::util::NetworkId::random().to_string();
     let mut processes: Vec<_> = (0..3)
         .map(|_| Process::start(&network, scratch.path()))
         .collect();
@@ -211,7 +210,7 @@ fn processes_of_one_user_meet_across_runtime_directories() {
     let scratch = tempfile::tempdir().unwrap();
     let session = scratch.path().join("session");
     std::fs::create_dir(&session).unwrap();
-    let network = crate::NetworkId::random().to_string();
+    let network = mosaik_peers::util::NetworkId::random().to_string();
     // The environments of a login shell, a cron job, and a service with a private `TMPDIR`.
     let processes = [
         Process::start_with(&network, [("XDG_RUNTIME_DIR", session.as_os_str())]),
@@ -234,7 +233,7 @@ fn processes_of_one_user_meet_across_runtime_directories() {
 #[test]
 fn timed_duplicate_processes_are_both_notified_and_the_first_stays_discoverable() {
     let scratch = tempfile::tempdir().unwrap();
-    let network = crate::NetworkId::random().to_string();
+    let network = mosaik_peers::util::NetworkId::random().to_string();
     let start = || {
         let environment = [
             ("MOSAIK_RUNTIME_DIR", scratch.path().as_os_str()),
@@ -262,7 +261,7 @@ fn timed_duplicate_processes_are_both_notified_and_the_first_stays_discoverable(
 // Guarantees: D1
 #[test]
 fn timed_clock_skew_is_reported_and_processes_meet_once_corrected() {
-    let network = crate::NetworkId::random().to_string();
+    let network = mosaik_peers::util::NetworkId::random().to_string();
     let right = Process::start_with(&network, [(CLOCK, "0".as_ref())]);
     let limit = Instant::now() + long_timeout();
     let peer = format!("{} {}", right.id, right.report("at ", limit));

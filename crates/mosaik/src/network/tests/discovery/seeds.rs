@@ -2,12 +2,9 @@
 
 use {
     super::{close, fresh, known, long_timeout, node, until_met},
-    crate::{
-        Network,
-        network::Preset,
-        tickets::{Hs256, Jwt},
-    },
+    crate::{Network, network::Preset},
     core::time::Duration,
+    mosaik_peers::tickets::{Hs256, Jwt},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,8 +2,9 @@
 
 use {
     super::{close, fresh, long_timeout, node, node_with_peer, seconds, until, until_complete},
-    crate::{Network, StreamId, discovery::Catalog},
+    crate::{Network, StreamId},
     futures::FutureExt,
+    mosaik_peers::discovery::Catalog,
     std::time::Duration,
 };
 
@@ -71,7 +72,7 @@ async fn lone_node_settles_at_once_and_unreachable_peers_time_out() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let absent = iroh::EndpointAddr::new(iroh::SecretKey::generate().public())
         .with_ip_addr(silent.local_addr().unwrap());
-    let config = crate::discovery::Config::builder().with_bootstrap(absent);
+    let config = mosaik_peers::discovery::Config::builder().with_bootstrap(absent);
     let waiting = super::start(id, config).await;
     let settled = waiting.discovery().settled();
     // The initial search for peers ends within 3 s. Allow 3 s more for slow machines.

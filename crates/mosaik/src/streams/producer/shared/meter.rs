@@ -1,6 +1,6 @@
 //! [`Meter`]: a producer's metrics.
 
-use crate::util::meter;
+use mosaik_peers::util::meter;
 
 meter! {
     pub(in crate::streams::producer) struct Meter {

@@ -5,21 +5,21 @@
 
 use {
     super::{Shared, State, Subscription, SubscriptionInfo},
-    crate::{
-        streams::{
-            greeting::{Resume, Since},
-            producer::{
-                absence::Missed,
-                fanout::{Fanout, Progress, SubscriptionId, WriterState},
-                tally::Loss,
-                writer::Ended,
-            },
+    crate::streams::{
+        greeting::{Resume, Since},
+        producer::{
+            absence::Missed,
+            fanout::{Fanout, Progress, SubscriptionId, WriterState},
+            tally::Loss,
+            writer::Ended,
         },
-        transport::close::{NoCapacity, Reason},
-        util::PeerId,
     },
     bytes::Bytes,
     core::task::Waker,
+    mosaik_peers::{
+        transport::close::{NoCapacity, Reason},
+        util::PeerId,
+    },
     mosaik_primitives::Digest,
     mosaik_protocol::subscription::{Criteria, Selector},
     std::{collections::VecDeque, sync::Arc},

@@ -2,21 +2,21 @@
 
 use {
     super::{Shared, State, SubscriptionInfo},
-    crate::{
-        streams::{
-            greeting::{Resume, Since},
-            producer::{
-                absence::{FilteredSubscription, Missed},
-                fanout::{Batch, SubscriptionId, WriterState},
-                tally::Loss,
-                writer::Ended,
-            },
+    crate::streams::{
+        greeting::{Resume, Since},
+        producer::{
+            absence::{FilteredSubscription, Missed},
+            fanout::{Batch, SubscriptionId, WriterState},
+            tally::Loss,
+            writer::Ended,
         },
-        transport::close::{NoCapacity, Reason},
-        util::PeerId,
     },
     bytes::Bytes,
     core::task::{Context, Poll, Waker},
+    mosaik_peers::{
+        transport::close::{NoCapacity, Reason},
+        util::PeerId,
+    },
     mosaik_protocol::subscription::{Criteria, Selector},
     std::{sync::Arc, time::Instant},
 };

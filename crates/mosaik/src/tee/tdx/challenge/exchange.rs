@@ -5,12 +5,12 @@
 
 use {
     super::{QUOTE_TIMEOUT, Tdx, quotes::Quotes},
-    crate::transport::{
+    bytes::Bytes,
+    mosaik_attest::{Channel, tsm::Source},
+    mosaik_peers::transport::{
         close::TooManyConnections,
         links::{Incoming, LinkUse, Links, Protocol, header::read_body},
     },
-    bytes::Bytes,
-    mosaik_attest::{Channel, tsm::Source},
     std::{sync::Arc, time::Duration},
     tokio::time::timeout,
 };

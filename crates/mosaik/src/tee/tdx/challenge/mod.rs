@@ -15,12 +15,12 @@ pub use verifier::Challenged;
 
 use {
     super::Tdx,
-    crate::{
-        tee::own_ticket::QUOTE_TIMEOUT,
+    crate::tee::own_ticket::QUOTE_TIMEOUT,
+    mosaik_attest::Channel,
+    mosaik_peers::{
         transport::links::LinkUse,
         util::{NetworkId, PeerId},
     },
-    mosaik_attest::Channel,
 };
 
 /// Label of the secret that both ends of a connection derive (RFC 5705, section 4).

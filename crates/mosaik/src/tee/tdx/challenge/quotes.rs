@@ -5,15 +5,15 @@
 
 use {
     super::{QUOTE_TIMEOUT, Secret, channel, secret},
-    crate::{
+    bytes::Bytes,
+    mosaik_attest::{Channel, ChannelTree, Platform, tsm::Source},
+    mosaik_peers::{
         transport::{
             links::{LinkUse, Links},
             tasks::Tasks,
         },
         util::{BlockingCalls, NetworkId, PeerId},
     },
-    bytes::Bytes,
-    mosaik_attest::{Channel, ChannelTree, Platform, tsm::Source},
     parking_lot::Mutex,
     std::{
         collections::{HashMap, VecDeque},

@@ -7,12 +7,16 @@
 
 use {
     super::{Secret, channel, exchange, secret},
-    crate::{
+    crate::tee::{
+        Attests, Machine,
+        tdx::{Claims, Tdx},
+    },
+    bytes::Bytes,
+    chrono::Utc,
+    core::mem,
+    mosaik_attest::Refusal,
+    mosaik_peers::{
         peer::{PeerEntry, TicketClass},
-        tee::{
-            Attests, Machine,
-            tdx::{Claims, Tdx},
-        },
         tickets::{Changes, Denial, Expiration, InvalidTicket, TicketValidator},
         transport::{
             close::NotAllowed,
@@ -20,10 +24,6 @@ use {
         },
         util::{PeerId, impl_debug},
     },
-    bytes::Bytes,
-    chrono::Utc,
-    core::mem,
-    mosaik_attest::Refusal,
     mosaik_primitives::UniqueId,
     parking_lot::Mutex,
     std::{
@@ -177,7 +177,7 @@ impl Inner {
             let signer = Some(claims.processor).filter(|one| *one == signer);
             signer.is_some().then_some(Evidence { quote, signer })
         };
-        let Ok(Some(evidence)) = crate::util::spawn_blocking(check).await else {
+        let Ok(Some(evidence)) = mosaik_peers::util::spawn_blocking(check).await else {
             self.cut(&link);
             return;
         };

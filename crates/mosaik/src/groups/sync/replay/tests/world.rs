@@ -1,18 +1,13 @@
 //! An in-memory group in which one member catches up from correct or faulty peers.
 
 use {
-    crate::{
-        NetworkId, PeerId,
-        discovery::{PeerEntry, SignedPeerEntry},
-        groups::{
-            ApplyContext, Bonds, Cursor, GroupId, InMemoryLogStore, Index, LogReplayProvider,
-            LogReplaySession, LogReplaySync, LogReplaySyncMessage, StateMachine, StateSync,
-            StateSyncProvider, StateSyncSession, Storage, SyncContext, SyncProviderContext,
-            SyncSessionContext, Term,
-            bond::{BondControl, BondState, BondsSender, PeerCell},
-            sync::Sealed,
-        },
-        primitives::encoding::{EncodeError, deserialize, try_serialize},
+    crate::groups::{
+        ApplyContext, Bonds, Cursor, GroupId, InMemoryLogStore, Index, LogReplayProvider,
+        LogReplaySession, LogReplaySync, LogReplaySyncMessage, StateMachine, StateSync,
+        StateSyncProvider, StateSyncSession, Storage, SyncContext, SyncProviderContext,
+        SyncSessionContext, Term,
+        bond::{BondControl, BondState, BondsSender, PeerCell},
+        sync::Sealed,
     },
     bytes::Bytes,
     core::{
@@ -21,6 +16,11 @@ use {
         time::Duration,
     },
     iroh::{EndpointAddr, SecretKey, endpoint::ApplicationClose},
+    mosaik_peers::{
+        discovery::{PeerEntry, SignedPeerEntry},
+        primitives::encoding::{EncodeError, deserialize, try_serialize},
+        util::{NetworkId, PeerId},
+    },
     mosaik_primitives::{Digest, Encoded, UniqueId, time::UnixMillis},
     mosaik_state::cluster::Level,
     std::{

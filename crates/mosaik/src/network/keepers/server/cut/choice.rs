@@ -2,7 +2,7 @@
 
 use {
     super::wire::{Offer, Offered, Selection},
-    crate::util::{GroupId, PeerId},
+    mosaik_peers::util::{GroupId, PeerId},
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, Generation, registry::State},
     std::collections::BTreeMap,

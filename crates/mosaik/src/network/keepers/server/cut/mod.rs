@@ -15,7 +15,6 @@ use {
     crate::{
         groups::{MAX_HOLD, naming::BACKUPS},
         network::keepers::positional::{Caller, ask},
-        util::{PeerId, inspection::node},
     },
     bytes::Bytes,
     choice::{Choice, Chosen},
@@ -25,6 +24,7 @@ use {
         time::Duration,
     },
     futures::future::join_all,
+    mosaik_peers::util::{PeerId, inspection::node},
     mosaik_primitives::Digest,
     mosaik_storage::BackUp,
     parking_lot::Mutex,

@@ -12,8 +12,6 @@ use {
             positional::{self, Received},
             refusals::stopping,
         },
-        peer::PeerInfo,
-        util::{GroupId, PeerId, inspection::node},
     },
     core::{
         future::pending,
@@ -21,6 +19,10 @@ use {
         time::Duration,
     },
     futures::future::join_all,
+    mosaik_peers::{
+        peer::PeerInfo,
+        util::{GroupId, PeerId, inspection::node},
+    },
     mosaik_primitives::Digest,
     mosaik_storage::{Export, Frozen},
     parking_lot::Mutex,

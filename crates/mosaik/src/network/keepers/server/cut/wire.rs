@@ -1,8 +1,9 @@
 //! The messages between a backup's coordinator and its sources.
 
 use {
-    crate::{network::keepers::copies::Note, util::GroupId},
+    crate::network::keepers::copies::Note,
     bytes::Bytes,
+    mosaik_peers::util::GroupId,
     mosaik_primitives::Digest,
     serde::{Deserialize, Serialize},
     std::collections::BTreeSet,
@@ -77,4 +78,4 @@ pub(super) struct Offered {
     pub(super) is_complete: bool,
 }
 
-crate::util::pinned::shapes!("backups of spread clusters": Request, Reply);
+mosaik_peers::util::pinned::shapes!("backups of spread clusters": Request, Reply);

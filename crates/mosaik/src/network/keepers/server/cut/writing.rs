@@ -5,9 +5,9 @@ use {
     crate::{
         groups::{naming::GENERATIONS_FILE, records},
         network::keepers::copies::Notes,
-        util::space::free_bytes,
     },
     bytes::Bytes,
+    mosaik_peers::util::space::free_bytes,
     mosaik_protocol::consensus::{HardState, PeerKey},
     mosaik_storage::{BackUp, DiskOptions, Parts},
     std::{

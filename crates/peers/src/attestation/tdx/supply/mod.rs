@@ -1,0 +1,12 @@
+//! Keeps a [`CollateralStore`](mosaik_attest::tdx::CollateralStore) filled while nodes verify peers with it.
+//!
+//! Validators only note which families they need. `worker` gets the collateral in the background,
+//! from a server and from `files`, and `schedule` decides when to fetch and when to warn.
+
+mod files;
+mod schedule;
+#[doc(hidden)]
+mod worker;
+
+pub use files::COLLATERAL_ENV;
+pub use worker::Supply;

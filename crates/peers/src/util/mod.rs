@@ -1,0 +1,72 @@
+//! Parts that every layer may use: ids, retry delays, quotas, and helpers for metrics, logs and inspection.
+
+#[macro_use]
+#[doc(hidden)]
+pub mod logging;
+
+pub mod backoff;
+mod builder_error;
+mod debug;
+mod example;
+mod file;
+mod ids;
+pub mod inspection;
+#[doc(hidden)]
+pub mod late;
+pub mod leases;
+#[doc(hidden)]
+pub mod level;
+#[doc(hidden)]
+mod log_once;
+pub mod logged;
+#[doc(hidden)]
+mod meter;
+pub mod paths;
+#[doc(hidden)]
+pub mod pinned;
+pub mod private_file;
+pub mod progress;
+#[doc(hidden)]
+mod quota;
+mod short;
+#[doc(hidden)]
+pub mod slots;
+#[doc(hidden)]
+pub mod space;
+pub mod texts;
+#[doc(hidden)]
+mod threads;
+#[doc(hidden)]
+mod timeouts;
+#[doc(hidden)]
+mod unlogged;
+#[doc(hidden)]
+mod untyped;
+pub mod variables;
+
+pub use {
+    file::{replace_file, replace_public_file},
+    ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId},
+};
+
+pub use {
+    builder_error::builder_error,
+    debug::impl_debug,
+    example::example,
+    file::{make_room, remove_directory, remove_if_empty, unless_missing},
+    inspection::report::report,
+    late::{ByReason, metrics},
+    log_once::LogOnce,
+    meter::{label, meter},
+    mosaik_primitives::backoff::Backoff,
+    quota::{Permit, Quota},
+    threads::{Blocking, blocking, spawn_blocking},
+    timeouts::{BlockingCalls, warn_while_slow},
+    unlogged::Unlogged,
+    untyped::{anything, reading_of, undeclared, warn_if_doubtful, warn_of_doubtful_keys},
+};
+pub(crate) use {short::show_short, timeouts::SLOW_WARNING_INTERVAL};
+
+/// The name of the file in a data directory that holds the node's key.
+#[doc(hidden)]
+pub const IDENTITY_FILE: &str = "identity";
