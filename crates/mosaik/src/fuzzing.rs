@@ -3,11 +3,9 @@
 //! Each accepts arbitrary bytes, must not panic, and returns whether they decoded.
 
 use {
-    crate::{
-        deployments::fuzzing as deployments, functions::fuzzing as functions,
-        groups::fuzzing as groups, streams::fuzzing as streams,
-    },
+    crate::{deployments::fuzzing as deployments, groups::fuzzing as groups},
     bytes::Bytes,
+    mosaik_messaging::{functions::fuzzing as functions, streams::fuzzing as streams},
     mosaik_peers::{
         discovery::fuzzing as discovery,
         peer::SignedPeerEntry,

@@ -12,6 +12,8 @@ use std::borrow::Cow;
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
     ("mosaik::keepers::object", "mosaik::keepers::admin::object"),
+    ("mosaik_messaging::functions::handler::keys", "mosaik::functions::handler::keys"),
+    ("mosaik_messaging::functions::trace", "mosaik::functions::trace"),
     ("mosaik_peers::credentials::certificate", "mosaik::credentials::certificate"),
     ("mosaik_peers::discovery::config", "mosaik::discovery::config"),
     ("mosaik_peers::peer::entry", "mosaik::discovery::entry"),

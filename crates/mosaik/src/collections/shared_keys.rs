@@ -5,18 +5,16 @@
 //! unknown and the request is not executed again.
 
 use {
-    crate::{
-        collections::{Error, Map},
-        functions::{
-            CallContext,
-            handler::{
-                Outcome,
-                keys::{ClaimedCall, Claiming, Kept, KeyStore, SharedClaim, SharedKeys},
-            },
-        },
-    },
+    crate::collections::{Error, Map},
     core::time::Duration,
     futures::future::BoxFuture,
+    mosaik_messaging::functions::{
+        CallContext,
+        handler::{
+            Outcome,
+            keys::{ClaimedCall, Claiming, Kept, KeyStore, SharedClaim, SharedKeys},
+        },
+    },
     mosaik_peers::{
         discovery::Discovery,
         primitives::{Digest, UniqueId},

@@ -4,11 +4,11 @@
 use {
     super::{remote::Calls, replicated::service::Services},
     crate::{
-        functions::Functions,
         groups::{Groups, sweep::Scope},
         network::{Audience, Network, Preset, keepers},
     },
     core::time::Duration,
+    mosaik_messaging::functions::Functions,
     mosaik_peers::{discovery::Discovery, util::GroupId},
     parking_lot::Mutex,
     std::sync::{Arc, Weak},

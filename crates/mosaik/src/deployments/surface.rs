@@ -6,11 +6,13 @@ use {
     super::{canonical::hash, configuration::Access, fingerprint::DeploymentId},
     crate::{
         collections::{CollectionConfig, CollectionFromDef},
-        functions::{Functions, caller, handler},
         network::Network,
-        streams::{Streams, consumer, producer},
     },
     core::time::Duration,
+    mosaik_messaging::{
+        functions::{Functions, caller, handler},
+        streams::{Streams, consumer, producer},
+    },
     mosaik_peers::{
         discovery::Discovery,
         primitives::{Datum, UniqueId},

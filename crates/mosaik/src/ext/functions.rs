@@ -1,10 +1,8 @@
 //! Opens declared functions on a [`Network`].
 
 use {
-    crate::{
-        functions::{CallContext, handler::BuilderError},
-        network::Network,
-    },
+    crate::network::Network,
+    mosaik_messaging::functions::{CallContext, handler::BuilderError},
     mosaik_peers::primitives::Datum,
 };
 

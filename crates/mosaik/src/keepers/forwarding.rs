@@ -10,7 +10,6 @@ use {
         object::{Error, Object},
     },
     crate::{
-        functions::{CallError, Functions},
         groups::naming::{ERRANDS, RELAYED_EXPORT},
         network::keepers::{
             Keeper,
@@ -21,6 +20,7 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::{Stream, StreamExt},
+    mosaik_messaging::functions::{CallError, Functions},
     mosaik_peers::util::{GroupId, PeerId, inspection::report::TopicReport},
     serde::{Deserialize, Serialize},
     std::sync::Arc,

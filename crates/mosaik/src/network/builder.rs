@@ -13,12 +13,9 @@ use {
         subsystems::Subsystems,
         ticket_file::TicketFile,
     },
-    crate::{
-        functions,
-        groups::{self, NodeStore, Warden},
-        streams,
-    },
+    crate::groups::{self, NodeStore, Warden},
     iroh::{RelayMode, SecretKey},
+    mosaik_messaging::{functions, streams},
     mosaik_peers::{
         credentials::Required,
         discovery::{self, Location, Reach, Seed, Validators},

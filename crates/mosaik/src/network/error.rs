@@ -1,8 +1,9 @@
 //! Why a network could not start, and the reasons for which connections end.
 
 use {
-    crate::{functions, groups, streams},
+    crate::groups,
     iroh::endpoint::{BindError, InvalidSocketAddr},
+    mosaik_messaging::{functions, streams},
     mosaik_peers::{discovery, transport::UnknownPreset},
 };
 

@@ -13,9 +13,10 @@ use {
         store,
         subsystems::Subsystems,
     },
-    crate::{channels::Channels, functions::Functions, groups::Groups, streams::Streams},
+    crate::groups::Groups,
     core::{any::Any, time::Duration},
     iroh::RelayMode,
+    mosaik_messaging::{channels::Channels, functions::Functions, streams::Streams},
     mosaik_peers::{
         credentials::{self, Holder, guest::Guest},
         discovery::Discovery,

@@ -1,7 +1,8 @@
 //! [`Subsystems`]: the parts of a running node that its role, inspection and control socket use.
 
 use {
-    crate::{functions::Functions, groups::Groups, streams::Streams},
+    crate::groups::Groups,
+    mosaik_messaging::{functions::Functions, streams::Streams},
     mosaik_peers::{
         discovery::Discovery, transport::relay::Relays, util::inspection::report::Subject,
     },

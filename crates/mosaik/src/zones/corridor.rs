@@ -8,13 +8,13 @@
 
 use {
     super::{ManifestError, Member, Route, Zone, member::Parent, trust::Trust},
-    crate::{
-        functions::{Caller, handler},
-        network::Network,
-        streams::{Consumer, Producer},
-    },
+    crate::network::Network,
     chrono::Utc,
     core::time::Duration,
+    mosaik_messaging::{
+        functions::{Caller, handler},
+        streams::{Consumer, Producer},
+    },
     mosaik_peers::{
         peer::{PeerEntry, TicketClass},
         primitives::Datum,
@@ -149,7 +149,10 @@ impl Corridor {
         }
         let senders = chain.sender_of(hop).into_iter();
         Ok(senders
-            .fold(consumer, crate::streams::consumer::Builder::require_ticket)
+            .fold(
+                consumer,
+                mosaik_messaging::streams::consumer::Builder::require_ticket,
+            )
             .build())
     }
 
@@ -307,7 +310,7 @@ impl Chain {
         let senders = self.sender_of(hop).into_iter();
         let caller = senders.fold(
             caller,
-            crate::functions::caller::Builder::require_caller_ticket,
+            mosaik_messaging::functions::caller::Builder::require_caller_ticket,
         );
         caller.require_handler_ticket(self.gate(hop)).build()
     }

@@ -7,8 +7,9 @@ use {
         orders::can_lose,
         trust::{Trust, measurements_of},
     },
-    crate::{functions::Functions, network::Network, streams::Streams, tee::tdx::NetworkTdxError},
+    crate::{network::Network, tee::tdx::NetworkTdxError},
     core::{ops::Deref, time::Duration},
+    mosaik_messaging::{functions::Functions, streams::Streams},
     mosaik_peers::{
         discovery::Discovery,
         util::{blocking, impl_debug},

@@ -13,7 +13,6 @@ use {
                 witness::Witness,
             },
         },
-        functions::CallError,
         groups::{
             GroupConfig,
             naming::{CALL, SCAN},
@@ -28,6 +27,7 @@ use {
         time::Duration,
     },
     futures::{StreamExt, TryStreamExt},
+    mosaik_messaging::functions::CallError,
     mosaik_peers::{
         tickets::Policy,
         util::{GroupId, PeerId, leases::history_mark},

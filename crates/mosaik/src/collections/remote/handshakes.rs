@@ -205,7 +205,7 @@ impl Connection {
         let candidates = Arc::clone(&self.calls.requests.candidates().borrow());
         let entries = candidates
             .values()
-            .map(crate::functions::status::CandidateInfo::entry);
+            .map(mosaik_messaging::functions::status::CandidateInfo::entry);
         let members = entries.filter(|entry| {
             !entry.observes(group)
                 && keepers.map_or(entry.groups().contains(group), |all| {

@@ -22,7 +22,6 @@ use {
     },
     crate::{
         collections::CollectionConfig,
-        functions::Functions,
         groups::{
             naming::{ADMIN, EXPORT},
             secrets::GroupSecret,
@@ -36,6 +35,7 @@ use {
         },
     },
     core::time::Duration,
+    mosaik_messaging::functions::Functions,
     mosaik_peers::{
         discovery::Discovery,
         util::{PeerId, impl_debug},

@@ -13,7 +13,6 @@ use {
             CollectionConfig,
             wire::{BATCH_BYTES, MAX_BATCH},
         },
-        functions::CallError,
         groups::has_history,
         keepers::{
             calls::Piece,
@@ -27,6 +26,7 @@ use {
     },
     bytes::Bytes,
     futures::StreamExt,
+    mosaik_messaging::functions::CallError,
     mosaik_peers::util::blocking,
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::registry::Standing,

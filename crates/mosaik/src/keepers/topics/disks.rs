@@ -6,7 +6,6 @@
 use {
     super::{TopicServer, replica::Replica},
     crate::{
-        functions::Functions,
         groups::naming::DISKS,
         network::keepers::positional::{self, Caller},
         topics::{
@@ -16,6 +15,7 @@ use {
         },
     },
     core::{convert::Infallible, time::Duration},
+    mosaik_messaging::functions::Functions,
     mosaik_peers::util::PeerId,
     mosaik_state::cluster::grants::Target,
     parking_lot::Mutex,

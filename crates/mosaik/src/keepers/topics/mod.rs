@@ -41,7 +41,6 @@ mod throttle;
 use {
     super::{Server, forwarding::Forwarder},
     crate::{
-        functions::Functions,
         groups::{
             Groups,
             naming::{BUNDLES, DISKS, TOPIC_PREFIX, TOPICS},
@@ -61,6 +60,7 @@ use {
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
     log::Site,
+    mosaik_messaging::functions::Functions,
     mosaik_peers::{
         discovery::Discovery,
         tickets::{Policy, TicketValidator},

@@ -7,7 +7,6 @@ use {
         unsent::Unsent,
     },
     crate::{
-        functions::Functions,
         groups::Consistency,
         machines::{
             Error, Types,
@@ -18,6 +17,7 @@ use {
     },
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
+    mosaik_messaging::functions::Functions,
     mosaik_peers::{
         credentials::Holder,
         discovery::Discovery,

@@ -6,15 +6,13 @@ use {
         introduction::{self, Prover},
         secret::{Key, Secret},
     },
-    crate::{
-        functions::Functions,
-        network::{
-            DamagedData, Error, Network, NetworkBuilder, NetworkConfig, admission::Admission,
-            builder::Guard, relay,
-        },
+    crate::network::{
+        DamagedData, Error, Network, NetworkBuilder, NetworkConfig, admission::Admission,
+        builder::Guard, relay,
     },
     futures::FutureExt,
     iroh::{RelayMode, SecretKey},
+    mosaik_messaging::functions::Functions,
     mosaik_peers::{
         discovery::Validators,
         peer::Location,

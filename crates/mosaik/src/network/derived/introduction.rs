@@ -16,9 +16,9 @@ use {
         DeriveError,
         secret::{Key, Purpose},
     },
-    crate::functions::{CallError, Caller, FunctionDef, Functions, Handler},
     core::time::Duration,
     iroh::EndpointAddr,
+    mosaik_messaging::functions::{CallError, Caller, FunctionDef, Functions, Handler},
     mosaik_peers::{
         discovery::Discovery,
         tickets::TicketValidator,

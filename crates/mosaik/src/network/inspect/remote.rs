@@ -3,11 +3,9 @@
 
 use {
     super::{InspectError, Report, Subject},
-    crate::{
-        functions::{Caller, Handler, caller::CallError},
-        network::{Network, subsystems::Subsystems},
-    },
+    crate::network::{Network, subsystems::Subsystems},
     core::time::Duration,
+    mosaik_messaging::functions::{Caller, Handler, caller::CallError},
     mosaik_peers::{
         peer::PeerInfo,
         tickets::{Policy, TicketValidator},

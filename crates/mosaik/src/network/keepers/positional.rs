@@ -8,10 +8,10 @@
 
 use {
     super::refusals,
-    crate::functions::{self, CallError},
     bytes::{Bytes, BytesMut},
     core::{convert::Infallible, fmt::Debug},
     futures::FutureExt,
+    mosaik_messaging::functions::{self, CallError},
     mosaik_peers::util::{PeerId, level::newest},
     mosaik_primitives::{
         Datum,

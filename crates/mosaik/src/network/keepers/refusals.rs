@@ -1,8 +1,9 @@
 //! The refusals that several protocols share, and how a group shows one as a problem.
 
 use {
-    crate::{functions::CallError, groups::Overview},
+    crate::groups::Overview,
     core::time::Duration,
+    mosaik_messaging::functions::CallError,
     mosaik_peers::{
         transport::close::functions::NotAllowed,
         util::{inspection::report::Problem, report},

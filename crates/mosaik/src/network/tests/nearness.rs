@@ -1,13 +1,10 @@
 //! Streams between peers whose round trips are too long.
 
 use {
-    crate::{
-        Network,
-        network::Preset,
-        streams::{Producer, consumer::ConsumerEvent},
-    },
+    crate::{Network, network::Preset},
     core::time::Duration,
     futures::StreamExt,
+    mosaik_messaging::streams::{Producer, consumer::ConsumerEvent},
     mosaik_peers::{
         discovery::{
             Config, ConfigBuilder,

@@ -16,12 +16,10 @@ use {
         orders::{self, Order, Report, Request},
         trust::Trust,
     },
-    crate::{
-        functions::{CallError, Caller},
-        network::Network,
-    },
+    crate::network::Network,
     core::time::Duration,
     futures::future::join_all,
+    mosaik_messaging::functions::{CallError, Caller},
     mosaik_peers::{
         discovery::Discovery,
         peer::SignedPeerEntry,

@@ -20,7 +20,6 @@ use {
             site::Site,
             wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, witness::Witness},
         },
-        functions::CallContext,
         groups::{
             GroupConfig, Shared,
             naming::{CALL, SCAN},
@@ -33,6 +32,7 @@ use {
         future::BoxFuture,
         stream::{self, BoxStream},
     },
+    mosaik_messaging::functions::CallContext,
     mosaik_peers::{
         peer::PeerInfo,
         tickets::{Denial, Policy},

@@ -9,7 +9,6 @@ use {
         wire::{Reply, Request, function},
     },
     crate::{
-        functions::{CallError, Functions},
         groups::{GroupConfig, founding::servers, keeping::HostingMode},
         network::subsystems::Subsystems,
     },
@@ -18,6 +17,7 @@ use {
         time::Duration,
     },
     futures::{FutureExt, StreamExt, stream::FuturesUnordered},
+    mosaik_messaging::functions::{CallError, Functions},
     mosaik_peers::{
         discovery::Discovery,
         tickets::{Jwt, Policy},

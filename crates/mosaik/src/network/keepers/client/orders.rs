@@ -7,8 +7,8 @@ use {
         refusals, request,
         wire::{Order, Outcome, Reply, Request, function},
     },
-    crate::functions::{CallError, Functions},
     core::{marker::PhantomData, time::Duration},
+    mosaik_messaging::functions::{CallError, Functions},
     mosaik_peers::util::{Backoff, PeerId},
     mosaik_state::{
         cluster::{Rank, Timing},

@@ -2,8 +2,9 @@
 
 use {
     super::{Catalog, Config, close, fresh, until},
-    crate::{Network, functions::Caller, network::Preset},
+    crate::{Network, network::Preset},
     futures::SinkExt,
+    mosaik_messaging::functions::Caller,
     mosaik_peers::util::NetworkId,
     mosaik_primitives::{Limits, UniqueId},
     testkit::{NETWORK_KEY, seconds},

@@ -2,8 +2,9 @@
 
 use {
     super::{close, fresh, long_timeout, node, node_with_peer, seconds, until, until_complete},
-    crate::{Network, StreamId},
+    crate::Network,
     futures::FutureExt,
+    mosaik_messaging::streams::StreamId,
     mosaik_peers::discovery::Catalog,
     std::time::Duration,
 };

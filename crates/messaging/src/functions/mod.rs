@@ -1,0 +1,30 @@
+//! Typed remote calls with discovery, load balancing and failover.
+
+mod admission;
+pub mod caller;
+mod config;
+mod context;
+mod definition;
+#[cfg(fuzzing)]
+#[doc(hidden)]
+pub mod fuzzing;
+mod handle;
+pub mod handler;
+mod metrics;
+mod requirements;
+pub mod status;
+mod trace;
+mod types;
+mod wire;
+
+pub use {
+    caller::{CallError, Caller, Preference},
+    config::{Config, ConfigBuilder, ConfigBuilderError},
+    context::CallContext,
+    definition::{Function, FunctionDef},
+    handle::Functions,
+    handler::Handler,
+    mosaik_peers::util::FunctionId,
+    trace::{InvalidTrace, TraceContext},
+    types::Shapes,
+};
