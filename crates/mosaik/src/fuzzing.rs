@@ -3,8 +3,9 @@
 //! Each accepts arbitrary bytes, must not panic, and returns whether they decoded.
 
 use {
-    crate::{deployments::fuzzing as deployments, groups::fuzzing as groups},
+    crate::deployments::fuzzing as deployments,
     bytes::Bytes,
+    mosaik_groups::fuzzing as groups,
     mosaik_messaging::{functions::fuzzing as functions, streams::fuzzing as streams},
     mosaik_peers::{
         discovery::fuzzing as discovery,

@@ -19,9 +19,9 @@ pub use {
             remote::pages::{Page, Piece, Pieces},
             types::lock::LockLease,
         },
-        groups::naming::MACHINE_PREFIX,
         topics::client::{detached::TopicLease, reader::Location},
     },
+    mosaik_groups::naming::MACHINE_PREFIX,
     mosaik_peers::{
         credentials::token::TokenInfo,
         util::{

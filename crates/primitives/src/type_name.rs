@@ -12,6 +12,12 @@ use std::borrow::Cow;
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
     ("mosaik::keepers::object", "mosaik::keepers::admin::object"),
+    ("mosaik_groups::consensus", "mosaik::groups::consensus"),
+    ("mosaik_groups::cursor", "mosaik::groups::cursor"),
+    ("mosaik_groups::index", "mosaik::groups::index"),
+    ("mosaik_groups::machine", "mosaik::groups::machine"),
+    ("mosaik_groups::query", "mosaik::groups::query"),
+    ("mosaik_groups::sync::replay::message", "mosaik::groups::sync::replay::message"),
     ("mosaik_messaging::functions::handler::keys", "mosaik::functions::handler::keys"),
     ("mosaik_messaging::functions::trace", "mosaik::functions::trace"),
     ("mosaik_peers::credentials::certificate", "mosaik::credentials::certificate"),

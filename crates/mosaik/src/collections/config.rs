@@ -6,11 +6,9 @@ use {
         migration::{Conversion, Migration},
         site::Site,
     },
-    crate::{
-        groups::{ConsensusConfig, Groups, LogReplaySync, StateMachine, secrets::GroupSecret},
-        network::Secret,
-    },
+    crate::network::Secret,
     core::{num::NonZero, time::Duration},
+    mosaik_groups::{ConsensusConfig, Groups, LogReplaySync, StateMachine, secrets::GroupSecret},
     mosaik_peers::{primitives::Digest, tickets::TicketValidator, util::impl_debug},
     parking_lot::Mutex,
     std::{

@@ -15,13 +15,12 @@ use {
                 SetKind, Single,
             },
         },
-        groups::{
-            ConsensusConfig, Groups, keeping::HostingMode, naming::TOPIC_PREFIX,
-            secrets::GroupSecret,
-        },
         network::keepers::Refusal,
     },
     core::{any::TypeId, cmp::Reverse},
+    mosaik_groups::{
+        ConsensusConfig, Groups, keeping::HostingMode, naming::TOPIC_PREFIX, secrets::GroupSecret,
+    },
     mosaik_peers::{tickets::TicketValidator, util::GroupId},
     mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},

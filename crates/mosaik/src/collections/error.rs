@@ -2,8 +2,8 @@
 
 use {
     super::{Unreadable, state::Schema},
-    crate::groups::{CommandError, Halted, QueryError, StateMachine},
     core::fmt,
+    mosaik_groups::{CommandError, Halted, QueryError, StateMachine},
     mosaik_peers::{
         primitives::encoding::EncodeError,
         util::{GroupId, PeerId, texts},

@@ -3,11 +3,9 @@
 
 use {
     super::{remote::Calls, replicated::service::Services},
-    crate::{
-        groups::{Groups, sweep::Scope},
-        network::{Audience, Network, Preset, keepers},
-    },
+    crate::network::{Audience, Network, Preset, keepers},
     core::time::Duration,
+    mosaik_groups::{Groups, sweep::Scope},
     mosaik_messaging::functions::Functions,
     mosaik_peers::{discovery::Discovery, util::GroupId},
     parking_lot::Mutex,

@@ -1,13 +1,13 @@
 //! Collection versions.
 
 use {
-    crate::groups::Index,
     core::{
         cmp::Ordering,
         fmt,
         hash::{Hash, Hasher},
         ops::Deref,
     },
+    mosaik_groups::Index,
 };
 
 /// Identifies a state of a collection by the last command applied to it.

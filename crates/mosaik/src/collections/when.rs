@@ -2,8 +2,8 @@
 
 use {
     super::{Error, Version},
-    crate::groups::{self, Index, Stall},
     core::{future::Future, pin::Pin, time::Duration},
+    mosaik_groups::{self as groups, Index, Stall},
     mosaik_peers::util::{PeerId, impl_debug},
     std::sync::Arc,
 };

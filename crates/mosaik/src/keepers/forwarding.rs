@@ -10,7 +10,6 @@ use {
         object::{Error, Object},
     },
     crate::{
-        groups::naming::{ERRANDS, RELAYED_EXPORT},
         network::keepers::{
             Keeper,
             positional::{self, Caller, Message, Refused},
@@ -20,6 +19,7 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::{Stream, StreamExt},
+    mosaik_groups::naming::{ERRANDS, RELAYED_EXPORT},
     mosaik_messaging::functions::{CallError, Functions},
     mosaik_peers::util::{GroupId, PeerId, inspection::report::TopicReport},
     serde::{Deserialize, Serialize},

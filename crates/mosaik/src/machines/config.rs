@@ -2,8 +2,9 @@
 
 use {
     super::Error,
-    crate::{groups::ConsensusConfig, topics},
+    crate::topics,
     core::{ops::RangeInclusive, time::Duration},
+    mosaik_groups::ConsensusConfig,
     mosaik_machines::MAX_SHARDS,
     mosaik_peers::{tickets::TicketValidator, util::impl_debug},
     std::sync::Arc,

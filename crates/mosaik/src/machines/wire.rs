@@ -2,8 +2,9 @@
 
 use {
     super::{Error, Types},
-    crate::{groups::naming::MACHINE_PREFIX, topics::state::check_name},
+    crate::topics::state::check_name,
     bytes::Bytes,
+    mosaik_groups::naming::MACHINE_PREFIX,
     mosaik_machines::{Encoded, Link, MAX_COMMAND_BYTES, Order, Page, Pair, Pending, Shard},
     mosaik_peers::util::FunctionId,
     mosaik_primitives::Digest,

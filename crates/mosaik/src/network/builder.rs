@@ -13,8 +13,8 @@ use {
         subsystems::Subsystems,
         ticket_file::TicketFile,
     },
-    crate::groups::{self, NodeStore, Warden},
     iroh::{RelayMode, SecretKey},
+    mosaik_groups::{self as groups, NodeStore, Warden},
     mosaik_messaging::{functions, streams},
     mosaik_peers::{
         credentials::Required,

@@ -1,8 +1,8 @@
 //! Why a network could not start, and the reasons for which connections end.
 
 use {
-    crate::groups,
     iroh::endpoint::{BindError, InvalidSocketAddr},
+    mosaik_groups as groups,
     mosaik_messaging::{functions, streams},
     mosaik_peers::{discovery, transport::UnknownPreset},
 };

@@ -13,9 +13,9 @@ use {
         store,
         subsystems::Subsystems,
     },
-    crate::groups::Groups,
     core::{any::Any, time::Duration},
     iroh::RelayMode,
+    mosaik_groups::Groups,
     mosaik_messaging::{channels::Channels, functions::Functions, streams::Streams},
     mosaik_peers::{
         credentials::{self, Holder, guest::Guest},

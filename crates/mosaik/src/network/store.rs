@@ -138,12 +138,9 @@ fn checked(directory: &Path, observer: &SyncObserver) -> Result<DiskStore, OpenE
 mod tests {
     use {
         super::*,
-        crate::{
-            Network,
-            groups::{ConsensusConfig, NoOp},
-            network::Preset,
-        },
+        crate::{Network, network::Preset},
         core::time::Duration,
+        mosaik_groups::{ConsensusConfig, NoOp},
         mosaik_peers::primitives::Digest,
         testkit::{TempDir, future::until},
     };

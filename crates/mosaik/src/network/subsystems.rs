@@ -1,7 +1,7 @@
 //! [`Subsystems`]: the parts of a running node that its role, inspection and control socket use.
 
 use {
-    crate::groups::Groups,
+    mosaik_groups::Groups,
     mosaik_messaging::{functions::Functions, streams::Streams},
     mosaik_peers::{
         discovery::Discovery, transport::relay::Relays, util::inspection::report::Subject,

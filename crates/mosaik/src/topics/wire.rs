@@ -5,9 +5,10 @@ use {
         Error, Start,
         state::{Claim, Filter, Operation, Outcome, Place, Rank, Reach, Settings, Turn, Type},
     },
-    crate::{groups::naming::TOPICS, network::keepers::positional::Caller},
+    crate::network::keepers::positional::Caller,
     bytes::Bytes,
     core::time::Duration,
+    mosaik_groups::naming::TOPICS,
     mosaik_messaging::functions::Functions,
     mosaik_peers::{
         discovery::Discovery,

@@ -11,10 +11,10 @@ use {
         register::{Keys, Register},
         trust::{Current, Trust},
     },
-    crate::groups::{Groups, NodeStore},
     bytes::Bytes,
     chrono::{TimeDelta, Utc},
     core::time::Duration,
+    mosaik_groups::{Groups, NodeStore},
     mosaik_peers::{
         discovery::Discovery,
         peer::{PeerEntry, Ticket, TicketClass},

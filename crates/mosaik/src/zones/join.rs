@@ -12,7 +12,6 @@ use {
         trust::Trust,
     },
     crate::{
-        groups::NodeStore,
         network::{self, DeriveError, Guard, Network},
         tee::{
             KeyOrigin, Platform,
@@ -22,6 +21,7 @@ use {
     },
     core::{pin::pin, time::Duration},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_groups::NodeStore,
     mosaik_peers::{
         discovery::Held,
         util::{blocking, impl_debug},

@@ -8,12 +8,12 @@ use {
     super::keyring::StoreCipher,
     crate::{
         collections::{CollectionConfig, Map},
-        groups::{ConsensusConfig, MergePolicy, Permit, Warden},
         network::Network,
     },
     bytes::Bytes,
     core::{future::ready, time::Duration},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_groups::{ConsensusConfig, MergePolicy, Permit, Warden},
     mosaik_peers::{
         transport::tasks::Tasks,
         util::{GroupId, PeerId},
@@ -84,7 +84,7 @@ impl Register {
         self.map.group_id()
     }
 
-    pub(super) fn status(&self) -> crate::groups::GroupStatus {
+    pub(super) fn status(&self) -> mosaik_groups::GroupStatus {
         self.map.status()
     }
 

@@ -4,7 +4,11 @@
 //! are `tracing`'s, with that target in place of the path of the calling module.
 
 /// The path of a module, and the target of its events. The first row that matches applies.
-const TARGETS: &[(&str, &str)] = &[("mosaik_messaging", "mosaik"), ("mosaik_peers", "mosaik")];
+const TARGETS: &[(&str, &str)] = &[
+    ("mosaik_groups", "mosaik::groups"),
+    ("mosaik_messaging", "mosaik"),
+    ("mosaik_peers", "mosaik"),
+];
 
 /// Returns the target of `module` in two parts, or `None` for a module outside the table.
 pub const fn target_of(module: &str) -> Option<(&'static str, &str)> {

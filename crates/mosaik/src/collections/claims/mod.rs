@@ -15,10 +15,10 @@ use {
         replicated::{Replicated, release::release_in_background},
         state::{Item, Next, Queue, QueueOperation, Remark, timers::millis},
     },
-    crate::groups::Role,
     bytes::Bytes,
     core::{fmt::Display, future::Future, time::Duration},
     futures::future::Either,
+    mosaik_groups::Role,
     mosaik_peers::util::impl_debug,
     mosaik_state::{
         cluster::Stamp,

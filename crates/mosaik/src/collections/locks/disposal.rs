@@ -12,9 +12,9 @@ use {
                 timers::{millis, token_step, token_time},
             },
         },
-        groups::TokenFloor,
         network::Network,
     },
+    mosaik_groups::TokenFloor,
     std::{io, sync::Arc, time::UNIX_EPOCH},
 };
 

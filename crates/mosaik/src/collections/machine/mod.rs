@@ -17,8 +17,8 @@ use {
         SyncConfig,
         state::{Cx, LacksLevel, Lease, PREFETCH_BATCH, merge::Findings, snapshot::check_level},
     },
-    crate::groups::{ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine},
     bytes::{Bytes, BytesMut},
+    mosaik_groups::{ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine},
     mosaik_peers::{
         primitives::{
             Datum, Unreadable,

@@ -2,18 +2,16 @@
 
 use {
     super::{notice::Notice, passed_over::PassedOver, ticking::TickSchedule},
-    crate::{
-        collections::{
-            metrics::Metrics,
-            state::{
-                Census, Cx, History, Item, Notes, State, Step,
-                merge::{Findings, Journal, Rewriter},
-                snapshot::{Command, Content},
-            },
+    crate::collections::{
+        metrics::Metrics,
+        state::{
+            Census, Cx, History, Item, Notes, State, Step,
+            merge::{Findings, Journal, Rewriter},
+            snapshot::{Command, Content},
         },
-        groups::{Carrier, Handover},
     },
     bytes::Bytes,
+    mosaik_groups::{Carrier, Handover},
     mosaik_peers::util::{
         inspection::{
             Timeline,

@@ -14,10 +14,10 @@ use {
                 succession::Transition,
             },
         },
-        groups::ConsensusConfig,
         network::Preset,
     },
     core::time::Duration,
+    mosaik_groups::ConsensusConfig,
     mosaik_peers::primitives::Digest,
 };
 
@@ -92,7 +92,7 @@ async fn diverge<S: Served + crate::collections::replicated::lifecycle::Delete>(
             error,
             Some(crate::collections::Error::Halted(
                 (),
-                crate::groups::Halted::Diverged
+                mosaik_groups::Halted::Diverged
             ))
         )
     };

@@ -11,14 +11,12 @@
 
 use {
     super::{Machine, Packed, Store},
-    crate::{
-        collections::state::{
-            State, Timers,
-            snapshot::{Command, encode},
-        },
-        groups::{CommandError, Group, Term},
+    crate::collections::state::{
+        State, Timers,
+        snapshot::{Command, encode},
     },
     core::time::Duration,
+    mosaik_groups::{CommandError, Group, Term},
     mosaik_peers::transport::tasks::Tasks,
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
@@ -154,7 +152,7 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine>) {
             _ => match group.execute(tick.clone()).await {
                 Ok(_) => {}
                 Err(CommandError::GroupTerminated) => return,
-                Err(CommandError::Halted(_, why)) if why != crate::groups::Halted::Diverged => {
+                Err(CommandError::Halted(_, why)) if why != mosaik_groups::Halted::Diverged => {
                     return;
                 }
                 Err(error) => {

@@ -1,10 +1,8 @@
 //! [`Readers`]: tells whether a migration shuts nodes out, so that the old content must not stay.
 
 use {
-    crate::{
-        collections::{CollectionConfig, description::Description},
-        groups::secrets::GroupSecret,
-    },
+    crate::collections::{CollectionConfig, description::Description},
+    mosaik_groups::secrets::GroupSecret,
     mosaik_peers::tickets::TicketValidator,
     mosaik_primitives::Digest,
 };

@@ -13,10 +13,6 @@ use {
                 witness::Witness,
             },
         },
-        groups::{
-            GroupConfig,
-            naming::{CALL, SCAN},
-        },
         network::keepers::{
             client::handshakes::note_stamp,
             positional::{self, Body, Caller, Message, Refused},
@@ -27,6 +23,10 @@ use {
         time::Duration,
     },
     futures::{StreamExt, TryStreamExt},
+    mosaik_groups::{
+        GroupConfig,
+        naming::{CALL, SCAN},
+    },
     mosaik_messaging::functions::CallError,
     mosaik_peers::{
         tickets::Policy,

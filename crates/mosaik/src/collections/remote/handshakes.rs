@@ -5,11 +5,11 @@ use {
     super::connection::Connection,
     crate::{
         collections::wire::{Fault, Refusal, Reply, Request},
-        groups::{keeping::HostingMode, naming::KEEPERS},
         network::keepers::{Located, client::handshakes::rank_answer},
     },
     core::time::Duration,
     futures::future::{BoxFuture, Either, select},
+    mosaik_groups::{keeping::HostingMode, naming::KEEPERS},
     mosaik_peers::util::{FunctionId, PeerId, inspection::node},
     mosaik_primitives::{Digest, backoff::Backoff},
     mosaik_state::{

@@ -2,13 +2,11 @@
 
 use {
     super::{Opening, Replicated, Role, service::Registration},
-    crate::{
-        collections::{
-            machine::Served, reading::ContentAccess, site::Site, state::succession::Phase,
-        },
-        groups::{self, Shared},
+    crate::collections::{
+        machine::Served, reading::ContentAccess, site::Site, state::succession::Phase,
     },
     core::{sync::atomic::Ordering, time::Duration},
+    mosaik_groups::{self as groups, Shared},
     mosaik_peers::util::{
         GroupId,
         inspection::{

@@ -2,22 +2,20 @@
 
 use {
     super::{Blueprint, Opening},
-    crate::{
-        collections::{
-            CollectionConfig, Error, StoreId, SyncConfig,
-            config::VERSION,
-            error::invalid,
-            machine::Machine,
-            state::{
-                CellKind, KeyHasher, Keyed, Lease, Leases, MapKind, Queue, Schema, SetKind, Single,
-                State,
-            },
-            type_names,
-            value::RawKey,
+    crate::collections::{
+        CollectionConfig, Error, StoreId, SyncConfig,
+        config::VERSION,
+        error::invalid,
+        machine::Machine,
+        state::{
+            CellKind, KeyHasher, Keyed, Lease, Leases, MapKind, Queue, Schema, SetKind, Single,
+            State,
         },
-        groups::{GroupConfig, GroupKey, secrets::differ_in_secret},
+        type_names,
+        value::RawKey,
     },
     core::fmt,
+    mosaik_groups::{GroupConfig, GroupKey, secrets::differ_in_secret},
     mosaik_peers::{
         dynamic::Shape,
         util::{GroupId, undeclared},

@@ -2,16 +2,14 @@
 //! unverified server.
 
 use {
-    crate::{
-        collections::{
-            Error, Token, Version,
-            machine::{Machine, Store},
-            state::{State, snapshot::Content, succession::Phase},
-            when::{Conditions, Pending},
-        },
-        groups::{Consistency, Group, Halted, Index, Shared},
+    crate::collections::{
+        Error, Token, Version,
+        machine::{Machine, Store},
+        state::{State, snapshot::Content, succession::Phase},
+        when::{Conditions, Pending},
     },
     core::time::Duration,
+    mosaik_groups::{Consistency, Group, Halted, Index, Shared},
     mosaik_peers::util::texts,
     mosaik_state::cluster::grants::Need,
     std::sync::Arc,

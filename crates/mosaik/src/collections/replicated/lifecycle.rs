@@ -2,17 +2,14 @@
 
 use {
     super::Replicated,
-    crate::{
-        collections::{
-            Error, OrderedKey,
-            state::{
-                CellKind, Keyed, KeyedOperation, Lease, Leases, List, ListOperation, MapKind,
-                OnceKind, Queue, QueueOperation, SetKind, Single, SingleOperation, State,
-                succession::Transition,
-            },
+    crate::collections::{
+        Error, OrderedKey,
+        state::{
+            CellKind, Keyed, KeyedOperation, Lease, Leases, List, ListOperation, MapKind, OnceKind,
+            Queue, QueueOperation, SetKind, Single, SingleOperation, State, succession::Transition,
         },
-        groups::ManageError,
     },
+    mosaik_groups::ManageError,
     mosaik_state::cluster::grants::Need,
 };
 

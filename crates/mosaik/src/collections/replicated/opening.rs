@@ -16,11 +16,11 @@ use {
             state::{Schema, State},
             type_names,
         },
-        groups::{
-            GroupBuilder, GroupConfig, GroupKey, LeadershipPreference, naming::Naming,
-            secrets::GroupSecret,
-        },
         network::Network,
+    },
+    mosaik_groups::{
+        GroupBuilder, GroupConfig, GroupKey, LeadershipPreference, naming::Naming,
+        secrets::GroupSecret,
     },
     mosaik_peers::{
         tickets::TicketValidator,

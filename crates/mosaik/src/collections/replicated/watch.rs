@@ -2,13 +2,10 @@
 
 use {
     super::Replicated,
-    crate::{
-        collections::{
-            Error, Unreadable, Version,
-            reading::Reader,
-            state::{Item, ItemChange, State, Step},
-        },
-        groups::{self, Stall},
+    crate::collections::{
+        Error, Unreadable, Version,
+        reading::Reader,
+        state::{Item, ItemChange, State, Step},
     },
     core::{
         cell::RefCell,
@@ -16,6 +13,7 @@ use {
         task::{Context, Poll, ready},
     },
     futures::{Stream, StreamExt, stream},
+    mosaik_groups::{self as groups, Stall},
     mosaik_peers::util::impl_debug,
     std::{collections::VecDeque, sync::Arc},
     tokio::sync::watch,

@@ -3,10 +3,10 @@
 use {
     crate::{
         collections::Map,
-        groups::{Halted, sweep::Scope},
         network::{Network, Preset, keepers::Role},
     },
     core::time::Duration,
+    mosaik_groups::{Halted, sweep::Scope},
     mosaik_primitives::Digest,
 };
 

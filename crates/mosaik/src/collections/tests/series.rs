@@ -3,10 +3,10 @@
 use {
     crate::{
         collections::{CollectionConfig, Map},
-        groups::ConsensusConfig,
         network::{Network, Preset, prometheus::recorder::Recorder},
     },
     core::time::Duration,
+    mosaik_groups::ConsensusConfig,
     mosaik_primitives::{Digest, ShortFmtExt},
     std::collections::BTreeSet,
 };

@@ -20,10 +20,10 @@ use {
             state::{Lease, LeaseOperation, Raw, Schema, timers},
             when::Pending,
         },
-        groups::GroupStatus,
         network::Network,
     },
     core::{future::Future, time::Duration},
+    mosaik_groups::GroupStatus,
     mosaik_peers::util::{
         GroupId, PeerId, impl_debug,
         leases::{Action, LeaseId},

@@ -12,10 +12,10 @@ use {
             },
             state::{Leases, Schema},
         },
-        groups::GroupStatus,
         network::Network,
     },
     core::time::Duration,
+    mosaik_groups::GroupStatus,
     mosaik_peers::util::{GroupId, PeerId},
 };
 

@@ -10,9 +10,9 @@ use {
             snapshot::Content,
         },
     },
-    crate::groups::GroupConfig,
     bytes::Bytes,
     core::{fmt, time::Duration},
+    mosaik_groups::GroupConfig,
     mosaik_peers::util::{GroupId, PeerId, inspection::node, texts},
     mosaik_primitives::Digest,
     mosaik_state::{

@@ -7,7 +7,6 @@ use {
         wire::{Answer, Head, Reply, Request},
     },
     crate::{
-        groups::naming::{ADMIN, ERRANDS, EXPORT, RELAYED_EXPORT},
         keepers::{
             calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
             collections::CollectionServer,
@@ -26,6 +25,7 @@ use {
     bytes::Bytes,
     core::time::Duration,
     futures::future::join_all,
+    mosaik_groups::naming::{ADMIN, ERRANDS, EXPORT, RELAYED_EXPORT},
     mosaik_peers::{
         discovery::Discovery,
         util::{GroupId, slots::Slots},

@@ -22,10 +22,6 @@ use {
     },
     crate::{
         collections::CollectionConfig,
-        groups::{
-            naming::{ADMIN, EXPORT},
-            secrets::GroupSecret,
-        },
         network::{
             Network, Secret,
             keepers::{
@@ -35,6 +31,10 @@ use {
         },
     },
     core::time::Duration,
+    mosaik_groups::{
+        naming::{ADMIN, EXPORT},
+        secrets::GroupSecret,
+    },
     mosaik_messaging::functions::Functions,
     mosaik_peers::{
         discovery::Discovery,

@@ -13,7 +13,6 @@ use {
             CollectionConfig,
             wire::{BATCH_BYTES, MAX_BATCH},
         },
-        groups::has_history,
         keepers::{
             calls::Piece,
             collections::Stored,
@@ -26,6 +25,7 @@ use {
     },
     bytes::Bytes,
     futures::StreamExt,
+    mosaik_groups::has_history,
     mosaik_messaging::functions::CallError,
     mosaik_peers::util::blocking,
     mosaik_primitives::ShortFmtExt,

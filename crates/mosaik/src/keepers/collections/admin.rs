@@ -100,7 +100,7 @@ impl CollectionServer {
     }
 
     pub(super) async fn named(&self, store: Digest, client: &PeerInfo) -> Vec<Named> {
-        let open = self.open(&crate::groups::sweep::Scope::All).into_iter();
+        let open = self.open(&mosaik_groups::sweep::Scope::All).into_iter();
         let mut all: BTreeMap<_, _> = open
             .filter(|(id, description, _)| description.store == store && self.keeper.is_listed(id))
             .map(|(id, description, replica)| (id, (description, Some(replica))))

@@ -13,12 +13,6 @@ use {
     super::{Server, topics},
     crate::{
         collections::description::{Description, validators},
-        groups::{
-            Groups, WAKING,
-            naming::TOPIC_PREFIX,
-            peer_policy::Intent,
-            sweep::{Scope, Sweep},
-        },
         network::{
             Network,
             keepers::{CollectionHost, Keeper, Named, Refusal, RoleError, refusals},
@@ -26,6 +20,12 @@ use {
     },
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
+    mosaik_groups::{
+        Groups, WAKING,
+        naming::TOPIC_PREFIX,
+        peer_policy::Intent,
+        sweep::{Scope, Sweep},
+    },
     mosaik_peers::{
         discovery::Discovery,
         peer::PeerInfo,

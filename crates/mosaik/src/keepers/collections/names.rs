@@ -8,10 +8,10 @@ use {
             description::Description,
             state::{snapshot, succession::Transition},
         },
-        groups::{Overview, peer_policy::Intent},
         network::keepers::{Refusal, refusals},
     },
     futures::{StreamExt, stream::FuturesUnordered},
+    mosaik_groups::{Overview, peer_policy::Intent},
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId, texts::STRANDED},

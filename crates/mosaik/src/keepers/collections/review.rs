@@ -8,15 +8,15 @@ use {
             description::Description,
             state::succession::{Phase, Seal, Transition},
         },
-        groups::{
-            NoOp,
-            sweep::{Scope, Sweep},
-        },
         keepers::topics,
         network::keepers::Refusal,
     },
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     futures::future::join_all,
+    mosaik_groups::{
+        NoOp,
+        sweep::{Scope, Sweep},
+    },
     mosaik_peers::util::{GroupId, inspection::problem_kind},
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{

@@ -6,15 +6,13 @@ use {
         log::{Change, Command, Key, Log, SHARED, topic_id},
         replica::Replica,
     },
-    crate::{
-        groups::naming::TOPIC_PREFIX,
-        topics::{
-            Error,
-            state::{Entry, Operation, Settings, root},
-            wire::Refusal,
-        },
+    crate::topics::{
+        Error,
+        state::{Entry, Operation, Settings, root},
+        wire::Refusal,
     },
     core::time::Duration,
+    mosaik_groups::naming::TOPIC_PREFIX,
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_state::cluster::grants::Target,
     std::collections::BTreeMap,

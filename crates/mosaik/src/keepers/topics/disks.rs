@@ -6,7 +6,6 @@
 use {
     super::{TopicServer, replica::Replica},
     crate::{
-        groups::naming::DISKS,
         network::keepers::positional::{self, Caller},
         topics::{
             Error,
@@ -15,6 +14,7 @@ use {
         },
     },
     core::{convert::Infallible, time::Duration},
+    mosaik_groups::naming::DISKS,
     mosaik_messaging::functions::Functions,
     mosaik_peers::util::PeerId,
     mosaik_state::cluster::grants::Target,

@@ -41,11 +41,6 @@ mod throttle;
 use {
     super::{Server, forwarding::Forwarder},
     crate::{
-        groups::{
-            Groups,
-            naming::{BUNDLES, DISKS, TOPIC_PREFIX, TOPICS},
-            sweep::Sweep,
-        },
         network::{
             Network,
             keepers::{
@@ -60,6 +55,11 @@ use {
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
     log::Site,
+    mosaik_groups::{
+        Groups,
+        naming::{BUNDLES, DISKS, TOPIC_PREFIX, TOPICS},
+        sweep::Sweep,
+    },
     mosaik_messaging::functions::Functions,
     mosaik_peers::{
         discovery::Discovery,

@@ -8,11 +8,9 @@ use {
         store::Store,
         topic_names,
     },
-    crate::{
-        groups::{WAKING, naming::TOPIC_PREFIX, sweep::Scope},
-        topics::wire::{self, Refusal},
-    },
+    crate::topics::wire::{self, Refusal},
     core::ops::Bound,
+    mosaik_groups::{WAKING, naming::TOPIC_PREFIX, sweep::Scope},
     mosaik_peers::util::GroupId,
     std::{collections::BTreeMap, sync::Arc},
     tokio::time::timeout,

@@ -5,7 +5,6 @@ use {
     super::{TopicServer, replica::Replica, topic_names},
     crate::{
         collections::replicated::background::Finding,
-        groups::sweep::Scope,
         topics::{
             Error,
             state::{Consumers, MAX_CLAIMED, Operation, Turn},
@@ -13,6 +12,7 @@ use {
         },
     },
     core::{sync::atomic::Ordering::Relaxed, time::Duration},
+    mosaik_groups::sweep::Scope,
     mosaik_peers::util::{GroupId, PeerId, inspection::problem_kind},
     mosaik_state::cluster::grants::Target,
     std::collections::HashMap,

@@ -2,10 +2,8 @@
 
 use {
     super::store::{Store, wall_clock},
-    crate::{
-        groups::Shared,
-        topics::state::{Consumers, State},
-    },
+    crate::topics::state::{Consumers, State},
+    mosaik_groups::Shared,
     mosaik_peers::util::{
         inspection::{
             node,

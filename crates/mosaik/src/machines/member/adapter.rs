@@ -2,17 +2,15 @@
 
 use {
     super::predecessor::{self, MARKER, Predecessor},
-    crate::{
-        groups::{
-            ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
-        },
-        machines::{Error, Types, raw::Raw},
-    },
+    crate::machines::{Error, Types, raw::Raw},
     bytes::Bytes,
     core::{
         convert::Infallible,
         panic::AssertUnwindSafe,
         sync::atomic::{AtomicU64, Ordering},
+    },
+    mosaik_groups::{
+        ApplyContext, Halted, LeadershipPreference, LogReplaySync, StateMachine, panic_text,
     },
     mosaik_machines::{
         Encoded, Entry, Link, Page, Pending, Place, Replica, Reply, Status, Timers, View,

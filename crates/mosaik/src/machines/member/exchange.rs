@@ -3,12 +3,10 @@
 
 use {
     super::{adapter::Question, host::Host, leading::Task, neighbours::Neighbour},
-    crate::{
-        groups::Consistency,
-        machines::{Error, client::Connection},
-    },
+    crate::machines::{Error, client::Connection},
     core::time::Duration,
     futures::future::select_all,
+    mosaik_groups::Consistency,
     mosaik_machines::{Build, Entry, Link, MAX_COMMAND_BYTES, Reply},
     mosaik_peers::util::inspection::problem_kind,
     std::{collections::BTreeMap, sync::Arc},

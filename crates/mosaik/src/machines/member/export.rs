@@ -11,11 +11,11 @@ use {
         leading::Task,
     },
     crate::{
-        groups::Consistency,
         machines::{Types, raw::Raw, wire::LINK_HEADER},
         topics::{self, Publisher, Topic},
     },
     core::time::Duration,
+    mosaik_groups::Consistency,
     mosaik_machines::{Entry, Output},
     mosaik_peers::util::inspection::problem_kind,
     std::sync::Arc,

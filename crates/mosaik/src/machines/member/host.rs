@@ -2,13 +2,11 @@
 
 use {
     super::adapter::{Adapter, Finding, Local, Question},
-    crate::{
-        groups::{CommandError, Consistency, Group, QueryError},
-        machines::{Error, Types, raw::Raw},
-    },
+    crate::machines::{Error, Types, raw::Raw},
     bytes::Bytes,
     core::sync::atomic::AtomicU64,
     futures::FutureExt,
+    mosaik_groups::{CommandError, Consistency, Group, QueryError},
     mosaik_machines::{Boxed, Encoded, Entry, Reply, Shard, Status},
     mosaik_peers::util::{
         inspection::{node, report::Problem},

@@ -7,10 +7,10 @@ use {
         predecessor::{self, MARKER},
     },
     crate::{
-        groups::GroupBuilder,
         machines::{Config, Error, Types},
         network::Network,
     },
+    mosaik_groups::GroupBuilder,
     mosaik_machines::{Build, Replica, Shard},
     mosaik_peers::util::{
         inspection::{node, report::MachineReport},

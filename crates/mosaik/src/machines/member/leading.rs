@@ -2,13 +2,11 @@
 
 use {
     super::{host::Host, service::Service},
-    crate::{
-        groups::Consistency,
-        machines::{Error, Types},
-    },
+    crate::machines::{Error, Types},
     bytes::Bytes,
     core::{panic::AssertUnwindSafe, time::Duration},
     futures::{FutureExt, future::ready},
+    mosaik_groups::Consistency,
     mosaik_machines::{Boxed, Encoded, Entry, Leader, Reply},
     std::sync::Weak,
     tokio::time::{Instant, sleep},

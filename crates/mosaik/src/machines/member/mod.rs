@@ -21,13 +21,11 @@ mod unsent;
 
 use {
     super::{ClientOf, Config, Error, Machine, Term, client::Connection},
-    crate::{
-        groups::{GroupBuilder, GroupStatus, Halted, LogReplaySync, StateMachine, When},
-        network::Network,
-    },
+    crate::network::Network,
     core::{fmt::Display, ops::Deref},
     futures::TryFutureExt,
     host::Host,
+    mosaik_groups::{GroupBuilder, GroupStatus, Halted, LogReplaySync, StateMachine, When},
     mosaik_machines::{Boxed, Build, Shard},
     mosaik_peers::util::{PeerId, impl_debug},
     mosaik_primitives::{Datum, UniqueId},

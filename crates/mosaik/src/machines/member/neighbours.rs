@@ -8,15 +8,13 @@ use {
         adapter::{Finding, Question},
         host::Host,
     },
-    crate::{
-        groups::Consistency,
-        machines::{
-            Error, Types,
-            client::{Connection, timeouts},
-            wire::{Answer, Glance, Request},
-        },
+    crate::machines::{
+        Error, Types,
+        client::{Connection, timeouts},
+        wire::{Answer, Glance, Request},
     },
     core::{convert::Infallible, time::Duration},
+    mosaik_groups::Consistency,
     mosaik_machines::{Link, Pair, Pending},
     mosaik_state::request::Repeat,
     parking_lot::Mutex,

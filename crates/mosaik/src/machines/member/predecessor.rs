@@ -4,11 +4,9 @@
 //! remain members. The first entry with [`MARKER`] converts the state, and all later entries have it.
 
 use {
-    crate::{
-        groups::{ApplyContext, Halted, LeadershipPreference, StateMachine},
-        machines::{Machine, Types},
-    },
+    crate::machines::{Machine, Types},
     bytes::Bytes,
+    mosaik_groups::{ApplyContext, Halted, LeadershipPreference, StateMachine},
     mosaik_machines::Entry,
     mosaik_primitives::{Datum, UniqueId},
     std::io,

@@ -12,7 +12,6 @@ use {
         unsent::Unsent,
     },
     crate::{
-        groups::{GroupBuilder, Halted},
         machines::{
             Config, Error, Stopped,
             client::Connection,
@@ -29,6 +28,7 @@ use {
     },
     core::time::Duration,
     futures::future::{join_all, select_all},
+    mosaik_groups::{GroupBuilder, Halted},
     mosaik_machines::{Build, Leader, Shard},
     mosaik_peers::{tickets::Policy, util::PeerId},
     mosaik_state::cluster::{MachineDescription, grants::Target},

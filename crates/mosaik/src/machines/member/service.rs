@@ -7,7 +7,6 @@ use {
         unsent::Unsent,
     },
     crate::{
-        groups::Consistency,
         machines::{
             Error, Types,
             client::Connection,
@@ -16,6 +15,7 @@ use {
         network::keepers::Keeper,
     },
     core::{sync::atomic::Ordering, time::Duration},
+    mosaik_groups::Consistency,
     mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
     mosaik_messaging::functions::Functions,
     mosaik_peers::{

@@ -13,17 +13,17 @@ use {
 
 /// The files that are copied with the store.
 const COMPANION_FILES: [&str; 4] = [
-    crate::groups::records::FILE,
+    mosaik_groups::records::FILE,
     mosaik_peers::util::IDENTITY_FILE,
-    crate::groups::founding::names::FILE,
-    crate::groups::naming::GENERATIONS_FILE,
+    mosaik_groups::founding::names::FILE,
+    mosaik_groups::naming::GENERATIONS_FILE,
 ];
 
 /// The [`COMPANION_FILES`] that a spread cluster's backup takes only from its coordinator.
 #[cfg(unix)]
 pub(super) const COORDINATOR_FILES: [&str; 2] = [
     mosaik_peers::util::IDENTITY_FILE,
-    crate::groups::founding::names::FILE,
+    mosaik_groups::founding::names::FILE,
 ];
 
 /// A summary of the data that a backup or restore copied.

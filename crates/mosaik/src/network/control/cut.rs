@@ -6,9 +6,9 @@
 
 use {
     super::Refused,
-    crate::groups::{Groups, Overview, Term},
     core::time::Duration,
     futures::future::join_all,
+    mosaik_groups::{Groups, Overview, Term},
     mosaik_peers::util::{GroupId, PeerId},
     mosaik_primitives::{Digest, ShortFmtExt},
     std::{collections::BTreeMap, fs, io, path::Path},

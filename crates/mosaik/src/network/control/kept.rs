@@ -5,8 +5,8 @@
 //! a process that is killed, and so tells a health check which groups went down with it.
 
 use {
-    crate::groups::{Durability, Groups},
     core::time::Duration,
+    mosaik_groups::{Durability, Groups},
     mosaik_peers::{primitives::Datum, util::GroupId},
     serde::{Deserialize, Serialize},
     std::{

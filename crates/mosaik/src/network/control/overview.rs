@@ -2,8 +2,8 @@
 
 use {
     super::OtherSettings,
-    crate::groups::{GroupMember, GroupStatus, Overview, Standing, Stored},
     core::time::Duration,
+    mosaik_groups::{GroupMember, GroupStatus, Overview, Standing, Stored},
     mosaik_peers::{
         discovery::Discovery,
         transport::IncompatiblePeer,

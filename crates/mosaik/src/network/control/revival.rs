@@ -5,8 +5,8 @@
 
 use {
     super::{GroupOverview, Refused, blocking, stopped},
-    crate::groups::Groups,
     core::time::Duration,
+    mosaik_groups::Groups,
     mosaik_peers::{discovery::Discovery, util::GroupId},
     mosaik_storage::LogStore,
     std::{

@@ -14,15 +14,13 @@ use {
         settings,
         socket::Socket,
     },
-    crate::{
-        groups::{Groups, Overview},
-        network::{
-            keepers::{Keeper, KeepersOverview, Refusal},
-            store::Opened,
-            subsystems::Subsystems,
-        },
+    crate::network::{
+        keepers::{Keeper, KeepersOverview, Refusal},
+        store::Opened,
+        subsystems::Subsystems,
     },
     core::{future::Future, pin::pin, time::Duration},
+    mosaik_groups::{Groups, Overview},
     mosaik_peers::{
         primitives::Datum,
         transport::{links::header::VERSION, tasks::Tasks},
@@ -258,7 +256,7 @@ impl Control {
     async fn recover(&self, id: Option<GroupId>) -> Result<GroupOverview, Refused> {
         let group = self.joined(id)?;
         if group.is_guarded {
-            return Err(Refused::new(crate::groups::ManageError::OwnerOnly));
+            return Err(Refused::new(mosaik_groups::ManageError::OwnerOnly));
         }
         let now = || GroupOverview::joined(&group, &self.local);
         let before = now();
@@ -301,7 +299,7 @@ impl Control {
         let overview = GroupOverview::joined(&group, &self.local);
         match (removed, &overview.stall) {
             (Ok(()), _) => Ok(overview),
-            (Err(error @ crate::groups::ManageError::Unknown), Some(stall)) => {
+            (Err(error @ mosaik_groups::ManageError::Unknown), Some(stall)) => {
                 Err(Refused::new(format!("{error}; {}", stall.message)))
             }
             (Err(error), _) => Err(Refused::new(error)),
@@ -343,7 +341,7 @@ impl Control {
     fn check_topics(&self) -> Result<(), Refused> {
         if let Some(keeper) = &self.keeper
             && keeper
-                .unopened(crate::groups::naming::TOPIC_PREFIX)
+                .unopened(mosaik_groups::naming::TOPIC_PREFIX)
                 .is_some()
         {
             return Err(Refused::new(

@@ -2,11 +2,11 @@
 
 use {
     super::{Refused, blocking},
-    crate::groups::{
+    core::fmt,
+    mosaik_groups::{
         GroupConfig, Groups, Overview,
         founding::{names::Names, settings},
     },
-    core::fmt,
     mosaik_peers::{
         transport::tasks::Tasks,
         util::{

@@ -5,7 +5,7 @@ use {
         Refused,
         overview::{GroupOverview, NodeOverview, disk_bytes},
     },
-    crate::groups,
+    mosaik_groups as groups,
     mosaik_primitives::Digest,
     mosaik_storage::{DiskStore, LogStore, OpenError},
     std::{fs, io, path::Path},

@@ -2,10 +2,8 @@
 
 use {
     super::{Refused, outside_the_cut, stopped},
-    crate::{
-        groups,
-        network::{identity, keepers::stored_registry},
-    },
+    crate::network::{identity, keepers::stored_registry},
+    mosaik_groups as groups,
     mosaik_peers::util::GroupId,
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{MachineDescription, grants::Target, registry::State},

@@ -3,8 +3,8 @@
 
 use {
     super::DeriveError,
-    crate::groups::GroupKey,
     chrono::DateTime,
+    mosaik_groups::GroupKey,
     mosaik_peers::{
         peer::{PeerEntry, Ticket, TicketClass},
         tickets::{

@@ -5,13 +5,11 @@ use {
         GroupReport, MemberReport, Problem, Report, Subject,
         problems::{error, list, warning},
     },
-    crate::{
-        groups::{
-            Durability, GroupStatus, Groups, Halted, Overview, founding::directories, is_forming,
-        },
-        network::control::{GroupOverview, MemberOverview},
-    },
+    crate::network::control::{GroupOverview, MemberOverview},
     core::time::Duration,
+    mosaik_groups::{
+        Durability, GroupStatus, Groups, Halted, Overview, founding::directories, is_forming,
+    },
     mosaik_peers::{
         discovery::{Discovery, waiting::Need},
         util::{

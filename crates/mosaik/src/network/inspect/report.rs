@@ -2,11 +2,9 @@
 
 use {
     super::{PeerReport, Report, Subject, TicketReport, groups, problems},
-    crate::{
-        groups::naming,
-        network::{NetworkStatus, keepers::Role, subsystems::Subsystems},
-    },
+    crate::network::{NetworkStatus, keepers::Role, subsystems::Subsystems},
     chrono::Utc,
+    mosaik_groups::naming,
     mosaik_peers::{
         tickets::{Expiration, Jwt, Unproven},
         transport::PeerPath,

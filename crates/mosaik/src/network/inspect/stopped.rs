@@ -1,7 +1,7 @@
 //! Lists the data directories on this machine that no node uses. For the command-line tool.
 
 use {
-    crate::groups::founding::directories,
+    mosaik_groups::founding::directories,
     mosaik_peers::util::{GroupId, NetworkId},
     std::{
         collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@ use {
         GroupReport, Problem, Report,
         problems::{error, list, warning},
     },
-    crate::groups::Overview,
+    mosaik_groups::Overview,
     mosaik_peers::util::{inspection::problem_kind, report},
     mosaik_state::stored::{is_delayed_items, is_no_group},
 };

@@ -2,10 +2,8 @@
 
 use {
     super::{Role, Settings, stored_registry},
-    crate::{
-        groups::{Groups, has_history, naming::GENERATIONS_FILE},
-        network::{Error, store::Opened},
-    },
+    crate::network::{Error, store::Opened},
+    mosaik_groups::{Groups, has_history, naming::GENERATIONS_FILE},
     mosaik_peers::{
         credentials::{self, Notice},
         util::{GroupId, replace_file},

@@ -19,8 +19,8 @@ mod wire;
 
 use {
     super::subsystems::Subsystems,
-    crate::groups::{Groups, Overview, sweep::Scope},
     core::time::Duration,
+    mosaik_groups::{Groups, Overview, sweep::Scope},
     std::sync::Arc,
 };
 

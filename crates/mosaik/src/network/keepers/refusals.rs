@@ -1,8 +1,8 @@
 //! The refusals that several protocols share, and how a group shows one as a problem.
 
 use {
-    crate::groups::Overview,
     core::time::Duration,
+    mosaik_groups::Overview,
     mosaik_messaging::functions::CallError,
     mosaik_peers::{
         transport::close::functions::NotAllowed,

@@ -1,7 +1,7 @@
 //! Runs the state of the keepers' registry in a group.
 
 use {
-    crate::groups::{
+    mosaik_groups::{
         ApplyContext, ConsensusConfig, GroupConfig, Halted, LogReplaySync, MergePolicy,
         StateMachine, replay, sweep::Changes,
     },

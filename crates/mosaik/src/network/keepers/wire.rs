@@ -15,7 +15,7 @@ use {
 pub(super) const MAX_BATCH: usize = 1_024;
 
 pub(crate) fn function() -> FunctionId {
-    FunctionId::from(crate::groups::naming::KEEPERS)
+    FunctionId::from(mosaik_groups::naming::KEEPERS)
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

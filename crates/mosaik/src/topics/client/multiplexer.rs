@@ -6,7 +6,6 @@
 use {
     super::connection::ATTEMPT_TIMEOUT,
     crate::{
-        groups::naming::BUNDLES,
         network::{
             Network,
             keepers::positional::{Caller, Message, ask},
@@ -18,6 +17,7 @@ use {
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_groups::naming::BUNDLES,
     mosaik_peers::{transport::tasks::Tasks, util::PeerId},
     mosaik_primitives::Datum,
     parking_lot::Mutex,

@@ -7,10 +7,10 @@ use {
             site::Site,
             wire::{Fault, Refusal, Reply, Request, Sequence, witness::Witness},
         },
-        groups::peer_policy::Intent,
         network::keepers::Keeper,
     },
     bytes::Bytes,
+    mosaik_groups::peer_policy::Intent,
     mosaik_peers::peer::PeerInfo,
     mosaik_state::{
         cluster::{Stamp, grants::Need},

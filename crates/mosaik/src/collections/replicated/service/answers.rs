@@ -2,30 +2,28 @@
 
 use {
     super::{Backend, Outlet},
-    crate::{
-        collections::{
-            Error, Token, Version,
-            machine::{
-                Served,
-                candidates::{CANDIDATE_COUNTS, first_candidates},
-            },
-            reading::ContentAccess,
-            replicated::Replicated,
-            state::{
-                Remark, Schema,
-                planted::planted,
-                sessions::{MAX_SUM_BYTES, Recall, Tag},
-            },
-            wire::{
-                Answer, Author, BATCH_BYTES, Fault, Read, Refusal, Reply, Request, Scan, Take,
-                Types, Write, pack,
-                witness::{Position, Witness},
-            },
+    crate::collections::{
+        Error, Token, Version,
+        machine::{
+            Served,
+            candidates::{CANDIDATE_COUNTS, first_candidates},
         },
-        groups::{GroupConfig, Role, Shared},
+        reading::ContentAccess,
+        replicated::Replicated,
+        state::{
+            Remark, Schema,
+            planted::planted,
+            sessions::{MAX_SUM_BYTES, Recall, Tag},
+        },
+        wire::{
+            Answer, Author, BATCH_BYTES, Fault, Read, Refusal, Reply, Request, Scan, Take, Types,
+            Write, pack,
+            witness::{Position, Witness},
+        },
     },
     core::time::Duration,
     futures::future::BoxFuture,
+    mosaik_groups::{GroupConfig, Role, Shared},
     mosaik_peers::util::{inspection::node, undeclared},
     mosaik_primitives::Digest,
     mosaik_state::{

@@ -20,10 +20,6 @@ use {
             site::Site,
             wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, witness::Witness},
         },
-        groups::{
-            GroupConfig, Shared,
-            naming::{CALL, SCAN},
-        },
         network::keepers::positional::{self, Handler, Received},
     },
     core::time::Duration,
@@ -31,6 +27,10 @@ use {
         StreamExt, TryFutureExt, TryStreamExt,
         future::BoxFuture,
         stream::{self, BoxStream},
+    },
+    mosaik_groups::{
+        GroupConfig, Shared,
+        naming::{CALL, SCAN},
     },
     mosaik_messaging::functions::CallContext,
     mosaik_peers::{

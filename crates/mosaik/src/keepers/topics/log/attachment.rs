@@ -6,7 +6,7 @@ use {
         Key, Table,
         site::parse_directory,
     },
-    crate::groups::{
+    mosaik_groups::{
         Shared,
         keeping::{HeldTopics, IsDropped, TopicSummary},
     },

@@ -2,14 +2,12 @@
 
 use {
     super::{Command, Table, snapshot::Snapshot},
-    crate::{
-        groups::{ApplyContext, LogReplaySync, StateMachine},
-        topics::{
-            state::{Entry, Outcome},
-            wire::unix_ms,
-        },
+    crate::topics::{
+        state::{Entry, Outcome},
+        wire::unix_ms,
     },
     core::sync::atomic::Ordering,
+    mosaik_groups::{ApplyContext, LogReplaySync, StateMachine},
     mosaik_primitives::Digest,
     std::{io, sync::Arc},
 };

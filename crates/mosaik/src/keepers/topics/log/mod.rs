@@ -14,14 +14,12 @@ mod tests;
 
 use {
     super::{Node, agenda::INTERVAL},
-    crate::{
-        groups::{
-            ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Overview,
-            sweep::Scope,
-        },
-        topics::{state::Outcome, wire::Refusal},
-    },
+    crate::topics::{state::Outcome, wire::Refusal},
     attachment::Attachment,
+    mosaik_groups::{
+        ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Overview,
+        sweep::Scope,
+    },
     mosaik_peers::util::{GroupId, inspection::node},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Generation, placement::MAX_LOGS, registry::State},

@@ -5,14 +5,12 @@ use {
         super::store::{Saved, Store},
         Change, Key, Label, Site, topic_id,
     },
-    crate::{
-        groups::{Shared, log_problem},
-        topics::state::{State, check_name},
-    },
+    crate::topics::state::{State, check_name},
     core::{
         ops::Bound,
         sync::atomic::{AtomicBool, Ordering},
     },
+    mosaik_groups::{Shared, log_problem},
     mosaik_peers::util::{GroupId, inspection::report::Problem},
     mosaik_state::cluster::Generation,
     parking_lot::{Mutex, RwLock},

@@ -8,15 +8,13 @@ use {
         refusals,
         wire::{Reply, Request, function},
     },
-    crate::{
-        groups::{GroupConfig, founding::servers, keeping::HostingMode},
-        network::subsystems::Subsystems,
-    },
+    crate::network::subsystems::Subsystems,
     core::{
         sync::atomic::{AtomicBool, Ordering},
         time::Duration,
     },
     futures::{FutureExt, StreamExt, stream::FuturesUnordered},
+    mosaik_groups::{GroupConfig, founding::servers, keeping::HostingMode},
     mosaik_messaging::functions::{CallError, Functions},
     mosaik_peers::{
         discovery::Discovery,

@@ -9,16 +9,14 @@ use {
         role::MAX_KEEPERS,
         wire::{MAX_BATCH, Reply, Request},
     },
-    crate::{
-        groups::{
-            GroupConfig, Groups, Overview, Role,
-            keeping::RoleState,
-            peer_policy::{PeerPolicy, Side},
-        },
-        network::subsystems::Subsystems,
-    },
+    crate::network::subsystems::Subsystems,
     core::{sync::atomic::Ordering, time::Duration},
     futures::{StreamExt, stream},
+    mosaik_groups::{
+        GroupConfig, Groups, Overview, Role,
+        keeping::RoleState,
+        peer_policy::{PeerPolicy, Side},
+    },
     mosaik_peers::{
         credentials::Access,
         util::{GroupId, impl_debug, inspection::problem_kind},

@@ -3,12 +3,10 @@
 
 use {
     super::{ClusterId, INTERVAL, Keeper, Refusal, registry::Command},
-    crate::{
-        groups::naming::CLUSTER,
-        network::keepers::positional::{Caller, Received, ask, pack},
-    },
+    crate::network::keepers::positional::{Caller, Received, ask, pack},
     core::time::Duration,
     futures::future::join_all,
+    mosaik_groups::naming::CLUSTER,
     mosaik_peers::{discovery::PeerEntry, tickets::Ticket, util::PeerId},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Identity, Relation},

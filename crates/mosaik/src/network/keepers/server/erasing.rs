@@ -9,16 +9,14 @@ use {
         refusals::show,
         registry::{Command, State},
     },
-    crate::{
-        groups::{
-            Overview,
-            keeping::HostingMode,
-            sweep::{Scope, Sweep},
-        },
-        network::keepers::copies::Note,
-    },
+    crate::network::keepers::copies::Note,
     core::time::Duration,
     futures::{StreamExt, future::join_all, stream},
+    mosaik_groups::{
+        Overview,
+        keeping::HostingMode,
+        sweep::{Scope, Sweep},
+    },
     mosaik_peers::util::{GroupId, inspection::problem_kind, remove_directory},
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, registry::Erased},

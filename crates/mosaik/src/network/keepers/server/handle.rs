@@ -11,19 +11,17 @@ use {
         registry::{Command, Registry, State},
         wire::MAX_BATCH,
     },
-    crate::{
-        groups::{
-            Consistency, Group, Halted, Overview, WAKING,
-            keeping::{HostingMode, Signals},
-            naming::Naming,
-            peer_policy::PeerPolicy,
-            sweep::{Scope, Sweep},
-        },
-        network::subsystems::Subsystems,
-    },
+    crate::network::subsystems::Subsystems,
     core::{
         sync::atomic::{AtomicBool, AtomicU64, Ordering},
         time::Duration,
+    },
+    mosaik_groups::{
+        Consistency, Group, Halted, Overview, WAKING,
+        keeping::{HostingMode, Signals},
+        naming::Naming,
+        peer_policy::PeerPolicy,
+        sweep::{Scope, Sweep},
     },
     mosaik_peers::{
         peer::PeerInfo,

@@ -3,16 +3,14 @@
 
 use {
     super::{Keeper, Refusal, registry::State, releasing::Releases},
-    crate::{
-        groups::{naming::HOLDINGS, sweep::Scope},
-        network::keepers::{
-            StalledObject,
-            positional::{Caller, Received, ask, pack},
-            refusals::not_a_server,
-        },
+    crate::network::keepers::{
+        StalledObject,
+        positional::{Caller, Received, ask, pack},
+        refusals::not_a_server,
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_groups::{naming::HOLDINGS, sweep::Scope},
     mosaik_peers::util::{
         GroupId, PeerId,
         inspection::{node, report::Subject},

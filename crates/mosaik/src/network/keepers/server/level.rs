@@ -2,7 +2,7 @@
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry::Command},
-    crate::groups::sweep::Scope,
+    mosaik_groups::sweep::Scope,
     mosaik_peers::{
         peer::PeerInfo,
         util::{inspection::node, level::newest},

@@ -2,8 +2,8 @@
 
 use {
     super::{Keeper, backoff::unavailable, erasing::COMPACT_TIMEOUT, kept_of},
-    crate::groups::{Overview, sweep::Scope},
     core::time::Duration,
+    mosaik_groups::{Overview, sweep::Scope},
     mosaik_peers::util::GroupId,
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{Fate, Generation},

@@ -6,7 +6,7 @@
 
 use {
     super::{Keeper, Refusal, kept_of, problems::names},
-    crate::groups::{
+    mosaik_groups::{
         Overview,
         keeping::HostingMode,
         naming::MACHINE_PREFIX,

@@ -2,8 +2,8 @@
 
 use {
     super::{Keeper, registry::State},
-    crate::groups::founding::servers,
     core::time::Duration,
+    mosaik_groups::founding::servers,
     mosaik_peers::util::blocking,
     mosaik_primitives::Digest,
     mosaik_state::cluster::registry::{Standing, TOPIC_PREFIX},

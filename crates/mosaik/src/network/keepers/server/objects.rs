@@ -2,12 +2,12 @@
 
 use {
     super::{CollectionHost, Keeper, Refusal, Role, registry::Command},
-    crate::groups::{
+    core::time::Duration,
+    mosaik_groups::{
         NoOp, Overview,
         peer_policy::{Intent, PeerPolicy, Side},
         sweep::Scope,
     },
-    core::time::Duration,
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, inspection::millis},

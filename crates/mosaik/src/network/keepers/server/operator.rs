@@ -2,11 +2,9 @@
 
 use {
     super::{Keeper, Refusal, Role, kept, registry::Command, role::MAX_KEEPERS, wire::MAX_BATCH},
-    crate::{
-        groups::{Overview, keeping::HostingMode},
-        network::keepers::{KeeperNode, KeepersOverview, KeptGroup},
-    },
+    crate::network::keepers::{KeeperNode, KeepersOverview, KeptGroup},
     core::{fmt, time::Duration},
+    mosaik_groups::{Overview, keeping::HostingMode},
     mosaik_peers::{
         peer::PeerInfo,
         util::{

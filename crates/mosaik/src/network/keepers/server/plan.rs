@@ -2,7 +2,7 @@
 
 use {
     super::{Keeper, Refusal, Role, refusals::show},
-    crate::groups::Overview,
+    mosaik_groups::Overview,
     mosaik_peers::util::{
         inspection::{
             Probe,

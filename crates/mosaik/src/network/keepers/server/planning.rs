@@ -10,15 +10,13 @@ use {
         registry::{Command, State},
         survey::Survey,
     },
-    crate::{
-        groups::naming::SURVEY,
-        network::keepers::{
-            positional::{Caller, Received, ask, pack},
-            refusals::not_a_server,
-        },
+    crate::network::keepers::{
+        positional::{Caller, Received, ask, pack},
+        refusals::not_a_server,
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_groups::naming::SURVEY,
     mosaik_peers::util::{
         GroupId,
         inspection::{millis, node, plan::PlanState},

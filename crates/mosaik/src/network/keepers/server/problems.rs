@@ -2,7 +2,7 @@
 
 use {
     super::{Keeper, Refusal, Role, refusals::show},
-    crate::groups::{GroupStatus, Overview, Shared, Standing},
+    mosaik_groups::{GroupStatus, Overview, Shared, Standing},
     mosaik_peers::{
         credentials::Refused,
         tickets::Denial,

@@ -3,8 +3,8 @@
 
 use {
     super::{INTERVAL, Keeper, Refusal, kept_of, registry},
-    crate::groups::{GroupStatus, Overview, sweep::Scope},
     core::time::Duration,
+    mosaik_groups::{GroupStatus, Overview, sweep::Scope},
     mosaik_peers::util::{GroupId, inspection::node},
     mosaik_primitives::Digest,
     std::collections::BTreeSet,

@@ -5,11 +5,11 @@ mod tests;
 
 use {
     super::{Keeper, objects::wall_clock},
-    crate::groups::{
+    core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
+    mosaik_groups::{
         Overview,
         sweep::{Scope, Sweep},
     },
-    core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     mosaik_peers::util::{
         GroupId,
         inspection::{node, problem_kind},
@@ -209,7 +209,7 @@ impl Keeper {
     pub(super) fn waits_for_client(
         &self,
         id: &GroupId,
-        status: &crate::groups::GroupStatus,
+        status: &mosaik_groups::GroupStatus,
     ) -> bool {
         let state = self.state.borrow();
         let is_brought = status.voters().next().is_none() && status.leader.is_none()

@@ -6,8 +6,8 @@
 
 use {
     super::{Keeper, Refusal, kept_of, registry::Command},
-    crate::groups::{Overview, sweep::Scope},
     futures::future::try_join_all,
+    mosaik_groups::{Overview, sweep::Scope},
     mosaik_peers::util::GroupId,
     mosaik_protocol::consensus::Term,
     mosaik_state::cluster::{Fate, Generation},

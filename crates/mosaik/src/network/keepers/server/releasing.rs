@@ -8,8 +8,8 @@ use {
     super::{
         INTERVAL, Keeper, erasing::remove_group, holding::Question, kept_of, objects::wall_clock,
     },
-    crate::groups::{Overview, keeping::HeldTopics, sweep::Scope},
     core::time::Duration,
+    mosaik_groups::{Overview, keeping::HeldTopics, sweep::Scope},
     mosaik_peers::util::{GroupId, remove_directory},
     mosaik_primitives::Digest,
     mosaik_state::cluster::planner::Holding,

@@ -5,21 +5,19 @@
 
 use {
     super::{Keeper, kept_of},
-    crate::{
-        groups::{
-            Overview, Role,
-            leading::Leading,
-            naming::LEADERS,
-            sweep::{Scope, Sweep},
-        },
-        network::keepers::{
-            Refusal,
-            positional::{Caller, Received, ask, reply},
-            refusals::{not_a_server, stopping},
-        },
+    crate::network::keepers::{
+        Refusal,
+        positional::{Caller, Received, ask, reply},
+        refusals::{not_a_server, stopping},
     },
     core::time::Duration,
     futures::future::try_join_all,
+    mosaik_groups::{
+        Overview, Role,
+        leading::Leading,
+        naming::LEADERS,
+        sweep::{Scope, Sweep},
+    },
     mosaik_peers::{
         discovery::Location,
         util::{GroupId, PeerId, inspection::node},

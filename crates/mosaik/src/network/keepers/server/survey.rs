@@ -2,11 +2,11 @@
 
 use {
     super::Keeper,
-    crate::groups::{
+    core::time::Duration,
+    mosaik_groups::{
         Halted, Overview,
         sweep::{Scope, Sweep},
     },
-    core::time::Duration,
     mosaik_peers::util::{
         GroupId, blocking,
         inspection::{node, problem_kind},

@@ -12,10 +12,7 @@ mod writing;
 
 use {
     super::Keeper,
-    crate::{
-        groups::{MAX_HOLD, naming::BACKUPS},
-        network::keepers::positional::{Caller, ask},
-    },
+    crate::network::keepers::positional::{Caller, ask},
     bytes::Bytes,
     choice::{Choice, Chosen},
     core::{
@@ -24,6 +21,7 @@ use {
         time::Duration,
     },
     futures::future::join_all,
+    mosaik_groups::{MAX_HOLD, naming::BACKUPS},
     mosaik_peers::util::{PeerId, inspection::node},
     mosaik_primitives::Digest,
     mosaik_storage::BackUp,

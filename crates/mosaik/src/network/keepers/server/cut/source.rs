@@ -5,13 +5,10 @@ use {
         super::Keeper,
         wire::{Offer, Offered, Reply, Request, Selection, Step},
     },
-    crate::{
-        groups::{Hold, Overview, Term, naming::BACKUPS, records},
-        network::keepers::{
-            Refusal,
-            positional::{self, Received},
-            refusals::stopping,
-        },
+    crate::network::keepers::{
+        Refusal,
+        positional::{self, Received},
+        refusals::stopping,
     },
     core::{
         future::pending,
@@ -19,6 +16,7 @@ use {
         time::Duration,
     },
     futures::future::join_all,
+    mosaik_groups::{Hold, Overview, Term, naming::BACKUPS, records},
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId, inspection::node},

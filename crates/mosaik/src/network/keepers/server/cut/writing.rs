@@ -2,11 +2,9 @@
 
 use {
     super::{super::Keeper, choice::Choice},
-    crate::{
-        groups::{naming::GENERATIONS_FILE, records},
-        network::keepers::copies::Notes,
-    },
+    crate::network::keepers::copies::Notes,
     bytes::Bytes,
+    mosaik_groups::{naming::GENERATIONS_FILE, records},
     mosaik_peers::util::space::free_bytes,
     mosaik_protocol::consensus::{HardState, PeerKey},
     mosaik_storage::{BackUp, DiskOptions, Parts},

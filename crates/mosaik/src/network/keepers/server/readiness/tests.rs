@@ -5,10 +5,8 @@ use super::*;
 #[tokio::test]
 async fn only_a_halt_that_a_restart_ends_fails_the_liveness_probe() {
     use {
-        crate::{
-            groups::Halted,
-            network::{Network, Preset},
-        },
+        crate::network::{Network, Preset},
+        mosaik_groups::Halted,
         mosaik_primitives::Digest,
     };
     let directory = tempfile::tempdir().unwrap();
@@ -32,16 +30,14 @@ async fn only_a_halt_that_a_restart_ends_fails_the_liveness_probe() {
 #[tokio::test]
 async fn a_server_that_has_not_loaded_its_data_does_not_report_itself_as_blank() {
     use {
-        crate::{
-            groups::{GroupStatus, Halted},
-            network::{
-                Network, NetworkBuilder, Preset,
-                keepers::{
-                    Role,
-                    offsite::{Membership, Offsite, Owner},
-                },
+        crate::network::{
+            Network, NetworkBuilder, Preset,
+            keepers::{
+                Role,
+                offsite::{Membership, Offsite, Owner},
             },
         },
+        mosaik_groups::{GroupStatus, Halted},
         mosaik_primitives::Digest,
         tokio::sync::watch,
     };
