@@ -117,7 +117,7 @@ pub fn topic(bytes: &[u8]) -> bool {
 pub fn servers(bytes: &[u8]) -> bool {
     [
         crate::collections::wire::fuzz(bytes),
-        crate::network::keepers::fuzz(bytes),
+        mosaik_node::cluster::fuzz(bytes),
         crate::keepers::admin::fuzzing::wire(bytes),
     ]
     .contains(&true)

@@ -3,10 +3,10 @@
 use {
     crate::{
         keepers::{Role, Server},
-        network::{Network, NetworkBuilder, Preset},
         topics,
     },
     core::ops::Deref,
+    mosaik_node::{Network, NetworkBuilder, Preset},
     mosaik_peers::{discovery, util::impl_debug},
     mosaik_primitives::Digest,
     std::{io, sync::Arc},

@@ -16,10 +16,8 @@ pub use crate::ext::bench::{admitted_of, time_of_known_verdicts};
 #[cfg(feature = "tdx")]
 pub use crate::tee::tdx::Tdx;
 pub use {
-    crate::{
-        ext::revocations::{Unreadable, revocations_from_file, revocations_from_set},
-        network::renewal::Renewal,
-    },
+    crate::ext::revocations::{Unreadable, revocations_from_file, revocations_from_set},
+    mosaik_node::renewal::Renewal,
     mosaik_peers::tickets::{
         Changes, ChronoDuration, Claims, Denial, Duration, EdDsa, EdDsaSigningKey, Es256,
         Es256SigningKey, Es256k, Es256kSigningKey, Es384, Es384SigningKey, Es512, Es512SigningKey,

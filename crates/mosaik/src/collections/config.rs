@@ -6,9 +6,9 @@ use {
         migration::{Conversion, Migration},
         site::Site,
     },
-    crate::network::Secret,
     core::{num::NonZero, time::Duration},
     mosaik_groups::{ConsensusConfig, Groups, LogReplaySync, StateMachine, secrets::GroupSecret},
+    mosaik_node::Secret,
     mosaik_peers::{primitives::Digest, tickets::TicketValidator, util::impl_debug},
     parking_lot::Mutex,
     std::{

@@ -2,8 +2,8 @@
 
 use {
     super::{CollectionConfig, StoreId},
-    crate::network::Network,
     core::{fmt, future::Future, marker::PhantomData},
+    mosaik_node::Network,
 };
 
 /// Opens readers of one collection. Implemented by the types that `collection!` declares.

@@ -6,21 +6,19 @@ use {
         replicated::{collection_type::CollectionType, priority::Priority},
         value::RawKey,
     },
-    crate::{
-        collections::{
-            CollectionConfig, StoreId,
-            replicated::{Blueprint, Opening},
-            state::{
-                CellKind, KeyHasher, Keyed, Lease, Leases, List, MapKind, OnceKind, Schema,
-                SetKind, Single,
-            },
+    crate::collections::{
+        CollectionConfig, StoreId,
+        replicated::{Blueprint, Opening},
+        state::{
+            CellKind, KeyHasher, Keyed, Lease, Leases, List, MapKind, OnceKind, Schema, SetKind,
+            Single,
         },
-        network::keepers::Refusal,
     },
     core::{any::TypeId, cmp::Reverse},
     mosaik_groups::{
         ConsensusConfig, Groups, keeping::HostingMode, naming::TOPIC_PREFIX, secrets::GroupSecret,
     },
+    mosaik_node::cluster::Refusal,
     mosaik_peers::{tickets::TicketValidator, util::GroupId},
     mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},

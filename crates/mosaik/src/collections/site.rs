@@ -3,10 +3,10 @@
 
 use {
     super::{remote::Calls, replicated::service::Services},
-    crate::network::{Audience, Network, Preset, keepers},
     core::time::Duration,
     mosaik_groups::{Groups, sweep::Scope},
     mosaik_messaging::functions::Functions,
+    mosaik_node::{Audience, Network, Preset, cluster as keepers},
     mosaik_peers::{discovery::Discovery, util::GroupId},
     parking_lot::Mutex,
     std::sync::{Arc, Weak},

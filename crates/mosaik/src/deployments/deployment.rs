@@ -10,7 +10,7 @@ use {
         server::Serving,
         surface::{Item, Node},
     },
-    crate::network::Network,
+    mosaik_node::Network,
     tokio::sync::watch,
 };
 

@@ -4,15 +4,13 @@
 
 use {
     super::{canonical::hash, configuration::Access, fingerprint::DeploymentId},
-    crate::{
-        collections::{CollectionConfig, CollectionFromDef},
-        network::Network,
-    },
+    crate::collections::{CollectionConfig, CollectionFromDef},
     core::time::Duration,
     mosaik_messaging::{
         functions::{Functions, caller, handler},
         streams::{Streams, consumer, producer},
     },
+    mosaik_node::Network,
     mosaik_peers::{
         discovery::Discovery,
         primitives::{Datum, UniqueId},

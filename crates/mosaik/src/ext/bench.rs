@@ -1,7 +1,7 @@
 //! Entry points for the benchmarks of ticket validation.
 
 use {
-    crate::network::Network,
+    mosaik_node::Network,
     mosaik_peers::{
         peer::{PeerEntry, PeerInfo, Ticket},
         tickets::{Policy, TicketValidator},

@@ -1,8 +1,8 @@
 //! Opens declared functions on a [`Network`].
 
 use {
-    crate::network::Network,
     mosaik_messaging::functions::{CallContext, handler::BuilderError},
+    mosaik_node::Network,
     mosaik_peers::primitives::Datum,
 };
 

@@ -1,7 +1,8 @@
 //! Loads [`Revocations`] from a file or a replicated set.
 
 use {
-    crate::{collections::Set, network::Network},
+    crate::collections::Set,
+    mosaik_node::Network,
     mosaik_peers::{
         tickets::{Revocation, Revocations},
         util::{BlockingCalls, paths::anchored, warn_while_slow},

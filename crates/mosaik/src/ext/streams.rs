@@ -1,9 +1,9 @@
 //! Opens declared streams on a [`Network`].
 
 use {
-    crate::network::Network,
     core::marker::PhantomData,
     mosaik_messaging::streams::{StreamDef, consumer, definition::definition, producer},
+    mosaik_node::Network,
     mosaik_peers::{primitives::Datum, util::StreamId},
 };
 

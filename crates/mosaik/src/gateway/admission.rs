@@ -1,6 +1,6 @@
 //! Applies a gateway's own credentials to its callers. Each function takes a handle from `Network::acting_for`.
 
-use {crate::network::Network, mosaik_peers::credentials::Refused};
+use {mosaik_node::Network, mosaik_peers::credentials::Refused};
 
 /// Returns whether the node has credentials without the line `report-only`. A reload can change that.
 pub fn enforces_credentials(network: &Network) -> bool {

@@ -1,8 +1,8 @@
 //! [`Rivals`]: reports the functions for which a gateway's calls may reach more than one service.
 
 use {
-    crate::network::Network,
     core::time::Duration,
+    mosaik_node::Network,
     mosaik_peers::{
         discovery::Discovery,
         util::{

@@ -9,18 +9,16 @@ use {
         calls::{Call, ObjectRef, Piece},
         object::{Error, Object},
     },
-    crate::{
-        network::keepers::{
-            Keeper,
-            positional::{self, Caller, Message, Refused},
-        },
-        topics::state::Rules,
-    },
+    crate::topics::state::Rules,
     bytes::Bytes,
     core::time::Duration,
     futures::{Stream, StreamExt},
     mosaik_groups::naming::{ERRANDS, RELAYED_EXPORT},
     mosaik_messaging::functions::{CallError, Functions},
+    mosaik_node::cluster::{
+        Keeper,
+        positional::{self, Caller, Message, Refused},
+    },
     mosaik_peers::util::{GroupId, PeerId, inspection::report::TopicReport},
     serde::{Deserialize, Serialize},
     std::sync::Arc,

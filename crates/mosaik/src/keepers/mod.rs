@@ -29,17 +29,17 @@ mod object;
 mod server;
 mod topics;
 
-use {
-    crate::network::control::{self, Refused, Verified},
-    std::path::Path,
-};
 pub use {
-    crate::network::keepers::{ClusterId, FeatureLevel, Role, RoleError, ServerLevel},
     admin::{Cluster, Grants, Limit, export_backup},
+    mosaik_node::cluster::{ClusterId, FeatureLevel, Role, RoleError, ServerLevel},
     mosaik_peers::util::inspection::plan::{Plan, PlanState, PlannedServer, PlannedStep},
     mosaik_state::cluster::grants::{Grant, Right},
     object::{Erasure, Error, Listing, Object, ObjectState, Selection},
     server::Server,
+};
+use {
+    mosaik_node::control::{self, Refused, Verified},
+    std::path::Path,
 };
 
 /// Implements `mosaik group verify`. Blocks, and fails once `wanted` returns `false`.

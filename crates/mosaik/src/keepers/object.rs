@@ -3,11 +3,11 @@
 use {
     crate::{
         collections::{StoreId, description::Description},
-        network::keepers::ClusterId,
         topics::state::root,
     },
     core::fmt,
     mosaik_groups::naming::TOPIC_PREFIX,
+    mosaik_node::cluster::ClusterId,
     mosaik_peers::util::{GroupId, texts},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Generation, MachineDescription},

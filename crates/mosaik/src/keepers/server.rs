@@ -2,11 +2,11 @@
 
 use {
     super::{admin, collections::CollectionServer, topics},
-    crate::network::{
-        Network,
-        keepers::{Keeper, RoleError},
-    },
     core::convert::Infallible,
+    mosaik_node::{
+        Network,
+        cluster::{Keeper, RoleError},
+    },
     mosaik_peers::{discovery::Validators, tickets::TicketValidator},
     std::sync::Arc,
 };

@@ -2,13 +2,12 @@
 
 use {
     super::{Context, Machine, Position, wire},
-    crate::network::keepers::positional::Message,
     bytes::Bytes,
     mosaik_machines::{
         Batch, Build, Encoded, Entry, Link, Order, Origin, Place, Replica, Timers, View,
     },
-    mosaik_primitives::Datum,
-    mosaik_primitives::Digest,
+    mosaik_node::cluster::positional::Message,
+    mosaik_primitives::{Datum, Digest},
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, io, sync::LazyLock},
 };

@@ -7,8 +7,8 @@
 pub use mosaik_attest::cca::{Admission, Cca, Claims, Measurement, PlatformKey, Token, verify};
 use {
     super::own_ticket::{self, Issued, Issuer},
-    crate::network::Network,
     mosaik_attest::{Platform, Refusal, tsm},
+    mosaik_node::Network,
     mosaik_peers::{discovery::Discovery, peer::Ticket, util::impl_debug},
 };
 

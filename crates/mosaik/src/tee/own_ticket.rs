@@ -1,7 +1,6 @@
 //! What all platforms share in issuing and renewing the local node's ticket.
 
 use {
-    crate::network::{Network, renewal::Renewal},
     chrono::{DateTime, TimeDelta, Utc},
     core::time::Duration,
     futures::{FutureExt, future::ok},
@@ -9,6 +8,7 @@ use {
         KeyOrigin, Platform, Refusal, Statement,
         tsm::{self, Reader, Source},
     },
+    mosaik_node::{Network, renewal::Renewal},
     mosaik_peers::{
         discovery::Discovery,
         peer::{Ticket, TicketClass},
@@ -34,7 +34,7 @@ pub(super) struct Issuer {
 
 pub(super) mod sealed {
     pub trait Sealed {}
-    impl Sealed for crate::network::Network {}
+    impl Sealed for mosaik_node::Network {}
 }
 
 /// Defines the common methods of a platform's operations, which hold an [`Issuer`] in this field.

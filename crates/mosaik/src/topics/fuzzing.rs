@@ -5,8 +5,8 @@ use {
         state::{Command, Operation, Settings, State},
         wire::{Call, Reply},
     },
-    crate::network::keepers::positional::Message,
     bytes::Bytes,
+    mosaik_node::cluster::positional::Message,
     mosaik_primitives::Datum,
     mosaik_storage::segments::verify,
 };

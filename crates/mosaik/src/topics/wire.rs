@@ -5,11 +5,11 @@ use {
         Error, Start,
         state::{Claim, Filter, Operation, Outcome, Place, Rank, Reach, Settings, Turn, Type},
     },
-    crate::network::keepers::positional::Caller,
     bytes::Bytes,
     core::time::Duration,
     mosaik_groups::naming::TOPICS,
     mosaik_messaging::functions::Functions,
+    mosaik_node::cluster::positional::Caller,
     mosaik_peers::{
         discovery::Discovery,
         peer::PeerInfo,

@@ -8,13 +8,13 @@
 
 use {
     super::{ManifestError, Member, Route, Zone, member::Parent, trust::Trust},
-    crate::network::Network,
     chrono::Utc,
     core::time::Duration,
     mosaik_messaging::{
         functions::{Caller, handler},
         streams::{Consumer, Producer},
     },
+    mosaik_node::Network,
     mosaik_peers::{
         peer::{PeerEntry, TicketClass},
         primitives::Datum,

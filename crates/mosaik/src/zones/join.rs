@@ -11,17 +11,15 @@ use {
         register::{Register, RegisterWarden},
         trust::Trust,
     },
-    crate::{
-        network::{self, DeriveError, Guard, Network},
-        tee::{
-            KeyOrigin, Platform,
-            tdx::{Measurements, NetworkTdxError, NetworkTdxExt, Tdx},
-            tsm::{self, Source},
-        },
+    crate::tee::{
+        KeyOrigin, Platform,
+        tdx::{Measurements, NetworkTdxError, NetworkTdxExt, Tdx},
+        tsm::{self, Source},
     },
     core::{pin::pin, time::Duration},
     futures::{FutureExt, future::BoxFuture},
     mosaik_groups::NodeStore,
+    mosaik_node::{self as network, DeriveError, Guard, Network},
     mosaik_peers::{
         discovery::Held,
         util::{blocking, impl_debug},

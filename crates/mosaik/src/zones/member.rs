@@ -7,9 +7,10 @@ use {
         orders::can_lose,
         trust::{Trust, measurements_of},
     },
-    crate::{network::Network, tee::tdx::NetworkTdxError},
+    crate::tee::tdx::NetworkTdxError,
     core::{ops::Deref, time::Duration},
     mosaik_messaging::{functions::Functions, streams::Streams},
+    mosaik_node::Network,
     mosaik_peers::{
         discovery::Discovery,
         util::{blocking, impl_debug},

@@ -364,7 +364,8 @@ mosaik_peers::util::pinned::shapes!("zone orders": OrderError, Order, Request, R
 mod tests {
     use {
         super::*,
-        crate::{Network, SecretKey, network::Preset, zones::Zone},
+        crate::{SecretKey, zones::Zone},
+        mosaik_node::{Network, Preset},
     };
 
     // Guarantees: A3

@@ -6,14 +6,12 @@
 
 use {
     super::keyring::StoreCipher,
-    crate::{
-        collections::{CollectionConfig, Map},
-        network::Network,
-    },
+    crate::collections::{CollectionConfig, Map},
     bytes::Bytes,
     core::{future::ready, time::Duration},
     futures::{FutureExt, future::BoxFuture},
     mosaik_groups::{ConsensusConfig, MergePolicy, Permit, Warden},
+    mosaik_node::Network,
     mosaik_peers::{
         transport::tasks::Tasks,
         util::{GroupId, PeerId},

@@ -2,8 +2,9 @@
 
 use {
     super::{JoinBuilder, Manifest, ManifestError, OwnerKey},
-    crate::{network::Network, tee::tdx::CollateralStore},
+    crate::tee::tdx::CollateralStore,
     chrono::Utc,
+    mosaik_node::Network,
     mosaik_primitives::{Digest, UniqueId},
     std::borrow::Cow,
 };

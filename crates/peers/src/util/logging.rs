@@ -7,6 +7,12 @@
 const TARGETS: &[(&str, &str)] = &[
     ("mosaik_groups", "mosaik::groups"),
     ("mosaik_messaging", "mosaik"),
+    (
+        "mosaik_node::cluster::keeper",
+        "mosaik::network::keepers::server",
+    ),
+    ("mosaik_node::cluster", "mosaik::network::keepers"),
+    ("mosaik_node", "mosaik::network"),
     ("mosaik_peers", "mosaik"),
 ];
 

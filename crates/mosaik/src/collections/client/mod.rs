@@ -32,7 +32,7 @@ mod set;
 
 use {
     super::{CollectionConfig, Error, Key, StoreId, value::Encoded},
-    crate::network::Network,
+    mosaik_node::Network,
 };
 
 pub use {

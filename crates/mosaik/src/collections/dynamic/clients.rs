@@ -8,28 +8,26 @@ use {
         queue::{self, pushed},
         replacing::check_replaced,
     },
-    crate::{
-        collections::{
-            CollectionConfig, Error, Progress, RetryPolicy, StoreId, Version,
-            claims::{detached::QueueLease, repairs::Jobs},
-            client::client,
-            error::invalid,
-            reading::jobs::without_priority,
-            remote::{
-                Listing, Remote, Watch,
-                pages::{Page, Pieces},
-            },
-            state::{
-                CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, Repair,
-                SetKind, Single, SingleOperation,
-            },
-            wire::{Selection, Window},
+    crate::collections::{
+        CollectionConfig, Error, Progress, RetryPolicy, StoreId, Version,
+        claims::{detached::QueueLease, repairs::Jobs},
+        client::client,
+        error::invalid,
+        reading::jobs::without_priority,
+        remote::{
+            Listing, Remote, Watch,
+            pages::{Page, Pieces},
         },
-        network::Network,
+        state::{
+            CellKind, Item, Keyed, KeyedOperation, MapKind, QueueOperation, Raw, Repair, SetKind,
+            Single, SingleOperation,
+        },
+        wire::{Selection, Window},
     },
     bytes::Bytes,
     core::time::Duration,
     futures::{StreamExt, stream},
+    mosaik_node::Network,
     mosaik_peers::{
         dynamic::{Shape, Value},
         util::leases::{Action, LeaseId},

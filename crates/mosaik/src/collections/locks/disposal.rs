@@ -1,20 +1,18 @@
 //! [`Disposal`]: lets a node erase a lock from disk without its fencing tokens going backwards.
 
 use {
-    crate::{
-        collections::{
-            Error,
-            machine::Packed,
-            replicated::Replicated,
-            state::{
-                State,
-                snapshot::{Command, Content, encode},
-                timers::{millis, token_step, token_time},
-            },
+    crate::collections::{
+        Error,
+        machine::Packed,
+        replicated::Replicated,
+        state::{
+            State,
+            snapshot::{Command, Content, encode},
+            timers::{millis, token_step, token_time},
         },
-        network::Network,
     },
     mosaik_groups::TokenFloor,
+    mosaik_node::Network,
     std::{io, sync::Arc, time::UNIX_EPOCH},
 };
 

@@ -2,20 +2,17 @@
 
 use {
     super::{Packed, Served},
-    crate::{
-        Network,
-        collections::{
-            self, Cell, CollectionConfig, Error, Lock, Locks, Map, Once, PriorityQueue, Set,
-            replicated::{Replicated, Role, Typed},
-            state::{
-                State,
-                snapshot::{Command, encode},
-            },
+    crate::collections::{
+        self, Cell, CollectionConfig, Error, Lock, Locks, Map, Once, PriorityQueue, Set,
+        replicated::{Replicated, Role, Typed},
+        state::{
+            State,
+            snapshot::{Command, encode},
         },
-        network::{Preset, keepers},
     },
     futures::future::join_all,
     mosaik_groups::{Halted, sweep::Scope},
+    mosaik_node::{Network, Preset, cluster as keepers},
     mosaik_peers::primitives::Digest,
     mosaik_state::cluster::Level,
     testkit::future::{until, within},

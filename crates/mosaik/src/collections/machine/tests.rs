@@ -2,22 +2,19 @@
 
 use {
     super::{Served, *},
-    crate::{
-        Network,
-        collections::{
-            CollectionConfig,
-            replicated::{Blueprint, Opening, Replicated, Role},
-            state::{
-                CellKind, Item, KeyHasher, Keyed, LeaseOperation, Leases, List, MapKind, OnceKind,
-                Queue, QueueOperation, Raw, Schema, SetKind, Single, State,
-                snapshot::{Command, Content, encode},
-                succession::Transition,
-            },
+    crate::collections::{
+        CollectionConfig,
+        replicated::{Blueprint, Opening, Replicated, Role},
+        state::{
+            CellKind, Item, KeyHasher, Keyed, LeaseOperation, Leases, List, MapKind, OnceKind,
+            Queue, QueueOperation, Raw, Schema, SetKind, Single, State,
+            snapshot::{Command, Content, encode},
+            succession::Transition,
         },
-        network::Preset,
     },
     core::time::Duration,
     mosaik_groups::ConsensusConfig,
+    mosaik_node::{Network, Preset},
     mosaik_peers::primitives::Digest,
 };
 

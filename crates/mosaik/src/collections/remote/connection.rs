@@ -2,20 +2,14 @@
 
 use {
     super::ClientState,
-    crate::{
-        collections::{
-            reading::ContentAccess,
-            replicated::service::{self, Pages},
-            site::Site,
-            state::{Item, Schemas, State},
-            wire::{
-                self, Call, Fault, Page, Refusal, Reply, Request, Scan, Sequence, Types,
-                witness::Witness,
-            },
-        },
-        network::keepers::{
-            client::handshakes::note_stamp,
-            positional::{self, Body, Caller, Message, Refused},
+    crate::collections::{
+        reading::ContentAccess,
+        replicated::service::{self, Pages},
+        site::Site,
+        state::{Item, Schemas, State},
+        wire::{
+            self, Call, Fault, Page, Refusal, Reply, Request, Scan, Sequence, Types,
+            witness::Witness,
         },
     },
     core::{
@@ -28,6 +22,10 @@ use {
         naming::{CALL, SCAN},
     },
     mosaik_messaging::functions::CallError,
+    mosaik_node::cluster::{
+        client::handshakes::note_stamp,
+        positional::{self, Body, Caller, Message, Refused},
+    },
     mosaik_peers::{
         tickets::Policy,
         util::{GroupId, PeerId, leases::history_mark},

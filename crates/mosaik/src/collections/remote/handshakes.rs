@@ -3,13 +3,11 @@
 
 use {
     super::connection::Connection,
-    crate::{
-        collections::wire::{Fault, Refusal, Reply, Request},
-        network::keepers::{Located, client::handshakes::rank_answer},
-    },
+    crate::collections::wire::{Fault, Refusal, Reply, Request},
     core::time::Duration,
     futures::future::{BoxFuture, Either, select},
     mosaik_groups::{keeping::HostingMode, naming::KEEPERS},
+    mosaik_node::cluster::{Located, client::handshakes::rank_answer},
     mosaik_peers::util::{FunctionId, PeerId, inspection::node},
     mosaik_primitives::{Digest, backoff::Backoff},
     mosaik_state::{

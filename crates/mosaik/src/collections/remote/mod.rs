@@ -20,12 +20,12 @@ use {
         value::RawKey,
         wire::{Answer, Author, Fault, Read, Request, Type, Write},
     },
-    crate::network::Network,
     batches::Batcher,
     bytes::Bytes,
     connection::{Connection, RETRY_DELAY},
     core::{ops::Deref, time::Duration},
     handshakes::Migrating,
+    mosaik_node::Network,
     mosaik_peers::{
         tickets::Policy,
         transport::tasks::Tasks,

@@ -3,11 +3,9 @@
 
 use {
     super::connection::{Connection, RETRY_DELAY, SLOW_CALL_THRESHOLD},
-    crate::{
-        collections::wire::{Answer, Fault, HEARTBEAT, Read, Refusal, Request, Sequence},
-        network::keepers::client::{self, Route},
-    },
+    crate::collections::wire::{Answer, Fault, HEARTBEAT, Read, Refusal, Request, Sequence},
     core::time::Duration,
+    mosaik_node::cluster::client::{self, Route},
     mosaik_peers::util::{Backoff, PeerId},
     mosaik_state::request::{Repeat, Session, Timeouts},
     tokio::time::{Instant, sleep, timeout_at},

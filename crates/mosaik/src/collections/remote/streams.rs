@@ -2,14 +2,11 @@
 
 use {
     super::{Remote, route::timeouts},
-    crate::{
-        collections::{
-            Change, Error, Unreadable, Update, Version,
-            replicated::service::Pages,
-            state::Item,
-            wire::{Fault, Page, Part, Refusal, Scan, Selection, unpack},
-        },
-        network::keepers::client::{self, Route},
+    crate::collections::{
+        Change, Error, Unreadable, Update, Version,
+        replicated::service::Pages,
+        state::Item,
+        wire::{Fault, Page, Part, Refusal, Scan, Selection, unpack},
     },
     bytes::Bytes,
     core::{cell::RefCell, time::Duration},
@@ -17,6 +14,7 @@ use {
         StreamExt,
         stream::{self, BoxStream},
     },
+    mosaik_node::cluster::client::{self, Route},
     mosaik_peers::util::PeerId,
     mosaik_state::{cluster::Stamp, request::Repeat},
     tokio::time::Instant,

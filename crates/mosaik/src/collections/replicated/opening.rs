@@ -5,23 +5,21 @@ use {
         Gate, Replicated, background::BackgroundTasks, collection_type::CollectionType,
         permit::WritePermission,
     },
-    crate::{
-        collections::{
-            CollectionConfig, StoreId, When,
-            config::VERSION,
-            description::Order,
-            machine::{Machine, Served, Store, ticking::Ticker},
-            reading::{ContentAccess, Reader},
-            site::Site,
-            state::{Schema, State},
-            type_names,
-        },
-        network::Network,
+    crate::collections::{
+        CollectionConfig, StoreId, When,
+        config::VERSION,
+        description::Order,
+        machine::{Machine, Served, Store, ticking::Ticker},
+        reading::{ContentAccess, Reader},
+        site::Site,
+        state::{Schema, State},
+        type_names,
     },
     mosaik_groups::{
         GroupBuilder, GroupConfig, GroupKey, LeadershipPreference, naming::Naming,
         secrets::GroupSecret,
     },
+    mosaik_node::Network,
     mosaik_peers::{
         tickets::TicketValidator,
         util::{GroupId, level},

@@ -1,12 +1,10 @@
 //! A server's readiness when one of its collections halts.
 
 use {
-    crate::{
-        collections::Map,
-        network::{Network, Preset, keepers::Role},
-    },
+    crate::collections::Map,
     core::time::Duration,
     mosaik_groups::{Halted, sweep::Scope},
+    mosaik_node::{Network, Preset, cluster::Role},
     mosaik_primitives::Digest,
 };
 

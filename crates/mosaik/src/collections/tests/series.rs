@@ -1,12 +1,10 @@
 //! The series that a node exports while it has streams and collections.
 
 use {
-    crate::{
-        collections::{CollectionConfig, Map},
-        network::{Network, Preset, prometheus::recorder::Recorder},
-    },
+    crate::collections::{CollectionConfig, Map},
     core::time::Duration,
     mosaik_groups::ConsensusConfig,
+    mosaik_node::{Network, Preset, prometheus::recorder::Recorder},
     mosaik_primitives::{Digest, ShortFmtExt},
     std::collections::BTreeSet,
 };

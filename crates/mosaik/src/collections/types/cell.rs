@@ -7,18 +7,16 @@
 
 use {
     super::handle::{handle, single},
-    crate::{
-        collections::{
-            CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            reading::unreadable::Place,
-            replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
-            type_names,
-            value::Encoded,
-        },
-        network::Network,
+    crate::collections::{
+        CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
+        reading::unreadable::Place,
+        replicated::{Blueprint, Opening, Replicated, Role, Typed},
+        state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
+        type_names,
+        value::Encoded,
     },
     core::{future::Future, marker::PhantomData},
+    mosaik_node::Network,
 };
 
 /// A replicated optional value.

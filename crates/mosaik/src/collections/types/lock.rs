@@ -1,29 +1,27 @@
 //! [`Lock`]: a distributed lock.
 
 use {
-    crate::{
-        collections::{
-            CollectionConfig, Error, StoreId, Token, Version, When,
-            locks::{
-                disposal::Disposal,
-                holding::Holding,
-                target::{LockStatus, LockTarget},
-                turns::{Step, Waiter},
-            },
-            reading::recovery_notice::RecoveryNotice,
-            replicated::{
-                Blueprint, Opening, Replicated, Role, Typed,
-                collection_type::LOCK_DESCRIPTION,
-                lifecycle::lifecycle,
-                release::{release_in_background, release_with_retry},
-            },
-            state::{Lease, LeaseOperation, Raw, Schema, timers},
-            when::Pending,
+    crate::collections::{
+        CollectionConfig, Error, StoreId, Token, Version, When,
+        locks::{
+            disposal::Disposal,
+            holding::Holding,
+            target::{LockStatus, LockTarget},
+            turns::{Step, Waiter},
         },
-        network::Network,
+        reading::recovery_notice::RecoveryNotice,
+        replicated::{
+            Blueprint, Opening, Replicated, Role, Typed,
+            collection_type::LOCK_DESCRIPTION,
+            lifecycle::lifecycle,
+            release::{release_in_background, release_with_retry},
+        },
+        state::{Lease, LeaseOperation, Raw, Schema, timers},
+        when::Pending,
     },
     core::{future::Future, time::Duration},
     mosaik_groups::GroupStatus,
+    mosaik_node::Network,
     mosaik_peers::util::{
         GroupId, PeerId, impl_debug,
         leases::{Action, LeaseId},

@@ -2,20 +2,18 @@
 
 use {
     super::lock::{Attempt, DEFAULT_LEASE, MIN_LEASE},
-    crate::{
-        collections::{
-            CollectionConfig, Error, Guard, StoreId, When,
-            locks::{holding::Holding, target::LockTarget},
-            replicated::{
-                Blueprint, Opening, Replicated, Role, Typed, collection_type::LOCKS_DESCRIPTION,
-                lifecycle::lifecycle,
-            },
-            state::{Leases, Schema},
+    crate::collections::{
+        CollectionConfig, Error, Guard, StoreId, When,
+        locks::{holding::Holding, target::LockTarget},
+        replicated::{
+            Blueprint, Opening, Replicated, Role, Typed, collection_type::LOCKS_DESCRIPTION,
+            lifecycle::lifecycle,
         },
-        network::Network,
+        state::{Leases, Schema},
     },
     core::time::Duration,
     mosaik_groups::GroupStatus,
+    mosaik_node::Network,
     mosaik_peers::util::{GroupId, PeerId},
 };
 

@@ -7,23 +7,21 @@
 
 use {
     super::handle::handle,
-    crate::{
-        collections::{
-            CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Unreadable, Value,
-            Version, WRITER,
-            error::WriteRejection,
-            reading::{replacing::Exchange, try_key, unreadable::Place},
-            replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            state::{
-                self, Entry, Item, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, Schema,
-                timers::millis,
-            },
-            type_names,
-            value::Encoded,
+    crate::collections::{
+        CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Unreadable, Value,
+        Version, WRITER,
+        error::WriteRejection,
+        reading::{replacing::Exchange, try_key, unreadable::Place},
+        replicated::{Blueprint, Opening, Replicated, Role, Typed},
+        state::{
+            self, Entry, Item, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, Schema,
+            timers::millis,
         },
-        network::Network,
+        type_names,
+        value::Encoded,
     },
     core::{borrow::Borrow, future::Future, hash::Hash, marker::PhantomData, time::Duration},
+    mosaik_node::Network,
     mosaik_primitives::backoff::Backoff,
 };
 

@@ -2,19 +2,17 @@
 
 use {
     super::handle::{handle, single},
-    crate::{
-        collections::{
-            CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            config::warn_if_split_brain_possible,
-            reading::unreadable::Place,
-            replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            state::{Item, OnceKind, Raw, Schema, Single, SingleOperation},
-            type_names,
-            value::Encoded,
-        },
-        network::Network,
+    crate::collections::{
+        CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
+        config::warn_if_split_brain_possible,
+        reading::unreadable::Place,
+        replicated::{Blueprint, Opening, Replicated, Role, Typed},
+        state::{Item, OnceKind, Raw, Schema, Single, SingleOperation},
+        type_names,
+        value::Encoded,
     },
     core::{future::Future, marker::PhantomData},
+    mosaik_node::Network,
 };
 
 /// A replicated value that can be written only once.

@@ -12,17 +12,14 @@ mod unreadable;
 pub use admission::Admission;
 use {
     super::handle::handle,
-    crate::{
-        collections::{
-            CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
-            description::Order,
-            reading::{jobs::without_priority, unreadable::Place},
-            replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            state::{KeyHasher, Pushed, Queue, QueueOperation, Raw, Schema},
-            type_names,
-            value::Encoded,
-        },
-        network::Network,
+    crate::collections::{
+        CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
+        description::Order,
+        reading::{jobs::without_priority, unreadable::Place},
+        replicated::{Blueprint, Opening, Replicated, Role, Typed},
+        state::{KeyHasher, Pushed, Queue, QueueOperation, Raw, Schema},
+        type_names,
+        value::Encoded,
     },
     core::{
         borrow::Borrow,
@@ -31,6 +28,7 @@ use {
         marker::PhantomData,
         ops::{Bound, RangeBounds},
     },
+    mosaik_node::Network,
 };
 
 /// A replicated queue of keyed entries, ordered by priority.

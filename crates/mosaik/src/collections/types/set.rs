@@ -2,20 +2,18 @@
 
 use {
     super::handle::handle,
-    crate::{
-        collections::{
-            CollectionConfig, Error, Key, READER, StoreId, Unreadable, Version, WRITER,
-            reading::try_key,
-            replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            state::{
-                Entry, Item, KeyHasher, Keyed, KeyedOperation, Raw, Schema, SetKind, timers::millis,
-            },
-            type_names,
-            value::Encoded,
+    crate::collections::{
+        CollectionConfig, Error, Key, READER, StoreId, Unreadable, Version, WRITER,
+        reading::try_key,
+        replicated::{Blueprint, Opening, Replicated, Role, Typed},
+        state::{
+            Entry, Item, KeyHasher, Keyed, KeyedOperation, Raw, Schema, SetKind, timers::millis,
         },
-        network::Network,
+        type_names,
+        value::Encoded,
     },
     core::{borrow::Borrow, future::Future, hash::Hash, marker::PhantomData, time::Duration},
+    mosaik_node::Network,
 };
 
 /// A replicated set.

@@ -2,18 +2,16 @@
 
 use {
     super::handle::handle,
-    crate::{
-        collections::{
-            CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
-            reading::unreadable::Place,
-            replicated::{Blueprint, Opening, Replicated, Role, Typed},
-            state::{Item, List, ListOperation, Raw, Schema},
-            type_names,
-            value::Encoded,
-        },
-        network::Network,
+    crate::collections::{
+        CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
+        reading::unreadable::Place,
+        replicated::{Blueprint, Opening, Replicated, Role, Typed},
+        state::{Item, List, ListOperation, Raw, Schema},
+        type_names,
+        value::Encoded,
     },
     core::{future::Future, marker::PhantomData},
+    mosaik_node::Network,
     std::vec::Vec as StdVec,
 };
 

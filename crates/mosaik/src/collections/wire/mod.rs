@@ -536,7 +536,7 @@ impl From<Fault> for Error<()> {
 
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(bytes: &[u8]) -> bool {
-    use {crate::network::keepers::positional::Message, mosaik_primitives::Datum};
+    use {mosaik_node::cluster::positional::Message, mosaik_primitives::Datum};
     [
         Message::<Call<Request>>::decode(bytes).is_ok(),
         Message::<Call<Scan>>::decode(bytes).is_ok(),

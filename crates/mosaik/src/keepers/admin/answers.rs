@@ -6,26 +6,24 @@ use {
         transfer::no_machines,
         wire::{Answer, Head, Reply, Request},
     },
-    crate::{
-        keepers::{
-            calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
-            collections::CollectionServer,
-            forwarding::ForwardedRequest,
-            object::{Details, Error, Object, ObjectState, rule_names},
-            topics,
-        },
-        network::{
-            Network,
-            keepers::{
-                Keeper, RoleError,
-                positional::{Received, pack, reply},
-            },
-        },
+    crate::keepers::{
+        calls::{Asker, Call, ObjectRef, Outlet, Piece, Refusal},
+        collections::CollectionServer,
+        forwarding::ForwardedRequest,
+        object::{Details, Error, Object, ObjectState, rule_names},
+        topics,
     },
     bytes::Bytes,
     core::time::Duration,
     futures::future::join_all,
     mosaik_groups::naming::{ADMIN, ERRANDS, EXPORT, RELAYED_EXPORT},
+    mosaik_node::{
+        Network,
+        cluster::{
+            Keeper, RoleError,
+            positional::{Received, pack, reply},
+        },
+    },
     mosaik_peers::{
         discovery::Discovery,
         util::{GroupId, slots::Slots},

@@ -5,13 +5,11 @@ use {
         file::{FIRST_LINE, Reader},
         wire::{Reply, Request},
     },
-    crate::{
-        keepers::{
-            calls::{Call, Piece},
-            object::Object,
-        },
-        network::keepers::positional::Message,
+    crate::keepers::{
+        calls::{Call, Piece},
+        object::Object,
     },
+    mosaik_node::cluster::positional::Message,
     mosaik_peers::util::GroupId,
     mosaik_primitives::Datum,
     mosaik_state::{
@@ -63,10 +61,7 @@ pub(crate) fn export(bytes: &[u8]) -> bool {
 
 #[test]
 fn random_messages_and_exports_cause_no_panic() {
-    use {
-        crate::{collections, network::keepers},
-        mosaik_primitives::prng::Prng,
-    };
+    use {crate::collections, mosaik_node::cluster as keepers, mosaik_primitives::prng::Prng};
     // Small numbers select variants and give lengths that fit.
     fn message(random: &mut Prng) -> Vec<u8> {
         let mut bytes = Vec::new();

@@ -3,11 +3,9 @@
 
 use {
     super::{Error, Grants, Limit, answers::unknown, wire::Request},
-    crate::{
-        network::keepers::{Keeper, Refusal},
-        topics::wire::unix_ms,
-    },
+    crate::topics::wire::unix_ms,
     core::fmt,
+    mosaik_node::cluster::{Keeper, Refusal},
     mosaik_peers::{
         credentials::{Access, Holder},
         peer::PeerInfo,

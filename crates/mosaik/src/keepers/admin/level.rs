@@ -2,7 +2,7 @@
 
 use {
     super::{Cluster, Error},
-    crate::network::keepers::{FeatureLevel, Order},
+    mosaik_node::cluster::{FeatureLevel, Order},
 };
 
 impl Cluster {

@@ -20,22 +20,20 @@ use {
         calls::{self, Call, ObjectRef, Piece},
         object::{Erasure, Error, Listing, Object, Selection},
     },
-    crate::{
-        collections::CollectionConfig,
-        network::{
-            Network, Secret,
-            keepers::{
-                ClusterId, Locator,
-                positional::{Body, Caller},
-            },
-        },
-    },
+    crate::collections::CollectionConfig,
     core::time::Duration,
     mosaik_groups::{
         naming::{ADMIN, EXPORT},
         secrets::GroupSecret,
     },
     mosaik_messaging::functions::Functions,
+    mosaik_node::{
+        Network, Secret,
+        cluster::{
+            ClusterId, Locator,
+            positional::{Body, Caller},
+        },
+    },
     mosaik_peers::{
         discovery::Discovery,
         util::{PeerId, impl_debug},

@@ -5,15 +5,13 @@ use {
         CALL_TIMEOUT, Cluster, RETRY_DELAY,
         wire::{Answer, Request},
     },
-    crate::{
-        keepers::{calls::Refusal, object::Error},
-        network::keepers::{
-            Located,
-            client::{self, Route},
-            positional,
-        },
-    },
+    crate::keepers::{calls::Refusal, object::Error},
     core::time::Duration,
+    mosaik_node::cluster::{
+        Located,
+        client::{self, Route},
+        positional,
+    },
     mosaik_peers::util::{Backoff, PeerId},
     mosaik_state::{
         cluster::{Rank, Timing},

@@ -2,8 +2,8 @@
 
 use {
     super::{Cluster, Error},
-    crate::network::keepers::{Order, Outcome, client::send_order},
     core::time::Duration,
+    mosaik_node::cluster::{Order, Outcome, client::send_order},
     mosaik_peers::util::inspection::{millis, plan::Plan},
     mosaik_primitives::Digest,
 };

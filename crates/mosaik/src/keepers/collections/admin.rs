@@ -11,9 +11,9 @@ use {
             calls::{Asker, Outlet},
             object::{Error, Object, ObjectState},
         },
-        network::keepers::{Named, Refusal},
     },
     bytes::Bytes,
+    mosaik_node::cluster::{Named, Refusal},
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{

@@ -11,13 +11,7 @@ mod tests;
 
 use {
     super::{Server, topics},
-    crate::{
-        collections::description::{Description, validators},
-        network::{
-            Network,
-            keepers::{CollectionHost, Keeper, Named, Refusal, RoleError, refusals},
-        },
-    },
+    crate::collections::description::{Description, validators},
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
     mosaik_groups::{
@@ -25,6 +19,10 @@ use {
         naming::TOPIC_PREFIX,
         peer_policy::Intent,
         sweep::{Scope, Sweep},
+    },
+    mosaik_node::{
+        Network,
+        cluster::{CollectionHost, Keeper, Named, Refusal, RoleError, refusals},
     },
     mosaik_peers::{
         discovery::Discovery,

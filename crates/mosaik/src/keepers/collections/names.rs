@@ -3,15 +3,13 @@
 
 use {
     super::CollectionServer,
-    crate::{
-        collections::{
-            description::Description,
-            state::{snapshot, succession::Transition},
-        },
-        network::keepers::{Refusal, refusals},
+    crate::collections::{
+        description::Description,
+        state::{snapshot, succession::Transition},
     },
     futures::{StreamExt, stream::FuturesUnordered},
     mosaik_groups::{Overview, peer_policy::Intent},
+    mosaik_node::cluster::{Refusal, refusals},
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId, texts::STRANDED},

@@ -5,10 +5,8 @@
 
 use {
     super::{CollectionServer, review::Open},
-    crate::{
-        collections::state::succession::{Phase, Transition},
-        network::keepers::Refusal,
-    },
+    crate::collections::state::succession::{Phase, Transition},
+    mosaik_node::cluster::Refusal,
     mosaik_state::cluster::registry::Command,
 };
 

@@ -9,7 +9,6 @@ use {
             state::succession::{Phase, Seal, Transition},
         },
         keepers::topics,
-        network::keepers::Refusal,
     },
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     futures::future::join_all,
@@ -17,6 +16,7 @@ use {
         NoOp,
         sweep::{Scope, Sweep},
     },
+    mosaik_node::cluster::Refusal,
     mosaik_peers::util::{GroupId, inspection::problem_kind},
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{

@@ -8,10 +8,10 @@ use {
             replicated::{Role, Typed},
         },
         keepers::{self, Cluster, Grant, Right, Server},
-        network::{Network, Preset},
     },
     core::time::Duration,
     futures::future::join_all,
+    mosaik_node::{Network, Preset},
     mosaik_peers::credentials::{Holder, Root},
     mosaik_primitives::Digest,
     mosaik_state::collections::{

@@ -5,16 +5,14 @@
 
 use {
     super::TopicServer,
-    crate::{
-        network::keepers::positional::{Message, Received},
-        topics::{
-            Error,
-            wire::{Call, MAX_BUNDLED, Refusal, Replies},
-        },
+    crate::topics::{
+        Error,
+        wire::{Call, MAX_BUNDLED, Refusal, Replies},
     },
     bytes::Bytes,
     core::time::Duration,
     futures::{FutureExt, StreamExt, stream::FuturesUnordered},
+    mosaik_node::cluster::positional::{Message, Received},
     mosaik_peers::peer::PeerInfo,
     mosaik_primitives::{Datum, sharing},
     tokio::time::{Instant, timeout_at},

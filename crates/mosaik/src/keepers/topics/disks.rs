@@ -5,17 +5,15 @@
 
 use {
     super::{TopicServer, replica::Replica},
-    crate::{
-        network::keepers::positional::{self, Caller},
-        topics::{
-            Error,
-            state::{Operation, Segment},
-            wire::{Refusal, admit},
-        },
+    crate::topics::{
+        Error,
+        state::{Operation, Segment},
+        wire::{Refusal, admit},
     },
     core::{convert::Infallible, time::Duration},
     mosaik_groups::naming::DISKS,
     mosaik_messaging::functions::Functions,
+    mosaik_node::cluster::positional::{self, Caller},
     mosaik_peers::util::PeerId,
     mosaik_state::cluster::grants::Target,
     parking_lot::Mutex,

@@ -40,17 +40,7 @@ mod throttle;
 
 use {
     super::{Server, forwarding::Forwarder},
-    crate::{
-        network::{
-            Network,
-            keepers::{
-                Keeper, RoleError,
-                positional::{Received, reply},
-                refusals,
-            },
-        },
-        topics::wire::{self, Call, Calls, Refusal},
-    },
+    crate::topics::wire::{self, Call, Calls, Refusal},
     agenda::{Agenda, Task},
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
@@ -61,6 +51,14 @@ use {
         sweep::Sweep,
     },
     mosaik_messaging::functions::Functions,
+    mosaik_node::{
+        Network,
+        cluster::{
+            Keeper, RoleError,
+            positional::{Received, reply},
+            refusals,
+        },
+    },
     mosaik_peers::{
         discovery::Discovery,
         tickets::{Policy, TicketValidator},

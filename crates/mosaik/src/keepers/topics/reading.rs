@@ -3,17 +3,15 @@
 
 use {
     super::replica::Replica,
-    crate::{
-        network::keepers::positional::ask,
-        topics::{
-            Error,
-            state::{Grant, Kept, Place, Segment},
-            wire::{Answer, Call, Request, Seek},
-        },
+    crate::topics::{
+        Error,
+        state::{Grant, Kept, Place, Segment},
+        wire::{Answer, Call, Request, Seek},
     },
     bytes::Bytes,
     core::time::Duration,
     futures::future::select_ok,
+    mosaik_node::cluster::positional::ask,
     mosaik_peers::util::PeerId,
     mosaik_storage::segments::{self, Record},
     tokio::time::{Instant, sleep, timeout},

@@ -2,19 +2,17 @@
 
 use {
     super::connection::{Connection, other_version, timeouts},
-    crate::{
-        machines::{
-            Error, MAX_COMMAND_BYTES, Types,
-            wire::{self, Answer, MAX_BATCH, Refusal, Request, Response},
-        },
-        network::keepers::client::{
-            self, Route,
-            queue::{self, CAPACITY, Queued},
-        },
+    crate::machines::{
+        Error, MAX_COMMAND_BYTES, Types,
+        wire::{self, Answer, MAX_BATCH, Refusal, Request, Response},
     },
     bytes::Bytes,
     core::time::Duration,
     mosaik_machines::{Encoded, Order},
+    mosaik_node::cluster::client::{
+        self, Route,
+        queue::{self, CAPACITY, Queued},
+    },
     mosaik_peers::util::PeerId,
     mosaik_state::{
         request::{Repeat, Session},

@@ -1,26 +1,24 @@
 //! [`Connection`]: chooses a member of a machine, and sends it requests.
 
 use {
-    crate::{
-        machines::{
-            Config, Error, Types,
-            member::service::{self, Service},
-            wire::{self, Answer, Call, Refusal, Request, Response},
-        },
-        network::{
-            Network,
-            keepers::{
-                Located, Locator,
-                client::{self, Route, handshakes},
-                positional::{self, Caller},
-            },
-        },
+    crate::machines::{
+        Config, Error, Types,
+        member::service::{self, Service},
+        wire::{self, Answer, Call, Refusal, Request, Response},
     },
     core::{
         sync::atomic::{AtomicU32, Ordering::Relaxed},
         time::Duration,
     },
     mosaik_machines::{MAX_SHARDS, Shard},
+    mosaik_node::{
+        Network,
+        cluster::{
+            Located, Locator,
+            client::{self, Route, handshakes},
+            positional::{self, Caller},
+        },
+    },
     mosaik_peers::{
         discovery::Discovery,
         tickets::Policy,

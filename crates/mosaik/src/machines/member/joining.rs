@@ -6,12 +6,10 @@ use {
         host::Host,
         predecessor::{self, MARKER},
     },
-    crate::{
-        machines::{Config, Error, Types},
-        network::Network,
-    },
+    crate::machines::{Config, Error, Types},
     mosaik_groups::GroupBuilder,
     mosaik_machines::{Build, Replica, Shard},
+    mosaik_node::Network,
     mosaik_peers::util::{
         inspection::{node, report::MachineReport},
         report,

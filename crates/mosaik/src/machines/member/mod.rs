@@ -21,12 +21,12 @@ mod unsent;
 
 use {
     super::{ClientOf, Config, Error, Machine, Term, client::Connection},
-    crate::network::Network,
     core::{fmt::Display, ops::Deref},
     futures::TryFutureExt,
     host::Host,
     mosaik_groups::{GroupBuilder, GroupStatus, Halted, LogReplaySync, StateMachine, When},
     mosaik_machines::{Boxed, Build, Shard},
+    mosaik_node::Network,
     mosaik_peers::util::{PeerId, impl_debug},
     mosaik_primitives::{Datum, UniqueId},
     predecessor::{Plain, Predecessor},

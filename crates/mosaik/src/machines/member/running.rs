@@ -17,19 +17,19 @@ use {
             client::Connection,
             wire::{self, Call, MAX_CALL_BYTES, Response},
         },
-        network::{
-            Network,
-            keepers::{
-                Keeper,
-                positional::{self, Received},
-            },
-        },
         topics::Topic,
     },
     core::time::Duration,
     futures::future::{join_all, select_all},
     mosaik_groups::{GroupBuilder, Halted},
     mosaik_machines::{Build, Leader, Shard},
+    mosaik_node::{
+        Network,
+        cluster::{
+            Keeper,
+            positional::{self, Received},
+        },
+    },
     mosaik_peers::{tickets::Policy, util::PeerId},
     mosaik_state::cluster::{MachineDescription, grants::Target},
     parking_lot::Mutex,

@@ -6,18 +6,16 @@ use {
         host::Host,
         unsent::Unsent,
     },
-    crate::{
-        machines::{
-            Error, Types,
-            client::Connection,
-            wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
-        },
-        network::keepers::Keeper,
+    crate::machines::{
+        Error, Types,
+        client::Connection,
+        wire::{Answer, Call, MAX_BATCH, Refusal, Request, Response},
     },
     core::{sync::atomic::Ordering, time::Duration},
     mosaik_groups::Consistency,
     mosaik_machines::{Batch, Build, Encoded, Entry, Order, Origin, Refused, Reply, Shard},
     mosaik_messaging::functions::Functions,
+    mosaik_node::cluster::Keeper,
     mosaik_peers::{
         credentials::Holder,
         discovery::Discovery,

@@ -2,12 +2,10 @@
 
 use {
     super::{KeyService, KeyServiceError, Report, SigningKey, Snp},
-    crate::{
-        network::Network,
-        tee::own_ticket::{self, Issued, Issuer, QUOTE_TIMEOUT},
-    },
+    crate::tee::own_ticket::{self, Issued, Issuer, QUOTE_TIMEOUT},
     core::time::Duration,
     mosaik_attest::{Platform, Refusal, Statement, tdx::Measurement, tsm},
+    mosaik_node::Network,
     mosaik_peers::{
         discovery::Discovery,
         peer::Ticket,

@@ -5,12 +5,10 @@ use {
         Challenged, CollateralStore, Measurement, Measurements, NetworkTdxError, Quote,
         QuoteGenerationError, Tdx, TdxTicket, challenge,
     },
-    crate::{
-        network::Network,
-        tee::own_ticket::{self, Issuer},
-    },
+    crate::tee::own_ticket::{self, Issuer},
     chrono::{DateTime, Utc},
     mosaik_attest::{MAX_LIFETIME, Platform},
+    mosaik_node::Network,
     mosaik_peers::{
         attestation::tdx::{collateral, supply::Supply},
         discovery::Discovery,

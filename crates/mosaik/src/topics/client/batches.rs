@@ -1,10 +1,8 @@
 //! The errors and the batch limits of the [queues](queue) of publishers and workers.
 
 use {
-    crate::{
-        network::keepers::client::queue::{self, Queued},
-        topics::{Error, MAX_ITEM_BYTES, state::MAX_BATCH},
-    },
+    crate::topics::{Error, MAX_ITEM_BYTES, state::MAX_BATCH},
+    mosaik_node::cluster::client::queue::{self, Queued},
     tokio::sync::mpsc,
 };
 

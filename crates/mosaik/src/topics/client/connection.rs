@@ -2,23 +2,21 @@
 
 use {
     super::{multiplexer::Multiplexer, types::Types},
-    crate::{
-        network::{
-            Network,
-            keepers::{
-                Located, Locator,
-                client::{self, Route, handshakes},
-            },
-        },
-        topics::{
-            Error, Start,
-            state::{Operation, Outcome, Place, Settings, Turn, check_name},
-            wire::{self, Answer, Call, POLL, Refusal, Reply, Request},
-        },
+    crate::topics::{
+        Error, Start,
+        state::{Operation, Outcome, Place, Settings, Turn, check_name},
+        wire::{self, Answer, Call, POLL, Refusal, Reply, Request},
     },
     core::{
         sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
         time::Duration,
+    },
+    mosaik_node::{
+        Network,
+        cluster::{
+            Located, Locator,
+            client::{self, Route, handshakes},
+        },
     },
     mosaik_peers::{
         discovery::Discovery,

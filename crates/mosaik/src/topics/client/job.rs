@@ -6,14 +6,12 @@ use {
         connection::{Session, unexpected},
         item::Item,
     },
-    crate::{
-        network::keepers::client::queue::Queued,
-        topics::{
-            Error,
-            state::{MAX_REASON_BYTES, Operation, Outcome, Settlement, Verdict},
-        },
+    crate::topics::{
+        Error,
+        state::{MAX_REASON_BYTES, Operation, Outcome, Settlement, Verdict},
     },
     core::{fmt::Display, ops::Deref, time::Duration},
+    mosaik_node::cluster::client::queue::Queued,
     mosaik_peers::util::{impl_debug, inspection::millis},
     mosaik_state::work::clip,
     tokio::{sync::mpsc, time::Instant},

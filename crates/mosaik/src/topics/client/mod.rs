@@ -23,9 +23,9 @@ use {
         state::{DEAD, Operation, Outcome, Settings},
         wire::{Answer, Request},
     },
-    crate::network::Network,
     connection::{TopicRef, unexpected},
     core::{marker::PhantomData, ops::Range, time::Duration},
+    mosaik_node::Network,
     mosaik_peers::{
         dynamic::{Shape, Value},
         util::{impl_debug, inspection::report::TopicReport},

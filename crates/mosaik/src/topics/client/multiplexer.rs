@@ -5,19 +5,17 @@
 
 use {
     super::connection::ATTEMPT_TIMEOUT,
-    crate::{
-        network::{
-            Network,
-            keepers::positional::{Caller, Message, ask},
-        },
-        topics::{
-            Error,
-            wire::{self, Call, Calls, MAX_BUNDLED, Refusal, Replies, Reply},
-        },
+    crate::topics::{
+        Error,
+        wire::{self, Call, Calls, MAX_BUNDLED, Refusal, Replies, Reply},
     },
     bytes::Bytes,
     core::time::Duration,
     mosaik_groups::naming::BUNDLES,
+    mosaik_node::{
+        Network,
+        cluster::positional::{Caller, Message, ask},
+    },
     mosaik_peers::{transport::tasks::Tasks, util::PeerId},
     mosaik_primitives::Datum,
     parking_lot::Mutex,

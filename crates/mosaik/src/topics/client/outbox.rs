@@ -7,15 +7,13 @@ use {
         receipt::Receipt,
         types::Types,
     },
-    crate::{
-        network::keepers::client::queue::Queued,
-        topics::{
-            Error,
-            state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
-            wire::{Answer, Attached, Request},
-        },
+    crate::topics::{
+        Error,
+        state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
+        wire::{Answer, Attached, Request},
     },
     bytes::Bytes,
+    mosaik_node::cluster::client::queue::Queued,
     mosaik_peers::dynamic::Value,
     mosaik_state::{
         collections::{Raw, Schema},

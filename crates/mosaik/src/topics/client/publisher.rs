@@ -8,17 +8,15 @@ use {
         publish::{Batch, Publish},
         types::schema_of,
     },
-    crate::{
-        network::keepers::client::queue::CAPACITY,
-        topics::{
-            Error,
-            state::{Draft, hash},
-            wire::Request,
-        },
+    crate::topics::{
+        Error,
+        state::{Draft, hash},
+        wire::Request,
     },
     bytes::Bytes,
     core::{any::Any, borrow::Borrow, marker::PhantomData},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_node::cluster::client::queue::CAPACITY,
     mosaik_peers::{
         dynamic::{Shape, Value},
         util::impl_debug,

@@ -10,15 +10,13 @@ use {
         job::{self, Job, Lease, Verdicts},
         types::Decoder,
     },
-    crate::{
-        network::keepers::client::queue::CAPACITY,
-        topics::{
-            Error, Start,
-            state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
-            wire::{Answer, Applicant, Attached, Request},
-        },
+    crate::topics::{
+        Error, Start,
+        state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
+        wire::{Answer, Applicant, Attached, Request},
     },
     core::time::Duration,
+    mosaik_node::cluster::client::queue::CAPACITY,
     mosaik_peers::{
         dynamic::Shape,
         util::{

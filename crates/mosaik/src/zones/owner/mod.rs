@@ -16,10 +16,10 @@ use {
         orders::{self, Order, Report, Request},
         trust::Trust,
     },
-    crate::network::Network,
     core::time::Duration,
     futures::future::join_all,
     mosaik_messaging::functions::{CallError, Caller},
+    mosaik_node::Network,
     mosaik_peers::{
         discovery::Discovery,
         peer::SignedPeerEntry,

@@ -2,15 +2,13 @@
 
 use {
     super::{Service, check},
-    crate::{
-        collections::{
-            site::Site,
-            wire::{Fault, Refusal, Reply, Request, Sequence, witness::Witness},
-        },
-        network::keepers::Keeper,
+    crate::collections::{
+        site::Site,
+        wire::{Fault, Refusal, Reply, Request, Sequence, witness::Witness},
     },
     bytes::Bytes,
     mosaik_groups::peer_policy::Intent,
+    mosaik_node::cluster::Keeper,
     mosaik_peers::peer::PeerInfo,
     mosaik_state::{
         cluster::{Stamp, grants::Need},

@@ -14,13 +14,10 @@ mod tests;
 
 use {
     super::Replicated,
-    crate::{
-        collections::{
-            machine::Served,
-            site::Site,
-            wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, witness::Witness},
-        },
-        network::keepers::positional::{self, Handler, Received},
+    crate::collections::{
+        machine::Served,
+        site::Site,
+        wire::{self, Call, Fault, Page, Refusal, Reply, Request, Scan, witness::Witness},
     },
     core::time::Duration,
     futures::{
@@ -33,6 +30,7 @@ use {
         naming::{CALL, SCAN},
     },
     mosaik_messaging::functions::CallContext,
+    mosaik_node::cluster::positional::{self, Handler, Received},
     mosaik_peers::{
         peer::PeerInfo,
         tickets::{Denial, Policy},

@@ -2,15 +2,13 @@
 
 use {
     super::*,
-    crate::{
-        collections::{
-            Map,
-            machine::tests::nodes,
-            wire::{Answer, Read, Selection},
-        },
-        network::keepers::positional::{Message, Refused},
+    crate::collections::{
+        Map,
+        machine::tests::nodes,
+        wire::{Answer, Read, Selection},
     },
     mosaik_messaging::functions::CallError,
+    mosaik_node::cluster::positional::{Message, Refused},
     mosaik_peers::primitives::Digest,
     parking_lot::Mutex,
     std::sync::Arc,

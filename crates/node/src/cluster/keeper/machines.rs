@@ -1,0 +1,177 @@
+//! Lists the machines that a server's program opens in the registry (ADR 64).
+//!
+//! A new machine is listed before it forms, so that its copies have a generation, and one from
+//! before a drop never joins its successor. A machine that was stored at feature level 1, or was a
+//! plain group, is adopted.
+
+use {
+    super::{Keeper, Refusal, kept_of, problems::names},
+    mosaik_groups::{
+        Overview,
+        keeping::HostingMode,
+        naming::MACHINE_PREFIX,
+        sweep::{Scope, Sweep},
+    },
+    mosaik_peers::util::{
+        FunctionId, GroupId,
+        inspection::{node, problem_kind, report::GroupReport},
+    },
+    mosaik_primitives::ShortFmtExt,
+    mosaik_state::cluster::{MachineDescription, Shard, registry::name_of},
+};
+
+/// Returns `None` unless the program has opened the group as a machine.
+pub(super) fn description(group: &Overview) -> Option<&[u8]> {
+    match &group.config.hosting_mode {
+        HostingMode::Machine(description) => Some(description),
+        _ => None,
+    }
+}
+
+fn shard(description: &[u8]) -> Option<Shard> {
+    Some(MachineDescription::decode(description)?.shard)
+}
+
+/// Returns `None` before the machine has started, or has been converted from a plain group.
+fn active_version(group: &Overview) -> Option<u32> {
+    let mut report = GroupReport::default();
+    group.shared.describe.get()?(&mut report);
+    Some(report.machine?.active).filter(|version| *version > 0)
+}
+
+impl Keeper {
+    fn is_blank(&self, group: &Overview) -> bool {
+        !group.shared.has_history() && !self.copies.stored.lock().contains(group.config.group_id())
+    }
+
+    /// Returns whether `group` is a machine's blank member that does not know its generation yet.
+    /// Such a member must neither bond nor bootstrap.
+    pub(super) fn awaits_listing(&self, group: &Overview) -> bool {
+        if description(group).is_none() || !self.is_blank(group) {
+            return false;
+        }
+        let id = group.config.group_id();
+        let is_adoptable = self.exists(id) && !self.state.borrow().is_machine(id);
+        self.keepers().is_empty() || !is_adoptable && !self.is_listed(id)
+    }
+
+    /// Fails if `group` would be a second machine with its name, rather than a further shard.
+    pub(super) fn check_machine_name(&self, group: &Overview) -> Result<(), Refusal> {
+        let Some((name, own)) =
+            description(group).and_then(|bytes| Some((name_of(bytes), shard(bytes)?)))
+        else {
+            return Ok(());
+        };
+        let state = self.state.borrow();
+        if state
+            .directory
+            .objects
+            .contains_key(group.config.group_id())
+        {
+            return Ok(());
+        }
+        let listed = state.directory.named(&name);
+        let mut listed =
+            listed.filter_map(|(id, _)| Some((id, shard(state.descriptions.get(&id)?)?)));
+        match listed.find(|(_, other)| other.count != own.count || *other == own) {
+            Some((_, other)) if other.count != own.count => Err(Refusal::rejected(
+                format!(
+                    "the servers have this machine with `shards: {}`, so no empty shard is created",
+                    other.count
+                ),
+                "The number of shards cannot change, so start the previous build again.",
+            )),
+            Some((other, _)) => Err(Refusal::rejected(
+                format!(
+                    "the servers have this machine as group {}, so no empty one is created",
+                    other.short()
+                ),
+                "Open it as the previous build did; a converted group always needs `Member::continuing`. \
+                     To start empty, remove it with `mosaik drop`.",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) async fn list_machines(
+        &self,
+        scope: &Scope,
+        sweep: &mut Sweep,
+    ) -> Result<(), Refusal> {
+        for group in kept_of(&self.node.groups, scope) {
+            if let Some(description) = description(&group) {
+                // Visit the machine again, because a sweep does not notice when it starts.
+                sweep.again(*group.config.group_id());
+                self.list_machine(&group, description).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn list_machine(&self, group: &Overview, description: &[u8]) -> Result<(), Refusal> {
+        let id = *group.config.group_id();
+        let listed = self.state.borrow().descriptions.get(&id).cloned();
+        if let Some(listed) = listed {
+            // The members' rules differ during a rolling restart, so only the leader's count.
+            // A member with another number of shards is about to stop.
+            if listed != description && shard(&listed) == shard(description) && self.leads(group) {
+                self.redescribe(id, &listed, description.to_vec(), false)
+                    .await?;
+            }
+            return Ok(());
+        }
+        let is_due = if self.exists(&id) {
+            active_version(group).is_some()
+        } else {
+            self.is_blank(group) && self.check_machine_name(group).is_ok()
+        };
+        if is_due && !group.shared.is_dropped() {
+            self.describe(id, description.to_vec(), u32::MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the machine of this first shard has formed with this number of shards.
+    pub fn has_first_shard(&self, id: &GroupId, count: u32) -> bool {
+        let state = self.state.borrow();
+        let listed = state.descriptions.get(id).and_then(|bytes| shard(bytes));
+        listed.is_some_and(|first| first.count == count) && state.origins.contains_key(id)
+    }
+
+    /// Returns a machine's active version, or `None` unless this node's member is up to date.
+    pub async fn machine_version(&self, id: &GroupId) -> Option<u32> {
+        let group = kept_of(&self.node.groups, &Scope::Only([*id].into())).pop()?;
+        let is_online = group.shared.leadership.borrow().online;
+        let is_current = is_online && group.catch_up().await;
+        let is_sound = group
+            .shared
+            .status
+            .lock()
+            .problems
+            .iter()
+            .all(|problem| problem.kind != problem_kind::DIVERGED_REPLICA);
+        active_version(&group).filter(|_| is_current && is_sound)
+    }
+
+    /// Names the running servers whose programs have the group open, if there are any. A dormant
+    /// member is recognized only by the function that it serves for the machine `name`.
+    pub async fn servers_with(&self, id: &GroupId, name: &str) -> Option<String> {
+        let function = FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str());
+        let is_placed = self.state.borrow().placed(id).is_some();
+        let discovery = &self.node.discovery;
+        let peers = self.registry.bonds().all_peers();
+        futures::future::join_all(peers.iter().map(|peer| discovery.refresh(*peer))).await;
+        let others = peers.iter().filter(|peer| {
+            discovery.entry(peer).is_none_or(|entry| {
+                entry.groups().contains(id) || is_placed && entry.functions().contains(&function)
+            })
+        });
+        let own = self
+            .node
+            .groups
+            .overview_with_dormant(&Scope::Only([*id].into()))
+            .pop();
+        let own = own.filter(|member| !*member.shared.ended.borrow());
+        names(others.map(node).chain(own.map(|_| self.id)))
+    }
+}
