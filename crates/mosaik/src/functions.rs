@@ -61,7 +61,7 @@ pub mod handler {
     //! Handlers: they answer calls.
 
     pub use {
-        crate::collections::shared_keys::ClaimedCalls,
+        mosaik_collections::shared_keys::ClaimedCalls,
         mosaik_messaging::functions::handler::{
             Builder, BuilderError, ClaimedCall, Handler, HandlerConfig, Stats,
         },

@@ -116,7 +116,7 @@ pub fn topic(bytes: &[u8]) -> bool {
 /// Decodes the messages of collections' clients, of keepers and of `Cluster`, and applies commands to a registry.
 pub fn servers(bytes: &[u8]) -> bool {
     [
-        crate::collections::wire::fuzz(bytes),
+        mosaik_collections::wire::fuzz(bytes),
         mosaik_node::cluster::fuzz(bytes),
         crate::keepers::admin::fuzzing::wire(bytes),
     ]

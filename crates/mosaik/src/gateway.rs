@@ -13,13 +13,11 @@ pub use {
 };
 
 pub use {
-    crate::{
-        collections::{
-            claims::detached::QueueLease,
-            remote::pages::{Page, Piece, Pieces},
-            types::lock::LockLease,
-        },
-        topics::client::{detached::TopicLease, reader::Location},
+    crate::topics::client::{detached::TopicLease, reader::Location},
+    mosaik_collections::{
+        claims::detached::QueueLease,
+        remote::pages::{Page, Piece, Pieces},
+        types::lock::LockLease,
     },
     mosaik_groups::naming::MACHINE_PREFIX,
     mosaik_peers::{

@@ -12,6 +12,9 @@ use std::borrow::Cow;
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
     ("mosaik::keepers::object", "mosaik::keepers::admin::object"),
+    ("mosaik_collections::claims::detached", "mosaik::collections::claims::detached"),
+    ("mosaik_collections::token", "mosaik::collections::token"),
+    ("mosaik_collections::types::lock", "mosaik::collections::types::lock"),
     ("mosaik_groups::consensus", "mosaik::groups::consensus"),
     ("mosaik_groups::cursor", "mosaik::groups::cursor"),
     ("mosaik_groups::index", "mosaik::groups::index"),

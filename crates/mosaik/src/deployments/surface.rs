@@ -4,8 +4,8 @@
 
 use {
     super::{canonical::hash, configuration::Access, fingerprint::DeploymentId},
-    crate::collections::{CollectionConfig, CollectionFromDef},
     core::time::Duration,
+    mosaik_collections::{CollectionConfig, CollectionFromDef},
     mosaik_messaging::{
         functions::{Functions, caller, handler},
         streams::{Streams, consumer, producer},

@@ -1,7 +1,7 @@
 //! Loads [`Revocations`] from a file or a replicated set.
 
 use {
-    crate::collections::Set,
+    mosaik_collections::Set,
     mosaik_node::Network,
     mosaik_peers::{
         tickets::{Revocation, Revocations},

@@ -3,9 +3,9 @@
 
 use {
     super::object::Error,
-    crate::collections::wire::is_proof,
     bytes::Bytes,
     core::time::Duration,
+    mosaik_collections::wire::is_proof,
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, PeerId},

@@ -1,11 +1,9 @@
 //! What [`Cluster`](super::Cluster) takes and returns.
 
 use {
-    crate::{
-        collections::{StoreId, description::Description},
-        topics::state::root,
-    },
+    crate::topics::state::root,
     core::fmt,
+    mosaik_collections::{StoreId, description::Description},
     mosaik_groups::naming::TOPIC_PREFIX,
     mosaik_node::cluster::ClusterId,
     mosaik_peers::util::{GroupId, texts},

@@ -6,10 +6,10 @@
 
 use {
     super::keyring::StoreCipher,
-    crate::collections::{CollectionConfig, Map},
     bytes::Bytes,
     core::{future::ready, time::Duration},
     futures::{FutureExt, future::BoxFuture},
+    mosaik_collections::{CollectionConfig, Map},
     mosaik_groups::{ConsensusConfig, MergePolicy, Permit, Warden},
     mosaik_node::Network,
     mosaik_peers::{
@@ -91,7 +91,7 @@ impl Register {
         ((*self.map.version()).into(), self.status().membership_index)
     }
 
-    pub(super) const fn when(&self) -> &crate::collections::When {
+    pub(super) const fn when(&self) -> &mosaik_collections::When {
         self.map.when()
     }
 

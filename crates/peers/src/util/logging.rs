@@ -5,6 +5,7 @@
 
 /// The path of a module, and the target of its events. The first row that matches applies.
 const TARGETS: &[(&str, &str)] = &[
+    ("mosaik_collections", "mosaik::collections"),
     ("mosaik_groups", "mosaik::groups"),
     ("mosaik_messaging", "mosaik"),
     (

@@ -7,13 +7,11 @@ use {
         granting,
         wire::Answer,
     },
-    crate::{
-        collections::wire::MAX_BATCH,
-        keepers::{
-            calls::{Asker, ObjectRef},
-            object::{Details, Erasure, Error, Object},
-        },
+    crate::keepers::{
+        calls::{Asker, ObjectRef},
+        object::{Details, Erasure, Error, Object},
     },
+    mosaik_collections::wire::MAX_BATCH,
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::{
         MachineDescription, Shard,

@@ -61,7 +61,10 @@ pub(crate) fn export(bytes: &[u8]) -> bool {
 
 #[test]
 fn random_messages_and_exports_cause_no_panic() {
-    use {crate::collections, mosaik_node::cluster as keepers, mosaik_primitives::prng::Prng};
+    use {
+        mosaik_collections as collections, mosaik_node::cluster as keepers,
+        mosaik_primitives::prng::Prng,
+    };
     // Small numbers select variants and give lengths that fit.
     fn message(random: &mut Prng) -> Vec<u8> {
         let mut bytes = Vec::new();

@@ -20,8 +20,8 @@ use {
         calls::{self, Call, ObjectRef, Piece},
         object::{Erasure, Error, Listing, Object, Selection},
     },
-    crate::collections::CollectionConfig,
     core::time::Duration,
+    mosaik_collections::CollectionConfig,
     mosaik_groups::{
         naming::{ADMIN, EXPORT},
         secrets::GroupSecret,

@@ -9,10 +9,6 @@ use {
         wire::{Answer, Head, Request},
     },
     crate::{
-        collections::{
-            CollectionConfig,
-            wire::{BATCH_BYTES, MAX_BATCH},
-        },
         keepers::{
             calls::Piece,
             collections::Stored,
@@ -24,6 +20,10 @@ use {
     },
     bytes::Bytes,
     futures::StreamExt,
+    mosaik_collections::{
+        CollectionConfig,
+        wire::{BATCH_BYTES, MAX_BATCH},
+    },
     mosaik_groups::has_history,
     mosaik_messaging::functions::CallError,
     mosaik_node::cluster::{positional::Message, refusals, stored_registry},

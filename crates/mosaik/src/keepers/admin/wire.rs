@@ -2,14 +2,12 @@
 
 use {
     super::Grants,
-    crate::{
-        collections::wire::{MAX_BATCH, at_most},
-        keepers::{
-            calls::ObjectRef,
-            object::{Erasure, Object},
-        },
+    crate::keepers::{
+        calls::ObjectRef,
+        object::{Erasure, Object},
     },
     bytes::Bytes,
+    mosaik_collections::wire::{MAX_BATCH, at_most},
     mosaik_peers::util::GroupId,
     mosaik_state::{
         cluster::{Generation, Stamp, grants::Change},

@@ -5,14 +5,12 @@ use {
         CollectionServer,
         replica::{Replica, state_of},
     },
-    crate::{
-        collections::description::Description,
-        keepers::{
-            calls::{Asker, Outlet},
-            object::{Error, Object, ObjectState},
-        },
+    crate::keepers::{
+        calls::{Asker, Outlet},
+        object::{Error, Object, ObjectState},
     },
     bytes::Bytes,
+    mosaik_collections::description::Description,
     mosaik_node::cluster::{Named, Refusal},
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_primitives::Digest,

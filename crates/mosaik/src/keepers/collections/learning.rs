@@ -3,7 +3,7 @@
 
 use {
     super::CollectionServer,
-    crate::collections::description::Description,
+    mosaik_collections::description::Description,
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_primitives::shape::Shape,
     mosaik_state::cluster::grants::{Need, Target},

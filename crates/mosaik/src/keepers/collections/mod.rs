@@ -11,9 +11,9 @@ mod tests;
 
 use {
     super::{Server, topics},
-    crate::collections::description::{Description, validators},
     core::{convert::Infallible, sync::atomic::AtomicBool, time::Duration},
     futures::future::BoxFuture,
+    mosaik_collections::description::{Description, validators},
     mosaik_groups::{
         Groups, WAKING,
         naming::TOPIC_PREFIX,

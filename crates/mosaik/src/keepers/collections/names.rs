@@ -3,11 +3,11 @@
 
 use {
     super::CollectionServer,
-    crate::collections::{
+    futures::{StreamExt, stream::FuturesUnordered},
+    mosaik_collections::{
         description::Description,
         state::{snapshot, succession::Transition},
     },
-    futures::{StreamExt, stream::FuturesUnordered},
     mosaik_groups::{Overview, peer_policy::Intent},
     mosaik_node::cluster::{Refusal, refusals},
     mosaik_peers::{

@@ -5,7 +5,7 @@
 
 use {
     super::{CollectionServer, review::Open},
-    crate::collections::state::succession::{Phase, Transition},
+    mosaik_collections::state::succession::{Phase, Transition},
     mosaik_node::cluster::Refusal,
     mosaik_state::cluster::registry::Command,
 };

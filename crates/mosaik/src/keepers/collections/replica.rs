@@ -1,26 +1,24 @@
 //! [`Replica`]: a server's copy of a collection of any kind.
 
 use {
-    crate::{
-        collections::{
-            Error,
-            description::Visitor,
-            machine::{Machine, Packed, Served, export::Sink},
-            replicated::{
-                Blueprint, Replicated, Role,
-                background::{Finding, error},
-            },
-            state::{
-                Notes,
-                snapshot::{Command, Content, encode},
-                succession::{Phase, Transition},
-            },
-        },
-        keepers::ObjectState,
-    },
+    crate::keepers::ObjectState,
     bytes::Bytes,
     core::sync::atomic::Ordering,
     futures::future::BoxFuture,
+    mosaik_collections::{
+        Error,
+        description::Visitor,
+        machine::{Machine, Packed, Served, export::Sink},
+        replicated::{
+            Blueprint, Replicated, Role,
+            background::{Finding, error},
+        },
+        state::{
+            Notes,
+            snapshot::{Command, Content, encode},
+            succession::{Phase, Transition},
+        },
+    },
     mosaik_groups::{Shared, replay},
     mosaik_node::{Network, cluster::Refusal},
     mosaik_peers::util::GroupId,

@@ -2,16 +2,14 @@
 
 use {
     super::{CollectionServer, replica::Replica},
-    crate::{
-        collections::{
-            Error,
-            description::Description,
-            state::succession::{Phase, Seal, Transition},
-        },
-        keepers::topics,
-    },
+    crate::keepers::topics,
     core::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration},
     futures::future::join_all,
+    mosaik_collections::{
+        Error,
+        description::Description,
+        state::succession::{Phase, Seal, Transition},
+    },
     mosaik_groups::{
         NoOp,
         sweep::{Scope, Sweep},

@@ -1,16 +1,14 @@
 //! Sends servers what a well-behaved client would refuse by itself.
 
 use {
-    crate::{
-        collections::{
-            CollectionConfig, Error, PriorityQueue,
-            machine::Packed,
-            replicated::{Role, Typed},
-        },
-        keepers::{self, Cluster, Grant, Right, Server},
-    },
+    crate::keepers::{self, Cluster, Grant, Right, Server},
     core::time::Duration,
     futures::future::join_all,
+    mosaik_collections::{
+        CollectionConfig, Error, PriorityQueue,
+        machine::Packed,
+        replicated::{Role, Typed},
+    },
     mosaik_node::{Network, Preset},
     mosaik_peers::credentials::{Holder, Root},
     mosaik_primitives::Digest,

@@ -5,19 +5,17 @@ use {
     super::{
         TopicServer, agenda::INTERVAL, reading::PAGE_BYTES, replica::Replica, scanning::MAX_PAGES,
     },
-    crate::{
-        collections::state::Raw,
-        topics::{
-            Error, MAX_HEADER_BYTES, MAX_ITEM_BYTES,
-            state::{
-                Annex, Burial, Closed, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin,
-                Place, Settings, hash,
-            },
-            wire::{Refusal, Seek},
+    crate::topics::{
+        Error, MAX_HEADER_BYTES, MAX_ITEM_BYTES,
+        state::{
+            Annex, Burial, Closed, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin,
+            Place, Settings, hash,
         },
+        wire::{Refusal, Seek},
     },
     bytes::Bytes,
     core::time::Duration,
+    mosaik_collections::state::Raw,
     mosaik_peers::util::inspection::problem_kind,
     mosaik_state::work::{Stage, Standing},
     mosaik_storage::segments::Record,

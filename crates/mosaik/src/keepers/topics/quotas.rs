@@ -3,15 +3,13 @@
 
 use {
     super::{TopicServer, replica::Replica, topic_names},
-    crate::{
-        collections::replicated::background::Finding,
-        topics::{
-            Error,
-            state::{Consumers, MAX_CLAIMED, Operation, Turn},
-            wire::Refusal,
-        },
+    crate::topics::{
+        Error,
+        state::{Consumers, MAX_CLAIMED, Operation, Turn},
+        wire::Refusal,
     },
     core::{sync::atomic::Ordering::Relaxed, time::Duration},
+    mosaik_collections::replicated::background::Finding,
     mosaik_groups::sweep::Scope,
     mosaik_peers::util::{GroupId, PeerId, inspection::problem_kind},
     mosaik_state::cluster::grants::Target,
