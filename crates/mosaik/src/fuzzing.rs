@@ -110,7 +110,7 @@ pub fn advert(bytes: &[u8]) -> bool {
 
 /// Decodes a topic's requests, replies and records, and publishes a batch.
 pub fn topic(bytes: &[u8]) -> bool {
-    crate::topics::fuzzing::topic(bytes)
+    mosaik_topics::fuzzing::topic(bytes)
 }
 
 /// Decodes the messages of collections' clients, of keepers and of `Cluster`, and applies commands to a registry.

@@ -13,7 +13,6 @@ pub use {
 };
 
 pub use {
-    crate::topics::client::{detached::TopicLease, reader::Location},
     mosaik_collections::{
         claims::detached::QueueLease,
         remote::pages::{Page, Piece, Pieces},
@@ -28,4 +27,5 @@ pub use {
             texts::{MissingType, Rejection, is_denial, is_stranded, is_unanswered},
         },
     },
+    mosaik_topics::client::{detached::TopicLease, reader::Location},
 };

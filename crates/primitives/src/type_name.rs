@@ -39,6 +39,10 @@ const MOVED: &[(&str, &str)] = &[
     ("mosaik_peers::tickets::group_key", "mosaik::groups::key"),
     ("mosaik_peers::util::inspection::plan", "mosaik::util::inspection::plan"),
     ("mosaik_peers::util::inspection::report", "mosaik::util::inspection::report"),
+    ("mosaik_topics::client::detached", "mosaik::topics::client::detached"),
+    ("mosaik_topics::client::item", "mosaik::topics::client::item"),
+    ("mosaik_topics::config", "mosaik::topics::config"),
+    ("mosaik_topics::error", "mosaik::topics::error"),
 ];
 
 /// Returns [`type_name`](core::any::type_name), with the released paths of the library's types.

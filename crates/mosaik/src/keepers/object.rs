@@ -1,7 +1,6 @@
 //! What [`Cluster`](super::Cluster) takes and returns.
 
 use {
-    crate::topics::state::root,
     core::fmt,
     mosaik_collections::{StoreId, description::Description},
     mosaik_groups::naming::TOPIC_PREFIX,
@@ -9,6 +8,7 @@ use {
     mosaik_peers::util::{GroupId, texts},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Generation, MachineDescription},
+    mosaik_topics::state::root,
     serde::{Deserialize, Serialize},
 };
 

@@ -2,11 +2,11 @@
 
 use {
     super::Error,
-    crate::topics,
     core::{ops::RangeInclusive, time::Duration},
     mosaik_groups::ConsensusConfig,
     mosaik_machines::MAX_SHARDS,
     mosaik_peers::{tickets::TicketValidator, util::impl_debug},
+    mosaik_topics as topics,
     std::sync::Arc,
 };
 

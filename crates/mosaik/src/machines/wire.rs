@@ -2,7 +2,6 @@
 
 use {
     super::{Error, Types},
-    crate::topics::state::check_name,
     bytes::Bytes,
     mosaik_groups::naming::MACHINE_PREFIX,
     mosaik_machines::{Encoded, Link, MAX_COMMAND_BYTES, Order, Page, Pair, Pending, Shard},
@@ -13,6 +12,7 @@ use {
         request::{self, Class},
         topics::Turn,
     },
+    mosaik_topics::state::check_name,
     serde::{Deserialize, Serialize},
 };
 

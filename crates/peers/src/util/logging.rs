@@ -15,6 +15,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("mosaik_node::cluster", "mosaik::network::keepers"),
     ("mosaik_node", "mosaik::network"),
     ("mosaik_peers", "mosaik"),
+    ("mosaik_topics", "mosaik::topics"),
 ];
 
 /// Returns the target of `module` in two parts, or `None` for a module outside the table.

@@ -3,7 +3,6 @@
 
 use {
     super::{Error, Grants, Limit, answers::unknown, wire::Request},
-    crate::topics::wire::unix_ms,
     core::fmt,
     mosaik_node::cluster::{Keeper, Refusal},
     mosaik_peers::{
@@ -16,6 +15,7 @@ use {
         grants::{Amount, Change, Kind, Need, Target},
         registry::{Command, TOPIC_PREFIX, name_of},
     },
+    mosaik_topics::wire::unix_ms,
     std::{sync::Arc, time::SystemTime},
 };
 

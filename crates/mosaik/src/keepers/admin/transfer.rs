@@ -8,15 +8,12 @@ use {
         unexpected,
         wire::{Answer, Head, Request},
     },
-    crate::{
-        keepers::{
-            calls::Piece,
-            collections::Stored,
-            forwarding::interrupted,
-            object::{Details, Error, Object, ObjectState, Selection},
-            topics,
-        },
-        topics::state::Import,
+    crate::keepers::{
+        calls::Piece,
+        collections::Stored,
+        forwarding::interrupted,
+        object::{Details, Error, Object, ObjectState, Selection},
+        topics,
     },
     bytes::Bytes,
     futures::StreamExt,
@@ -31,6 +28,7 @@ use {
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::registry::Standing,
     mosaik_storage::DiskStore,
+    mosaik_topics::state::Import,
     std::{
         fs, io,
         path::{Path, PathBuf},

@@ -2,20 +2,18 @@
 
 use {
     super::{TopicServer, log::topic_id, replica::Replica},
-    crate::{
-        keepers::{
-            calls::Outlet,
-            object::{Error, Object, ObjectState, rule_names},
-        },
-        topics::{
-            self,
-            state::{Entry, Import, Outcome, check_name, root},
-            wire::Refusal,
-        },
+    crate::keepers::{
+        calls::Outlet,
+        object::{Error, Object, ObjectState, rule_names},
     },
     bytes::Bytes,
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_state::cluster::grants::Need,
+    mosaik_topics::{
+        self as topics,
+        state::{Entry, Import, Outcome, check_name, root},
+        wire::Refusal,
+    },
 };
 
 pub(super) fn encode(step: &Import) -> Vec<u8> {

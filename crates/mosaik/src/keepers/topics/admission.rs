@@ -2,11 +2,6 @@
 
 use {
     super::{TopicServer, creating::Creation, grants, replica::Replica},
-    crate::topics::{
-        Error,
-        state::{Outcome, check_name},
-        wire::{Answer, Attached, Call, Refusal, Reply, Request, admit_client},
-    },
     mosaik_peers::peer::PeerInfo,
     mosaik_state::{
         cluster::{
@@ -14,6 +9,11 @@ use {
             grants::{Need, Target},
         },
         request::{self, Class, admit},
+    },
+    mosaik_topics::{
+        Error,
+        state::{Outcome, check_name},
+        wire::{Answer, Attached, Call, Refusal, Reply, Request, admit_client},
     },
 };
 

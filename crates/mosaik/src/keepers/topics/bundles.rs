@@ -5,16 +5,16 @@
 
 use {
     super::TopicServer,
-    crate::topics::{
-        Error,
-        wire::{Call, MAX_BUNDLED, Refusal, Replies},
-    },
     bytes::Bytes,
     core::time::Duration,
     futures::{FutureExt, StreamExt, stream::FuturesUnordered},
     mosaik_node::cluster::positional::{Message, Received},
     mosaik_peers::peer::PeerInfo,
     mosaik_primitives::{Datum, sharing},
+    mosaik_topics::{
+        Error,
+        wire::{Call, MAX_BUNDLED, Refusal, Replies},
+    },
     tokio::time::{Instant, timeout_at},
 };
 

@@ -6,15 +6,15 @@ use {
         log::{Change, Command, Key, Log, SHARED, topic_id},
         replica::Replica,
     },
-    crate::topics::{
-        Error,
-        state::{Entry, Operation, Settings, root},
-        wire::Refusal,
-    },
     core::time::Duration,
     mosaik_groups::naming::TOPIC_PREFIX,
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_state::cluster::grants::Target,
+    mosaik_topics::{
+        Error,
+        state::{Entry, Operation, Settings, root},
+        wire::Refusal,
+    },
     std::collections::BTreeMap,
     tokio::time::timeout,
 };

@@ -2,8 +2,8 @@
 
 use {
     super::{agenda::INTERVAL, replica::Replica},
-    crate::topics::{Error, state::Operation, wire::Refusal},
     core::time::Duration,
+    mosaik_topics::{Error, state::Operation, wire::Refusal},
 };
 
 impl Replica {

@@ -5,17 +5,17 @@
 
 use {
     super::{TopicServer, replica::Replica},
-    crate::topics::{
-        Error,
-        state::{Operation, Segment},
-        wire::{Refusal, admit},
-    },
     core::{convert::Infallible, time::Duration},
     mosaik_groups::naming::DISKS,
     mosaik_messaging::functions::Functions,
     mosaik_node::cluster::positional::{self, Caller},
     mosaik_peers::util::PeerId,
     mosaik_state::cluster::grants::Target,
+    mosaik_topics::{
+        Error,
+        state::{Operation, Segment},
+        wire::{Refusal, admit},
+    },
     parking_lot::Mutex,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, sync::Arc},

@@ -4,13 +4,13 @@
 //! that log is compacted.
 
 use {
-    crate::topics::state::{Appended, SHELF_POSITIONS, Segment},
     bytes::Bytes,
     mosaik_storage::{
         create_private,
         segments::{self, SEAL_BYTES},
         sync_file,
     },
+    mosaik_topics::state::{Appended, SHELF_POSITIONS, Segment},
     parking_lot::Mutex,
     serde::{Deserialize, Serialize},
     std::{

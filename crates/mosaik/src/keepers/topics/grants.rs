@@ -1,11 +1,11 @@
 //! What each request to a topic needs, and how the changes among them are logged.
 
 use {
-    crate::topics::wire::{Action, Repair, Request},
     mosaik_state::{
         cluster::grants::{Need, Target},
         topics::{Operation, Rules, Settings},
     },
+    mosaik_topics::wire::{Action, Repair, Request},
 };
 
 pub(super) fn need(topic: &str, request: &Request) -> (Need, Target) {

@@ -7,9 +7,9 @@ use {
         replica::Replica,
         store::wall_clock,
     },
-    crate::topics::{state::Operation, wire::POLL},
     core::time::Duration,
     mosaik_peers::util::inspection::problem_kind,
+    mosaik_topics::{state::Operation, wire::POLL},
     tokio::time::Instant,
 };
 

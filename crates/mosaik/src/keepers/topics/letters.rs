@@ -5,7 +5,13 @@ use {
     super::{
         TopicServer, agenda::INTERVAL, reading::PAGE_BYTES, replica::Replica, scanning::MAX_PAGES,
     },
-    crate::topics::{
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_collections::state::Raw,
+    mosaik_peers::util::inspection::problem_kind,
+    mosaik_state::work::{Stage, Standing},
+    mosaik_storage::segments::Record,
+    mosaik_topics::{
         Error, MAX_HEADER_BYTES, MAX_ITEM_BYTES,
         state::{
             Annex, Burial, Closed, DEAD, Draft, Letter, MAX_CLAIMED, Note, Operation, Origin,
@@ -13,12 +19,6 @@ use {
         },
         wire::{Refusal, Seek},
     },
-    bytes::Bytes,
-    core::time::Duration,
-    mosaik_collections::state::Raw,
-    mosaik_peers::util::inspection::problem_kind,
-    mosaik_state::work::{Stage, Standing},
-    mosaik_storage::segments::Record,
     tokio::time::Instant,
 };
 

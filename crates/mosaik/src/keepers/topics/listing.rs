@@ -2,19 +2,17 @@
 
 use {
     super::{TopicServer, log::Log},
-    crate::{
-        keepers::forwarding::{Finding, ForwardedRequest, unexpected},
-        topics::{
-            state::{Rules, root},
-            wire::{Answer, Refusal},
-        },
-    },
+    crate::keepers::forwarding::{Finding, ForwardedRequest, unexpected},
     futures::future::try_join_all,
     mosaik_peers::{
         peer::PeerInfo,
         util::{GroupId, inspection::report::TopicReport},
     },
     mosaik_state::cluster::grants::Need,
+    mosaik_topics::{
+        state::{Rules, root},
+        wire::{Answer, Refusal},
+    },
     std::collections::BTreeMap,
 };
 

@@ -2,7 +2,7 @@
 
 use {
     super::{disks::Question, replica::Replica},
-    crate::topics::{
+    mosaik_topics::{
         Error,
         state::{MAX_BATCH, Outcome, Segment, Turn},
         wire::Refusal,

@@ -2,13 +2,13 @@
 
 use {
     super::{TopicServer, agenda::INTERVAL, replica::Replica, store::Store},
-    crate::topics::{
-        Error,
-        state::{Operation, SHELF_POSITIONS, Segment},
-    },
     core::{convert::Infallible, pin::pin, time::Duration},
     mosaik_peers::util::inspection::{node, problem_kind},
     mosaik_primitives::Digest,
+    mosaik_topics::{
+        Error,
+        state::{Operation, SHELF_POSITIONS, Segment},
+    },
     std::{collections::BTreeSet, io, sync::Arc},
     tokio::time::{sleep, timeout},
 };
@@ -373,7 +373,7 @@ impl Replica {
 
 #[test]
 fn a_server_stays_a_holder_while_hundreds_of_others_are_replaced() {
-    use crate::topics::state::{Command, State};
+    use mosaik_topics::state::{Command, State};
     let (mut state, veteran) = (State::default(), Digest::zero());
     let holds = |state: &mut State, server, incarnation| {
         let command = Command(None, Operation::Holds(server, incarnation));

@@ -5,10 +5,10 @@
 //! known.
 
 use {
-    crate::topics::state::{Place, Segment},
     bytes::Bytes,
     core::ops::Range,
     mosaik_storage::segments,
+    mosaik_topics::state::{Place, Segment},
     parking_lot::Mutex,
     std::collections::BTreeMap,
 };

@@ -40,7 +40,6 @@ mod throttle;
 
 use {
     super::{Server, forwarding::Forwarder},
-    crate::topics::wire::{self, Call, Calls, Refusal},
     agenda::{Agenda, Task},
     core::{convert::Infallible, sync::atomic::AtomicBool},
     disks::Disks,
@@ -67,6 +66,7 @@ use {
     mosaik_primitives::Digest,
     mosaik_state::topics::Rules,
     mosaik_storage::segments,
+    mosaik_topics::wire::{self, Call, Calls, Refusal},
     opening::Logs,
     parking_lot::RwLock,
     std::{collections::BTreeMap, sync::Arc},

@@ -18,16 +18,16 @@ use {
         report,
         store::Saved,
     },
-    crate::topics::{
-        Error,
-        state::{MAX_BATCH, Segment},
-        wire::Refusal,
-    },
     bytes::Bytes,
     core::{convert::Infallible, sync::atomic::Ordering, time::Duration},
     futures::{StreamExt, future::join_all, stream::FuturesUnordered},
     mosaik_peers::util::inspection::{node, problem_kind},
     mosaik_state::cluster::registry,
+    mosaik_topics::{
+        Error,
+        state::{MAX_BATCH, Segment},
+        wire::Refusal,
+    },
     tokio::time::{Instant, sleep, timeout, timeout_at},
 };
 

@@ -2,14 +2,14 @@
 
 use {
     super::{TopicServer, replica::Replica},
-    crate::topics::{
+    core::mem::discriminant,
+    mosaik_state::work::Standing,
+    mosaik_storage::segments::Record,
+    mosaik_topics::{
         Error,
         state::{Consumers, Grant, Kept, Listed, MAX_CLAIMED, Rank, Reach, State},
         wire::{Answer, Cursor, Refusal, Unfinished},
     },
-    core::mem::discriminant,
-    mosaik_state::work::Standing,
-    mosaik_storage::segments::Record,
 };
 
 /// The most bytes of records that one page reads to get their keys.

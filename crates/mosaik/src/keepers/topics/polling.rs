@@ -2,7 +2,7 @@
 
 use {
     super::{reading::PAGE_BYTES, replica::Replica, store::wall_clock},
-    crate::topics::{
+    mosaik_topics::{
         Error,
         state::{Claim, Filter, Operation, Outcome, Place, Scan, Turn},
         wire::{Answer, Attached, POLL, Refusal},

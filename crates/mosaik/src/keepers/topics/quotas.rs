@@ -3,16 +3,16 @@
 
 use {
     super::{TopicServer, replica::Replica, topic_names},
-    crate::topics::{
-        Error,
-        state::{Consumers, MAX_CLAIMED, Operation, Turn},
-        wire::Refusal,
-    },
     core::{sync::atomic::Ordering::Relaxed, time::Duration},
     mosaik_collections::replicated::background::Finding,
     mosaik_groups::sweep::Scope,
     mosaik_peers::util::{GroupId, PeerId, inspection::problem_kind},
     mosaik_state::cluster::grants::Target,
+    mosaik_topics::{
+        Error,
+        state::{Consumers, MAX_CLAIMED, Operation, Turn},
+        wire::Refusal,
+    },
     std::collections::HashMap,
     tokio::time::Instant,
 };

@@ -3,17 +3,17 @@
 
 use {
     super::replica::Replica,
-    crate::topics::{
-        Error,
-        state::{Grant, Kept, Place, Segment},
-        wire::{Answer, Call, Request, Seek},
-    },
     bytes::Bytes,
     core::time::Duration,
     futures::future::select_ok,
     mosaik_node::cluster::positional::ask,
     mosaik_peers::util::PeerId,
     mosaik_storage::segments::{self, Record},
+    mosaik_topics::{
+        Error,
+        state::{Grant, Kept, Place, Segment},
+        wire::{Answer, Call, Request, Seek},
+    },
     tokio::time::{Instant, sleep, timeout},
 };
 

@@ -9,7 +9,6 @@ use {
         log::{Change, Label, Log},
         replica::Replica,
     },
-    crate::topics::wire::Refusal,
     core::{convert::Infallible, time::Duration},
     mosaik_peers::util::{
         GroupId,
@@ -20,6 +19,7 @@ use {
         report,
     },
     mosaik_state::cluster::{Fate, Generation},
+    mosaik_topics::wire::Refusal,
     std::collections::{BTreeMap, BTreeSet},
     tokio::time::timeout,
 };

@@ -3,12 +3,12 @@
 
 use {
     super::{TopicServer, replica::Replica},
-    crate::topics::{
+    mosaik_state::work::Stage,
+    mosaik_topics::{
         Error,
         state::{Letter, Operation, Outcome, Resolution, Turn},
         wire::{Action, Answer, Attached, POLL, Refusal, Repair},
     },
-    mosaik_state::work::Stage,
     tokio::time::timeout,
 };
 

@@ -7,10 +7,6 @@ use {
         report,
         store::{PROPOSED_BYTES, Store},
     },
-    crate::topics::{
-        state::{Command, Entry, Operation, Outcome, Turn},
-        wire::Refusal,
-    },
     bytes::Bytes,
     mosaik_peers::util::{
         inspection::{
@@ -20,6 +16,10 @@ use {
         report,
     },
     mosaik_state::cluster::Generation,
+    mosaik_topics::{
+        state::{Command, Entry, Operation, Outcome, Turn},
+        wire::Refusal,
+    },
     std::sync::Arc,
 };
 

@@ -2,7 +2,6 @@
 
 use {
     super::store::{Store, wall_clock},
-    crate::topics::state::{Consumers, State},
     mosaik_groups::Shared,
     mosaik_peers::util::{
         inspection::{
@@ -12,6 +11,7 @@ use {
         report,
     },
     mosaik_primitives::Digest,
+    mosaik_topics::state::{Consumers, State},
 };
 
 /// Returns a group's voters as a topic's holders would list them. Locks the group's status.

@@ -2,13 +2,13 @@
 
 use {
     super::{TopicServer, grants, reading::PAGE_BYTES, replica::Replica, store::wall_clock},
-    crate::topics::{
+    mosaik_peers::{peer::PeerInfo, util::progress::worker_label},
+    mosaik_state::cluster::grants::Need,
+    mosaik_topics::{
         Error, MAX_ITEM_BYTES,
         state::{Claim, MAX_BATCH, Operation, Outcome, Settings, Turn, check_name, root},
         wire::{Answer, Applicant, Attached, Refusal, Request},
     },
-    mosaik_peers::{peer::PeerInfo, util::progress::worker_label},
-    mosaik_state::cluster::grants::Need,
 };
 
 /// Returns whether a client may send this operation at all. The servers commit the others by

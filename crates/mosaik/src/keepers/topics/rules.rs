@@ -2,20 +2,18 @@
 
 use {
     super::{TopicServer, log::topic_id, replica::Replica},
-    crate::{
-        keepers::{
-            forwarding::{Finding, ForwardedRequest, unexpected},
-            object,
-        },
-        topics::{
-            Error,
-            state::{Rules, Settings, root},
-            wire::{self, Refusal, admit_client},
-        },
+    crate::keepers::{
+        forwarding::{Finding, ForwardedRequest, unexpected},
+        object,
     },
     mosaik_peers::{peer::PeerInfo, tickets::Policy},
     mosaik_primitives::{Digest, ShortFmtExt},
     mosaik_state::cluster::grants::{Need, Target},
+    mosaik_topics::{
+        Error,
+        state::{Rules, Settings, root},
+        wire::{self, Refusal, admit_client},
+    },
     std::collections::BTreeSet,
 };
 

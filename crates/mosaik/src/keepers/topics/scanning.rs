@@ -2,12 +2,12 @@
 
 use {
     super::{reading::PAGE_BYTES, replica::Replica},
-    crate::topics::{
+    mosaik_storage::segments::Record,
+    mosaik_topics::{
         Error,
         state::{Filter, Listed, Place, Reach, Scan},
         wire::{Answer, POLL, Refusal},
     },
-    mosaik_storage::segments::Record,
     tokio::time::{Instant, timeout_at},
 };
 

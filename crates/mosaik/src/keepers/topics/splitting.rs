@@ -15,11 +15,11 @@ use {
         log::{Change, Key, Log, log_id, topic_id},
         replica::Replica,
     },
-    crate::topics::{state::root, wire::Refusal},
     core::{convert::Infallible, time::Duration},
     futures::future::join_all,
     mosaik_peers::util::GroupId,
     mosaik_state::cluster::registry::Command,
+    mosaik_topics::{state::root, wire::Refusal},
     std::collections::BTreeMap,
     tokio::time::sleep,
 };

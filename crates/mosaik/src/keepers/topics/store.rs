@@ -8,16 +8,16 @@ use {
         marks::Marks,
         quotas::SessionQuota,
     },
-    crate::topics::{
-        state::{Entry, Frozen, Kept, Outcome, Segment, State},
-        wire::unix_ms,
-    },
     core::{
         sync::atomic::{AtomicBool, AtomicU8, Ordering},
         time::Duration,
     },
     mosaik_peers::util::GroupId,
     mosaik_state::parts,
+    mosaik_topics::{
+        state::{Entry, Frozen, Kept, Outcome, Segment, State},
+        wire::unix_ms,
+    },
     parking_lot::{Mutex, RwLock},
     std::{
         collections::BTreeMap,

@@ -16,7 +16,6 @@ use {
         member::service::POLL,
         wire::{self, Answer, Request},
     },
-    crate::topics::state::hash,
     bytes::Bytes,
     commands::{Encode, Queue},
     core::{marker::PhantomData, time::Duration},
@@ -26,6 +25,7 @@ use {
     mosaik_peers::{dynamic::Value, util::impl_debug},
     mosaik_primitives::Datum,
     mosaik_state::request::Repeat,
+    mosaik_topics::state::hash,
     parking_lot::Mutex,
     std::{
         collections::BTreeMap,

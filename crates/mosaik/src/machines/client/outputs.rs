@@ -5,13 +5,10 @@ use {
         TIMEOUT,
         connection::{Connection, timeouts},
     },
-    crate::{
-        machines::{
-            Config, Error, Position, Types,
-            member::service::POLL,
-            wire::{self, Answer, LINK_HEADER, Request},
-        },
-        topics::{self, Item, Reader, Start, Topic},
+    crate::machines::{
+        Config, Error, Position, Types,
+        member::service::POLL,
+        wire::{self, Answer, LINK_HEADER, Request},
     },
     bytes::Bytes,
     mosaik_machines::{Codec, Link, Output, Page, Shard, Succession},
@@ -19,6 +16,7 @@ use {
     mosaik_peers::util::{impl_debug, progress::system_time},
     mosaik_primitives::{Datum, Unreadable, shape::Shape},
     mosaik_state::{cluster::MachineDescription, request::Repeat},
+    mosaik_topics::{self as topics, Item, Reader, Start, Topic},
     std::{
         collections::VecDeque,
         io,

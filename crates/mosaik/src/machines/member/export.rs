@@ -10,14 +10,12 @@ use {
         host::Host,
         leading::Task,
     },
-    crate::{
-        machines::{Types, raw::Raw, wire::LINK_HEADER},
-        topics::{self, Publisher, Topic},
-    },
+    crate::machines::{Types, raw::Raw, wire::LINK_HEADER},
     core::time::Duration,
     mosaik_groups::Consistency,
     mosaik_machines::{Entry, Output},
     mosaik_peers::util::inspection::problem_kind,
+    mosaik_topics::{self as topics, Publisher, Topic},
     std::sync::Arc,
     tokio::{sync::watch, time::sleep},
 };

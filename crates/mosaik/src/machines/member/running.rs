@@ -11,13 +11,10 @@ use {
         service::Service,
         unsent::Unsent,
     },
-    crate::{
-        machines::{
-            Config, Error, Stopped,
-            client::Connection,
-            wire::{self, Call, MAX_CALL_BYTES, Response},
-        },
-        topics::Topic,
+    crate::machines::{
+        Config, Error, Stopped,
+        client::Connection,
+        wire::{self, Call, MAX_CALL_BYTES, Response},
     },
     core::time::Duration,
     futures::future::{join_all, select_all},
@@ -32,6 +29,7 @@ use {
     },
     mosaik_peers::{tickets::Policy, util::PeerId},
     mosaik_state::cluster::{MachineDescription, grants::Target},
+    mosaik_topics::Topic,
     parking_lot::Mutex,
     std::sync::{Arc, OnceLock, Weak},
     tokio::{sync::Notify, time::sleep},

@@ -1,10 +1,10 @@
 //! The commands of a log. They are stored and sent by position, so add variants only at the end.
 
 use {
-    crate::topics::state::{Entry, Import, Operation, Turn},
     bytes::Bytes,
     mosaik_peers::util::GroupId,
     mosaik_state::cluster::Generation,
+    mosaik_topics::state::{Entry, Import, Operation, Turn},
     serde::{Deserialize, Serialize},
 };
 

@@ -2,13 +2,13 @@
 
 use {
     super::{Command, Table, snapshot::Snapshot},
-    crate::topics::{
-        state::{Entry, Outcome},
-        wire::unix_ms,
-    },
     core::sync::atomic::Ordering,
     mosaik_groups::{ApplyContext, LogReplaySync, StateMachine},
     mosaik_primitives::Digest,
+    mosaik_topics::{
+        state::{Entry, Outcome},
+        wire::unix_ms,
+    },
     std::{io, sync::Arc},
 };
 

@@ -14,7 +14,6 @@ mod tests;
 
 use {
     super::{Node, agenda::INTERVAL},
-    crate::topics::{state::Outcome, wire::Refusal},
     attachment::Attachment,
     mosaik_groups::{
         ConsensusConfig, Consistency, Group, GroupConfig, GroupKey, MergePolicy, Overview,
@@ -23,6 +22,7 @@ use {
     mosaik_peers::util::{GroupId, inspection::node},
     mosaik_primitives::Digest,
     mosaik_state::cluster::{Generation, placement::MAX_LOGS, registry::State},
+    mosaik_topics::{state::Outcome, wire::Refusal},
     std::sync::{Arc, LazyLock, OnceLock},
     tokio::time::sleep,
 };

@@ -14,12 +14,12 @@ use {
         Label, Table,
         table::Content,
     },
-    crate::topics::state::State,
     core::sync::atomic::Ordering,
     mosaik_state::{
         cluster::Generation,
         parts::{read_value, write_value},
     },
+    mosaik_topics::state::State,
     serde::{Deserialize, Serialize},
     std::io::{self, Read, Write},
 };

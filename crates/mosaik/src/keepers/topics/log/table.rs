@@ -5,7 +5,6 @@ use {
         super::store::{Saved, Store},
         Change, Key, Label, Site, topic_id,
     },
-    crate::topics::state::{State, check_name},
     core::{
         ops::Bound,
         sync::atomic::{AtomicBool, Ordering},
@@ -13,6 +12,7 @@ use {
     mosaik_groups::{Shared, log_problem},
     mosaik_peers::util::{GroupId, inspection::report::Problem},
     mosaik_state::cluster::Generation,
+    mosaik_topics::state::{State, check_name},
     parking_lot::{Mutex, RwLock},
     std::{
         collections::{BTreeMap, HashMap},

@@ -8,13 +8,13 @@ use {
         snapshot::Snapshot,
         topic_id,
     },
-    crate::topics::state::{Draft, Entry, Operation, Outcome, Settings, State, Turn},
     bytes::Bytes,
     core::sync::atomic::Ordering,
     mosaik_collections::state::Raw,
     mosaik_primitives::{Datum, prng::Prng},
     mosaik_state::cluster::Generation,
     mosaik_storage::segments::Record,
+    mosaik_topics::state::{Draft, Entry, Operation, Outcome, Settings, State, Turn},
     std::{collections::BTreeMap, fs, path::Path, sync::Arc},
 };
 
@@ -104,7 +104,7 @@ fn ids_and_released_commands_keep_their_bytes() {
     mosaik_peers::util::pinned::bytes("a topic's id", [topic_id("orders").as_bytes()]);
     mosaik_peers::util::pinned::bytes("the shared log's id", [SHARED.as_bytes()]);
     mosaik_peers::util::pinned::bytes("a further shared log's id", [super::log_id(1).as_bytes()]);
-    let import = Entry::Import(crate::topics::state::Import::Open);
+    let import = Entry::Import(mosaik_topics::state::Import::Open);
     for entry in [create(), publish(1), import] {
         let bytes = entry.encode().unwrap();
         assert_eq!(Command::from(entry).encode().unwrap(), bytes);

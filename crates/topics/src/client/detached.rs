@@ -6,7 +6,7 @@ use {
         item::Item,
         job::{Job, Lease, Verdicts, rejection},
     },
-    crate::topics::{
+    crate::{
         Error,
         state::{MAX_REASON_BYTES, Verdict},
         wire::Request,

@@ -1,7 +1,7 @@
 //! [`Item`]: a value from a topic, with its offset, time, key and headers.
 
 use {
-    crate::topics::state::{Note, decode_headers},
+    crate::state::{Note, decode_headers},
     core::{ops::Deref, time::Duration},
     mosaik_peers::util::progress::system_time,
     mosaik_storage::segments::Record,

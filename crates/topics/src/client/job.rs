@@ -6,7 +6,7 @@ use {
         connection::{Session, unexpected},
         item::Item,
     },
-    crate::topics::{
+    crate::{
         Error,
         state::{MAX_REASON_BYTES, Operation, Outcome, Settlement, Verdict},
     },

@@ -11,7 +11,7 @@ use {
     mosaik_storage::segments::verify,
 };
 
-pub(crate) fn topic(bytes: &[u8]) -> bool {
+pub fn topic(bytes: &[u8]) -> bool {
     let (mut state, mut appended) = (State::default(), Vec::new());
     for operation in [
         Operation::Create {

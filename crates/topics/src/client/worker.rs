@@ -10,7 +10,7 @@ use {
         job::{self, Job, Lease, Verdicts},
         types::Decoder,
     },
-    crate::topics::{
+    crate::{
         Error, Start,
         state::{Claim, Filter, MAX_CLAIMED, Operation, Outcome, Verdict, check_name},
         wire::{Answer, Applicant, Attached, Request},
@@ -398,7 +398,7 @@ async fn claim<T: Datum>(
         {
             Some(Ok(item)) => jobs.push_back(Job { item, lease }),
             Some(Err(why)) => {
-                tracing::warn!(topic = session.connection.target.name, offset = lease.offset, %why, "an item cannot be decoded, and becomes a dead letter");
+                warn!(topic = session.connection.target.name, offset = lease.offset, %why, "an item cannot be decoded, and becomes a dead letter");
                 session
                     .connection
                     .note_unreadable(&claim.group, lease.offset);
@@ -428,7 +428,7 @@ async fn renewed<T>(jobs: VecDeque<Job<T>>, topic: &str) -> VecDeque<Job<T>> {
         }
     }
     if kept.len() < count {
-        tracing::warn!(
+        warn!(
             topic,
             "a lease ended before its job arrived; if this recurs, lengthen the lease"
         );

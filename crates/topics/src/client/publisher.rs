@@ -8,7 +8,7 @@ use {
         publish::{Batch, Publish},
         types::schema_of,
     },
-    crate::topics::{
+    crate::{
         Error,
         state::{Draft, hash},
         wire::Request,

@@ -182,15 +182,18 @@ impl Error {
         }
     }
 
-    pub(crate) const fn ahead(next: u64) -> Self {
+    #[doc(hidden)]
+    pub const fn ahead(next: u64) -> Self {
         Self::Ahead { next }
     }
 
-    pub(crate) const fn damaged(first: u64, next: u64) -> Self {
+    #[doc(hidden)]
+    pub const fn damaged(first: u64, next: u64) -> Self {
         Self::Damaged { first, next }
     }
 
-    pub(crate) fn invalid(why: impl core::fmt::Display) -> Self {
+    #[doc(hidden)]
+    pub fn invalid(why: impl core::fmt::Display) -> Self {
         Self::Invalid(why.to_string())
     }
 }
@@ -221,7 +224,8 @@ impl From<StoredError> for Error {
     }
 }
 
-pub(crate) type Refusal = request::Refusal<Error>;
+#[doc(hidden)]
+pub type Refusal = request::Refusal<Error>;
 
 #[doc(hidden)]
 impl ObjectError for Error {

@@ -1,37 +1,22 @@
 //! Topics: durable streams with replay and consumer groups.
 //!
-//! A topic is a log of items that the [servers](crate::keepers::Server) replicate on their disks. A
-//! [`Publisher`] appends to it, each [`Reader`] gets all items in order, and the [`Worker`]s of a
-//! consumer group share them.
-//!
-//! ```no_run
-//! use mosaik::topics::{Error, Start};
-//!
-//! mosaik::topic!(Orders = String, "orders", max_bytes: 4 << 30);
-//!
-//! # async fn example(network: mosaik::Network) -> Result<(), Error> {
-//! let offset = Orders::publisher(&network).publish("tea".to_owned()).id("order 17").await?;
-//! let first = Orders::reader(&network, Start::Offset(offset)).next().await?;
-//!
-//! let mut billing = Orders::worker(&network, "billing");
-//! while let Some(job) = billing.next().await? {
-//!     println!("charging for {}", job.value());
-//!     job.done().await?;
-//! }
-//! # Ok(()) }
-//! ```
-//!
-//! With [`Value`](crate::dynamic::Value) as their item type, the same handles use a topic of any
-//! type.
+//! This crate is a part of `mosaik`, which programs depend on instead. `mosaik` re-exports the public
+//! items, and has the introduction to each module. The other items may change in any release.
 
-pub(crate) mod client;
+// For `warn!` and the other macros of `util::logging`.
+#[macro_use]
+extern crate mosaik_peers;
+
+pub mod client;
 mod config;
 mod error;
 #[cfg(fuzzing)]
-pub(crate) mod fuzzing;
-pub(crate) mod wire;
+#[doc(hidden)]
+pub mod fuzzing;
+#[doc(hidden)]
+pub mod wire;
 
-pub(crate) use mosaik_state::topics as state;
+pub use mosaik_state::topics as state;
 pub use {
     client::{
         Topic,

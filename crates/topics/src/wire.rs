@@ -28,23 +28,23 @@ use {
     std::time::SystemTime,
 };
 
-pub(crate) use super::error::Refusal;
+pub use super::error::Refusal;
 
 /// How long a keeper waits for items before it answers that there are none.
-pub(crate) const POLL: Duration = Duration::from_secs(2);
+pub const POLL: Duration = Duration::from_secs(2);
 
 /// The most requests in one bundle.
-pub(crate) const MAX_BUNDLED: usize = 128;
+pub const MAX_BUNDLED: usize = 128;
 /// Larger requests gain nothing from sharing a call.
 const MAX_BUNDLED_BYTES: usize = 16 << 10;
 const MAX_BUNDLED_SETTLEMENTS: usize = 32;
 
 /// The encoded [`Reply`] to each call of a bundle, in its order.
-pub(crate) type Replies = Vec<Result<Bytes, Refusal>>;
+pub type Replies = Vec<Result<Bytes, Refusal>>;
 
-pub(crate) type Calls = Caller<Call, Reply, Error>;
+pub type Calls = Caller<Call, Reply, Error>;
 
-pub(crate) fn caller(functions: &Functions) -> Calls {
+pub fn caller(functions: &Functions) -> Calls {
     let caller = functions
         .caller()
         .with_function_id(TOPICS)
@@ -56,17 +56,17 @@ pub(crate) fn caller(functions: &Functions) -> Calls {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Call {
-    pub(crate) topic: String,
+pub struct Call {
+    pub topic: String,
     /// The data that the caller expects.
-    pub(crate) stamp: Option<Stamp>,
+    pub stamp: Option<Stamp>,
     /// The version of the topic's types that the caller has.
-    pub(crate) types: Option<u64>,
-    pub(crate) request: Request,
+    pub types: Option<u64>,
+    pub request: Request,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) enum Request {
+pub enum Request {
     /// Checks that the keeper is current, and that the topic has the declared access rules.
     Hello {
         declared: Settings,
@@ -102,14 +102,14 @@ pub(crate) enum Request {
 
 /// The worker behind a claim.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Applicant {
-    pub(crate) name: String,
-    pub(crate) filter: Option<Filter>,
+pub struct Applicant {
+    pub name: String,
+    pub filter: Option<Filter>,
 }
 
 /// Where a listing of unfinished items continues. Its parts come in this order.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum Cursor {
+pub enum Cursor {
     Tried(Option<Rank>),
     Letters(Option<u64>),
     Untried(Option<Rank>),
@@ -124,28 +124,28 @@ impl Default for Cursor {
 }
 
 /// An item's offset, key and state.
-pub(crate) type Unfinished = (u64, Vec<u8>, Standing);
+pub type Unfinished = (u64, Vec<u8>, Standing);
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum Action {
+pub enum Action {
     Retry,
     Skip,
     Discard,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Repair {
-    pub(crate) group: String,
-    pub(crate) action: Action,
+pub struct Repair {
+    pub group: String,
+    pub action: Action,
     /// `None` means all dead letters.
-    pub(crate) offset: Option<u64>,
+    pub offset: Option<u64>,
     /// The part of the topic of dead letters that is left to search, if an earlier answer has told.
-    pub(crate) from: Option<u64>,
-    pub(crate) end: Option<u64>,
+    pub from: Option<u64>,
+    pub end: Option<u64>,
 }
 
 impl Request {
-    pub(crate) const fn class(&self) -> Class {
+    pub const fn class(&self) -> Class {
         match self {
             Self::Hello { .. } | Self::List => Class::Handshake,
             Self::Status
@@ -177,7 +177,7 @@ impl Request {
     }
 
     /// Returns whether the request is small, and takes one commit that may be repeated.
-    pub(crate) fn fits_a_bundle(&self) -> bool {
+    pub fn fits_a_bundle(&self) -> bool {
         match self {
             Self::Execute(_, operation) if let Some(drafts) = operation.encoded_drafts() => {
                 drafts.len() <= MAX_BUNDLED_BYTES
@@ -190,14 +190,14 @@ impl Request {
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum Seek {
+pub enum Seek {
     First,
     Offset(u64),
     Time(u64),
     Now,
 }
 
-pub(crate) fn unix_ms(time: SystemTime) -> u64 {
+pub fn unix_ms(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, millis)
 }
@@ -214,19 +214,19 @@ impl From<Start> for Seek {
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Reply {
-    pub(crate) stamp: Option<Stamp>,
+pub struct Reply {
+    pub stamp: Option<Stamp>,
     /// Whether the keeper leads the topic and can store items.
-    pub(crate) is_preferred: bool,
+    pub is_preferred: bool,
     /// The number of commands that the keeper has applied.
-    pub(crate) version: u64,
+    pub version: u64,
     /// The topic's types with their version, unless the caller has them.
-    pub(crate) types: Option<(u64, Vec<Type>)>,
-    pub(crate) answer: Answer,
+    pub types: Option<(u64, Vec<Type>)>,
+    pub answer: Answer,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub enum Answer {
     /// A poll has found no items, or the topic does not exist.
     #[default]
     Nothing,
@@ -259,7 +259,7 @@ pub(crate) enum Answer {
 
 /// What a client needs besides a command's outcome.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) enum Attached {
+pub enum Attached {
     Nothing,
     /// The records that a claim has leased.
     Records(Bytes),
@@ -268,11 +268,7 @@ pub(crate) enum Attached {
 }
 
 /// Checks the current tickets of a node.
-pub(crate) async fn admit(
-    discovery: &Discovery,
-    policy: &Policy,
-    peer: &PeerId,
-) -> Result<(), Refusal> {
+pub async fn admit(discovery: &Discovery, policy: &Policy, peer: &PeerId) -> Result<(), Refusal> {
     if !policy.needs_tickets() {
         return Ok(());
     }
@@ -283,7 +279,7 @@ pub(crate) async fn admit(
 }
 
 /// Like [`admit`]. A guest's tickets have come with its call.
-pub(crate) async fn admit_client(
+pub async fn admit_client(
     discovery: &Discovery,
     policy: &Policy,
     client: &PeerInfo,
@@ -317,7 +313,7 @@ async fn check_tickets(
 }
 
 /// The error of a node that would trust any node with a protected topic's items.
-pub(crate) fn unguarded(who: &str) -> Error {
+pub fn unguarded(who: &str) -> Error {
     Error::NotAllowed(format!(
         "the topic requires tickets, but {who} would accept any node as a keeper. Give clients and servers a role, and \
          --require-keeper-ticket or --keeper-id (`require_keeper_ticket`, `with_keeper_ids`)"

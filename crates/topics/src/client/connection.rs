@@ -2,7 +2,7 @@
 
 use {
     super::{multiplexer::Multiplexer, types::Types},
-    crate::topics::{
+    crate::{
         Error, Start,
         state::{Operation, Outcome, Place, Settings, Turn, check_name},
         wire::{self, Answer, Call, POLL, Refusal, Reply, Request},
@@ -318,7 +318,7 @@ impl Connection {
             .or(&actual)
                 != actual
         {
-            tracing::warn!(
+            warn!(
                 topic = name,
                 "the topic keeps its retention, although the program declares another; change it with `mosaik topic configure`"
             );
@@ -480,7 +480,7 @@ impl Route for TopicRoute<'_> {
         *self.connection.failing.lock() = Some((Instant::now(), failure.to_string()));
         if elapsed > self.log_after {
             self.log_after *= 2;
-            tracing::warn!(
+            warn!(
                 topic = self.connection.target.name,
                 "still trying: {failure}"
             );

@@ -7,7 +7,7 @@ use {
         trail::Trail,
         types::{Decoder, Types},
     },
-    crate::topics::{
+    crate::{
         Error, Start,
         state::{Filter, Place},
         wire::{Answer, Request},

@@ -2,7 +2,7 @@
 
 use {
     super::{connection::TopicRef, item::Item},
-    crate::topics::{Error, state::Type},
+    crate::{Error, state::Type},
     bytes::Bytes,
     core::any::TypeId,
     mosaik_peers::{

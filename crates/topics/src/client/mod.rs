@@ -2,7 +2,7 @@
 
 mod batches;
 mod connection;
-pub(crate) mod detached;
+pub mod detached;
 mod held;
 pub(super) mod item;
 pub(super) mod job;
@@ -10,7 +10,7 @@ mod multiplexer;
 mod outbox;
 pub(super) mod publish;
 pub(super) mod publisher;
-pub(crate) mod reader;
+pub mod reader;
 pub(super) mod receipt;
 pub(super) mod repairs;
 mod trail;
@@ -35,7 +35,7 @@ use {
 };
 
 /// Opens the handles of a topic with items of the type `T`, and manages it.
-/// [`topic!`](crate::topic) declares one.
+/// `topic!` declares one.
 ///
 /// ```
 #[doc = mosaik_peers::util::example!(server)]
@@ -130,7 +130,9 @@ impl<T> Topic<T> {
     }
 
     /// Declares this shape for items that are already encoded in it.
-    pub(crate) fn with_encoded_shape(mut self, shape: Arc<Shape>) -> Self {
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_encoded_shape(mut self, shape: Arc<Shape>) -> Self {
         self.0.shape = Some(shape);
         self
     }

@@ -1,6 +1,6 @@
 //! [`Receipt`]: what has become of a published item.
 
-/// The result of [`Publish::send_with_receipt`](crate::topics::Publish::send_with_receipt).
+/// The result of [`Publish::send_with_receipt`](crate::Publish::send_with_receipt).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Receipt {

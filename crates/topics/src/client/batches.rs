@@ -1,7 +1,7 @@
 //! The errors and the batch limits of the [queues](queue) of publishers and workers.
 
 use {
-    crate::topics::{Error, MAX_ITEM_BYTES, state::MAX_BATCH},
+    crate::{Error, MAX_ITEM_BYTES, state::MAX_BATCH},
     mosaik_node::cluster::client::queue::{self, Queued},
     tokio::sync::mpsc,
 };

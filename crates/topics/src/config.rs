@@ -69,7 +69,7 @@ impl Config {
     }
 
     /// Requires a ticket for every use of the topic. The servers
-    /// [need the same validator](crate::keepers::Server::with_validator).
+    /// need the same validator.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.0
             .rules

@@ -5,7 +5,7 @@ use {
         Topic,
         connection::{TopicRef, unexpected},
     },
-    crate::topics::{
+    crate::{
         Error, Progress,
         state::check_name,
         wire::{Action, Answer, Cursor, Repair, Request},

@@ -5,7 +5,7 @@
 
 use {
     super::connection::ATTEMPT_TIMEOUT,
-    crate::topics::{
+    crate::{
         Error,
         wire::{self, Call, Calls, MAX_BUNDLED, Refusal, Replies, Reply},
     },

@@ -7,7 +7,7 @@ use {
         outbox::{Author, Delivery, Outgoing, Parcel, Queue},
         receipt::Receipt,
     },
-    crate::topics::{
+    crate::{
         Error, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, MAX_HEADER_BYTES,
         state::{Draft, Whole, decode_headers, encode_headers, hash},
     },
@@ -106,7 +106,7 @@ impl Publish {
     }
 
     /// Makes the item due this long after the servers accept it, at most
-    /// [`MAX_DELAY`](crate::topics::MAX_DELAY).
+    /// [`MAX_DELAY`](crate::MAX_DELAY).
     ///
     /// Readers see the item at once. Consumer groups get it as if it were published when it is due.
     /// Until then, an item with an [`id`](Self::id) can be
@@ -196,7 +196,8 @@ impl Batch {
     }
 
     /// Marks the items as a machine's outputs.
-    pub(crate) const fn of_machine(mut self) -> Self {
+    #[doc(hidden)]
+    pub const fn of_machine(mut self) -> Self {
         self.author = Author::Machine;
         self
     }

@@ -7,7 +7,7 @@ use {
         receipt::Receipt,
         types::Types,
     },
-    crate::topics::{
+    crate::{
         Error,
         state::{Annex, Draft, Note, Operation, Outcome, Type, Whole},
         wire::{Answer, Attached, Request},
