@@ -15,7 +15,7 @@ pub use verifier::Challenged;
 
 use {
     super::Tdx,
-    crate::tee::own_ticket::QUOTE_TIMEOUT,
+    crate::own_ticket::QUOTE_TIMEOUT,
     mosaik_attest::Channel,
     mosaik_peers::{
         transport::links::LinkUse,

@@ -5,7 +5,7 @@ use {
         Challenged, CollateralStore, Measurement, Measurements, NetworkTdxError, Quote,
         QuoteGenerationError, Tdx, TdxTicket, challenge,
     },
-    crate::tee::own_ticket::{self, Issuer},
+    crate::own_ticket::{self, Issuer},
     chrono::{DateTime, Utc},
     mosaik_attest::{MAX_LIFETIME, Platform},
     mosaik_node::Network,
@@ -154,7 +154,7 @@ impl Issuer {
             Ok(_) => return Err(NetworkTdxError::TdxUnsupported),
             Err(why @ QuoteGenerationError::Unsupported(_)) => {
                 // The released error has no room for the cause.
-                tracing::warn!("{why}");
+                warn!("{why}");
                 return Err(NetworkTdxError::TdxUnsupported);
             }
             Err(why) => return Err(why.into()),

@@ -7,7 +7,7 @@
 
 use {
     super::{Secret, channel, exchange, secret},
-    crate::tee::{
+    crate::{
         Attests, Machine,
         tdx::{Claims, Tdx},
     },
@@ -99,7 +99,7 @@ struct Evidence {
 impl_debug! { Challenged { policy: .0.policy, .. } }
 
 impl Challenged {
-    pub(in crate::tee::tdx) fn new(policy: Tdx, links: &Links) -> Self {
+    pub(in crate::tdx) fn new(policy: Tdx, links: &Links) -> Self {
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let inner = inner.clone();
             Inner {
@@ -285,7 +285,7 @@ impl Inner {
         }
         *warned_at = Some(Instant::now());
         drop(peers);
-        tracing::warn!(
+        warn!(
             peer = %peer.fmt_short(),
             "closed an unattested connection of an attested peer; unless the peer has just restarted, \
              its key may be stolen"

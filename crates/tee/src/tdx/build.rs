@@ -1,6 +1,4 @@
 //! Builds guest images that run one program, and computes their measurements.
-//!
-//! Build scripts can depend on `mosaik-image` instead, which compiles much faster.
 
 #[cfg(feature = "tdx-builder-alpine")]
 pub use mosaik_image::{AlpineBuilder, alpine};

@@ -2,7 +2,7 @@
 
 use {
     super::{KeyService, KeyServiceError, Report, SigningKey, Snp},
-    crate::tee::own_ticket::{self, Issued, Issuer, QUOTE_TIMEOUT},
+    crate::own_ticket::{self, Issued, Issuer, QUOTE_TIMEOUT},
     core::time::Duration,
     mosaik_attest::{Platform, Refusal, Statement, tdx::Measurement, tsm},
     mosaik_node::Network,
@@ -112,7 +112,7 @@ impl NetworkSnpOps<'_> {
         {
             Ok(_) => {}
             Err(why @ Refusal::OtherKey) => {
-                tracing::warn!(%why, "ignoring the supplied certificate");
+                warn!(%why, "ignoring the supplied certificate");
             }
             Err(why) => return Err(NetworkSnpError::Certificate(why)),
         }

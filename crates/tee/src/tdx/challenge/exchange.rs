@@ -34,13 +34,13 @@ pub(super) async fn ask(links: &Links, link: LinkUse) -> Option<Bytes> {
         }
     };
     let failed = |why: &String| {
-        tracing::debug!(peer = %peer.fmt_short(), %why, "attestation challenge failed");
+        debug!(peer = %peer.fmt_short(), %why, "attestation challenge failed");
     };
     exchange.await.inspect_err(failed).ok()
 }
 
 /// Answers all challenges with quotes from `source`.
-pub(in crate::tee::tdx) fn answer(links: &Links, source: Arc<dyn Source>) {
+pub(in crate::tdx) fn answer(links: &Links, source: Arc<dyn Source>) {
     let quotes = Quotes::new(links, source);
     let max_wait = links.limits().handshake_timeout;
     links.serve(Protocol::Attestation, move |incoming| {

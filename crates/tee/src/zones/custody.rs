@@ -161,7 +161,7 @@ impl Custody {
                 && is_due(&mut self.warned_of_backup)
             {
                 let zone = self.guest.trust.zone().name();
-                tracing::error!(zone, %error, "the zone's keyring was not saved; recovery needs another member's copy");
+                error!(zone, %error, "the zone's keyring was not saved; recovery needs another member's copy");
             }
             if let Some(keyring) = self.keyring.as_ref().filter(|_| is_new) {
                 self.guest.cipher.install(keyring);
@@ -274,7 +274,7 @@ impl Custody {
         if (must_rotate || new.envelopes != keys.envelopes)
             && let Err(error) = guest.register.replace_keys(Some(keys), new).await
         {
-            tracing::debug!(%error, "the zone's keys were not updated; trying again");
+            debug!(%error, "the zone's keys were not updated; trying again");
         }
     }
 
@@ -322,7 +322,7 @@ impl Custody {
             .collect::<Vec<_>>()
         {
             if let Err(error) = self.guest.register.note_running(group).await {
-                tracing::debug!(%error, "a recovered group was not recorded; trying again");
+                debug!(%error, "a recovered group was not recorded; trying again");
                 return;
             }
         }
@@ -337,10 +337,10 @@ impl Custody {
         if left > TimeDelta::zero() {
             self.reported_expiry = None;
             if left < EXPIRY_NOTICE && is_due(&mut self.warned_of_expiry) {
-                tracing::warn!(zone, %expires, "the zone stops when its manifest expires; {REMEDY}");
+                warn!(zone, %expires, "the zone stops when its manifest expires; {REMEDY}");
             }
         } else if is_due(&mut self.reported_expiry) {
-            tracing::error!(zone, %expires, "the zone has stopped because its manifest has expired; {REMEDY}");
+            error!(zone, %expires, "the zone has stopped because its manifest has expired; {REMEDY}");
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use {
     super::{Corridor, OwnerKey, OwnerSecret, Zone, corridor},
-    crate::tee::{
+    crate::{
         Revocable,
         tdx::{
             CollateralStore, Measurement, Measurements, MeasurementsCriteria, Requirements, Tdx,
@@ -205,7 +205,7 @@ pub struct Grace {
 pub struct Rules {
     /// The images that may join.
     pub images: Vec<Image>,
-    /// [Revocations](crate::tee::Revocable) such as `processor 0f3a…`.
+    /// [Revocations](crate::Revocable) such as `processor 0f3a…`.
     pub revoked: Vec<String>,
     /// The corridors that the zone takes part in.
     pub corridors: Vec<Route>,

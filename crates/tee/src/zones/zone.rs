@@ -2,7 +2,7 @@
 
 use {
     super::{JoinBuilder, Manifest, ManifestError, OwnerKey},
-    crate::tee::tdx::CollateralStore,
+    crate::tdx::CollateralStore,
     chrono::Utc,
     mosaik_node::Network,
     mosaik_primitives::{Digest, UniqueId},

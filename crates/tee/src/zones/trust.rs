@@ -4,7 +4,7 @@
 
 use {
     super::{Manifest, ManifestError, Zone},
-    crate::tee::{
+    crate::{
         Revocable,
         tdx::{Measurements, Tdx, TdxTicket},
     },
@@ -135,7 +135,7 @@ impl Trust {
         });
         if is_new {
             let (zone, version) = (self.0.zone.name(), manifest.version());
-            tracing::info!(zone, version, "using a new manifest");
+            info!(zone, version, "using a new manifest");
             self.0.changes.tell();
         }
         result
@@ -148,7 +148,7 @@ impl Trust {
             .is_none_or(|current| current.encoded != encoded)
             && let Err(error) = Manifest::parse(encoded).and_then(|it| self.offer(&it))
         {
-            tracing::debug!(zone = self.0.zone.name(), %error, "ignoring a peer's manifest");
+            debug!(zone = self.0.zone.name(), %error, "ignoring a peer's manifest");
         }
     }
 

@@ -232,7 +232,7 @@ async fn execute(guest: &Arc<Guest>, order: Order) -> Result<(), OrderError> {
         Order::Start(backup) => start(guest, backup).await,
         Order::ContinueRegister => continue_register(guest).await,
         Order::Resume(groups) => {
-            tracing::warn!(
+            warn!(
                 zone,
                 groups = groups.len(),
                 "the owner lets groups continue from their disks"
@@ -244,7 +244,7 @@ async fn execute(guest: &Arc<Guest>, order: Order) -> Result<(), OrderError> {
                 .map_err(|_| OrderError::Unavailable)
         }
         Order::Force(group) => {
-            tracing::warn!(
+            warn!(
                 zone,
                 ?group,
                 "the owner forces a group to continue without its majority"
@@ -364,7 +364,8 @@ mosaik_peers::util::pinned::shapes!("zone orders": OrderError, Order, Request, R
 mod tests {
     use {
         super::*,
-        crate::{SecretKey, zones::Zone},
+        crate::zones::Zone,
+        iroh::SecretKey,
         mosaik_node::{Network, Preset},
     };
 

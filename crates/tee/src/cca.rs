@@ -1,8 +1,4 @@
 //! Arm CCA: admits peers that run in a realm with known measurements, on a known platform.
-//!
-//! [`Cca`] is the validator. A node in a realm publishes its ticket with
-//! [`install_own_ticket`](NetworkCcaOps::install_own_ticket). This code has run on published and
-//! simulated tokens only.
 
 pub use mosaik_attest::cca::{Admission, Cca, Claims, Measurement, PlatformKey, Token, verify};
 use {

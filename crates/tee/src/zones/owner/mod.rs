@@ -274,7 +274,7 @@ impl Owner {
         let guests: Vec<_> = self.caller.candidates().borrow().keys().copied().collect();
         let reports = guests.into_iter().map(async |peer| {
             let report = self.send(&peer, Digest::zero(), &Order::Report).await;
-            let log = |error: &CallError<_>| tracing::debug!(peer = %peer.fmt_short(), %error, "no report");
+            let log = |error: &CallError<_>| debug!(peer = %peer.fmt_short(), %error, "no report");
             Some((peer, report.inspect_err(log).ok()?))
         });
         join_all(reports).await.into_iter().flatten().collect()

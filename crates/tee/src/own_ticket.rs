@@ -41,7 +41,7 @@ pub(super) mod sealed {
 macro_rules! settings {
     ($platform:expr, $($field:ident).+) => {
         /// Sets where evidence comes from: for example, a non-default directory of the kernel's
-        /// interface ([`Reader::at`](crate::tee::tsm::Reader::at)), or a simulated device.
+        /// interface ([`Reader::at`](crate::tsm::Reader::at)), or a simulated device.
         #[must_use]
         pub fn with_source(mut self, source: impl mosaik_attest::tsm::Source) -> Self {
             self.$($field).+.source = std::sync::Arc::new(source);

@@ -7,7 +7,7 @@ use {
         orders::can_lose,
         trust::{Trust, measurements_of},
     },
-    crate::tee::tdx::NetworkTdxError,
+    crate::tdx::NetworkTdxError,
     core::{ops::Deref, time::Duration},
     mosaik_messaging::{functions::Functions, streams::Streams},
     mosaik_node::Network,

@@ -11,7 +11,7 @@ use {
         register::{Register, RegisterWarden},
         trust::Trust,
     },
-    crate::tee::{
+    crate::{
         KeyOrigin, Platform,
         tdx::{Measurements, NetworkTdxError, NetworkTdxExt, Tdx},
         tsm::{self, Source},
@@ -287,7 +287,7 @@ impl<'n> JoinBuilder<'n> {
                 break;
             }
             let (zone, why) = (trust.zone().name(), member.why_waiting().await);
-            tracing::warn!("waiting to join the zone {zone:?}: {why}");
+            warn!("waiting to join the zone {zone:?}: {why}");
             wait = WARNING_INTERVAL;
         }
         let tags = [discovery, &parent.discovery].map(|it| Held::tag(it, trust.member_tag()));

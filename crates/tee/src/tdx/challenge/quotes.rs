@@ -124,8 +124,8 @@ impl Quotes {
         let source = Arc::clone(&self.source);
         match self.calls.run(move || source.evidence(&report_data)).await {
             Ok(Ok(quote)) => return Some(quote),
-            Ok(Err(why)) => tracing::warn!(%why, "failed to generate a quote for a connection"),
-            Err(why) => tracing::warn!(%why, "the quote generation task failed"),
+            Ok(Err(why)) => warn!(%why, "failed to generate a quote for a connection"),
+            Err(why) => warn!(%why, "the quote generation task failed"),
         }
         None
     }

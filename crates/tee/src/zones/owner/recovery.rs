@@ -85,7 +85,7 @@ impl Owner {
         let rejected = sealed.len() - backups.len();
         let mut newest = backups.pop().ok_or(OwnerError::NoKeyring { rejected })?;
         if rejected > 0 {
-            tracing::warn!(
+            warn!(
                 rejected,
                 "ignoring keyrings that are forged, damaged or of another zone"
             );
@@ -192,7 +192,7 @@ impl Owner {
                 let best = able.max_by_key(|(_, it)| commands(it));
                 let best = best.ok_or_else(|| OwnerError::Incomplete(vec![group]))?;
                 self.order(best, &Order::Force(group)).await?;
-                tracing::warn!(
+                warn!(
                     ?group,
                     "forcing a group to continue; it may lose acknowledged writes"
                 );
