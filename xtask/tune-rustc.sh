@@ -16,7 +16,7 @@ case " $* " in
     case ${CARGO_PKG_NAME:-} in
     mosaik-primitives | mosaik-protocol | mosaik-sim | mosaik-storage) level=2 ;;
     mosaik | mosaik-attest | mosaik-image | mosaik-jwt | mosaik-machines | mosaik-state) level=z ;;
-    mosaik-collections | mosaik-groups | mosaik-messaging | mosaik-node | mosaik-peers | mosaik-tee | mosaik-topics) level=z ;;
+    mosaik-collections | mosaik-groups | mosaik-messaging | mosaik-node | mosaik-peers | mosaik-server | mosaik-tee | mosaik-topics) level=z ;;
     *) exec "$@" ;;
     esac
     set -- "$@" -C opt-level=$level

@@ -118,7 +118,7 @@ pub fn servers(bytes: &[u8]) -> bool {
     [
         mosaik_collections::wire::fuzz(bytes),
         mosaik_node::cluster::fuzz(bytes),
-        crate::keepers::admin::fuzzing::wire(bytes),
+        mosaik_server::admin::fuzzing::wire(bytes),
     ]
     .contains(&true)
 }
@@ -130,7 +130,7 @@ pub fn machine(bytes: &[u8]) -> bool {
 
 /// Reads an export after its first line, and imports its commands.
 pub fn export(bytes: &[u8]) -> bool {
-    crate::keepers::admin::fuzzing::export(bytes)
+    mosaik_server::admin::fuzzing::export(bytes)
 }
 
 /// Credentials files, their tickets, and the notices of servers.

@@ -1,11 +1,11 @@
 //! [`TestNetwork`]: a network with a temporary server, for the tests of an application.
 
 use {
-    crate::keepers::{Role, Server},
     core::ops::Deref,
     mosaik_node::{Network, NetworkBuilder, Preset},
     mosaik_peers::{discovery, util::impl_debug},
     mosaik_primitives::Digest,
+    mosaik_server::{Role, Server},
     mosaik_topics as topics,
     std::{io, sync::Arc},
     tempfile::TempDir,

@@ -11,7 +11,6 @@ use std::borrow::Cow;
 /// such as `mosaik_node`.
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
-    ("mosaik::keepers::object", "mosaik::keepers::admin::object"),
     ("mosaik_collections::claims::detached", "mosaik::collections::claims::detached"),
     ("mosaik_collections::token", "mosaik::collections::token"),
     ("mosaik_collections::types::lock", "mosaik::collections::types::lock"),
@@ -39,6 +38,8 @@ const MOVED: &[(&str, &str)] = &[
     ("mosaik_peers::tickets::group_key", "mosaik::groups::key"),
     ("mosaik_peers::util::inspection::plan", "mosaik::util::inspection::plan"),
     ("mosaik_peers::util::inspection::report", "mosaik::util::inspection::report"),
+    ("mosaik_server::admin::grants", "mosaik::keepers::admin::grants"),
+    ("mosaik_server::object", "mosaik::keepers::admin::object"),
     ("mosaik_tee::tdx::ticket", "mosaik::tee::tdx::ticket"),
     ("mosaik_tee::zones::manifest", "mosaik::zones::manifest"),
     ("mosaik_tee::zones::orders", "mosaik::zones::orders"),

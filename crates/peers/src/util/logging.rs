@@ -15,6 +15,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("mosaik_node::cluster", "mosaik::network::keepers"),
     ("mosaik_node", "mosaik::network"),
     ("mosaik_peers", "mosaik"),
+    ("mosaik_server", "mosaik::keepers"),
     ("mosaik_tee::zones", "mosaik::zones"),
     ("mosaik_tee", "mosaik::tee"),
     ("mosaik_topics", "mosaik::topics"),
