@@ -15,6 +15,7 @@ mod files;
 mod fuzz;
 mod guest;
 mod image;
+mod library;
 mod long_runs;
 mod manual;
 mod notices;

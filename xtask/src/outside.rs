@@ -3,7 +3,7 @@
 
 use {
     crate::{
-        cargo, files,
+        cargo, files, library,
         manual::{DIRECTORY, code},
         test,
     },
@@ -18,8 +18,8 @@ use {
     },
 };
 
-const PACKAGES: [&str; 10] = [
-    "mosaik",
+/// The packages below the library's crates.
+const PACKAGES: [&str; 9] = [
     "mosaik-machines",
     "mosaik-state",
     "mosaik-storage",
@@ -74,7 +74,7 @@ tracing-subscriber = "0.3"
 /// therefore compiled against the workspace's build, which the tests need anyway.
 pub(crate) fn check(root: &Path, is_full: bool) -> Result<(), String> {
     let mut pack = vec!["package", "--no-verify", "--allow-dirty", "--locked"];
-    for package in PACKAGES.iter().chain(&TOOL) {
+    for package in library::packages().chain(PACKAGES).chain(TOOL) {
         pack.extend(["-p", package]);
     }
     cargo::run(root, &pack)?;
@@ -131,7 +131,7 @@ pub(crate) fn compiler(
         let Some(name) = artifact["target"]["name"].as_str() else {
             continue;
         };
-        let is_named = name == PACKAGES[0]
+        let is_named = name == "mosaik"
             || further.contains(&name)
             || MANIFEST.replace('-', "_").contains(&format!("\n{name} ="));
         // Only the builds for procedural macros are unoptimised, apart from our own crates.
@@ -256,10 +256,10 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
 fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
     let mut manifest = MANIFEST.to_owned();
     let mut patches = "[patch.crates-io]\n".to_owned();
-    for package in PACKAGES {
+    for package in library::packages().chain(PACKAGES) {
         let path = unpack(root, outside, package)?;
         let path = path.display();
-        if package == PACKAGES[0] {
+        if package == "mosaik" {
             let line = format!("{package} = {{ path = \"{path}\", default-features = false }}\n");
             manifest.push_str(&line);
         } else {

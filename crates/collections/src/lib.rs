@@ -7,9 +7,6 @@
 #[macro_use]
 extern crate mosaik_peers;
 
-// Each folder uses only those before it: wire, machine, reading, replicated, remote, locks, types,
-// claims, migration, client, dynamic.
-
 pub mod claims;
 pub mod client;
 mod config;

@@ -6,7 +6,7 @@ use {
     core::time::Duration,
     mosaik_groups::{Groups, sweep::Scope},
     mosaik_messaging::functions::Functions,
-    mosaik_node::{Audience, Network, Preset, cluster as keepers},
+    mosaik_node::{Audience, Network, Preset, cluster},
     mosaik_peers::{discovery::Discovery, util::GroupId},
     parking_lot::Mutex,
     std::sync::{Arc, Weak},
@@ -23,10 +23,10 @@ pub(crate) struct Site {
     /// Whether the node admits everybody, and can be found from the internet.
     pub(super) is_public: bool,
     /// Set if the node has the role of a client.
-    pub(crate) keepers: Option<Arc<keepers::Registrar>>,
-    pub(super) locator: Arc<keepers::Locator>,
+    pub(crate) keepers: Option<Arc<cluster::Registrar>>,
+    pub(super) locator: Arc<cluster::Locator>,
     /// Set if the node is a keeper.
-    pub(super) keeper: Weak<keepers::Keeper>,
+    pub(super) keeper: Weak<cluster::Keeper>,
     pub(super) services: Services,
     /// The function callers that handles without a replica share, while any such handle is open.
     pub(super) calls: Mutex<Weak<Calls>>,

@@ -3,7 +3,7 @@
 use {
     super::{Error, Version},
     core::{future::Future, pin::Pin, time::Duration},
-    mosaik_groups::{self as groups, Index, Stall},
+    mosaik_groups::{Index, Stall},
     mosaik_peers::util::{PeerId, impl_debug},
     std::sync::Arc,
 };
@@ -27,7 +27,7 @@ pub(super) trait Conditions: Send + Sync {
 /// These futures are cancel safe, except that a new call of `updated` misses earlier changes.
 #[derive(Clone)]
 pub struct When {
-    group: groups::When,
+    group: mosaik_groups::When,
     /// How long the group must keep refusing this node's tickets before `online` stops waiting. Set
     /// only for writers that vote.
     refusal_grace: Option<Duration>,
@@ -38,7 +38,7 @@ impl_debug! { When(.group) }
 
 impl When {
     pub(super) fn new(
-        group: groups::When,
+        group: mosaik_groups::When,
         refusal_grace: Option<Duration>,
         content: Arc<dyn Conditions>,
     ) -> Self {

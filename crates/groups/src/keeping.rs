@@ -1,4 +1,4 @@
-//! The interface between a group and the task that plays its node's role (`network/keepers`).
+//! The interface between a group and the task that plays its node's role (`mosaik_node::cluster`).
 
 use {
     super::{
@@ -72,7 +72,7 @@ pub struct TopicSummary {
 /// Returns whether this generation of an object has been dropped.
 pub type IsDropped<'a> = &'a dyn Fn(&GroupId, Generation) -> bool;
 
-/// What lower layers need from the topics that a group holds. `keepers/topics/log/attachment.rs`
+/// What lower layers need from the topics that a group holds. `server/topics/log/attachment.rs`
 /// implements it.
 #[doc(hidden)]
 pub trait HeldTopics: Send + Sync {

@@ -1,4 +1,4 @@
-//! [`Records`]: a file in the data directory that records the name and the command shapes of each
+//! `Records`: a file in the data directory that records the name and the command shapes of each
 //! of the program's groups.
 //!
 //! The log records neither. Without this file, a changed program could misread the log's commands,

@@ -131,8 +131,8 @@ pub mod client {
     //! ```
     //!
     //! Reads are linearizable. An operation that finds no server for 10 s fails with
-    //! [`Error::Offline`]. If a server fails, a write is repeated on another one, and takes effect at
-    //! most once. Without servers, it fails with [`Error::Unknown`] instead, unless
+    //! [`Error::Offline`](super::Error::Offline). If a server fails, a write is repeated on another one, and takes effect at
+    //! most once. Without servers, it fails with [`Error::Unknown`](super::Error::Unknown) instead, unless
     //! it certainly did not run. [`dynamic`](super::dynamic) has the untyped forms.
     //!
     //! # Cancel safety

@@ -3,13 +3,10 @@
 //! Each peer publishes one signed [`PeerEntry`], and each node keeps the entries of all peers in
 //! its [`Catalog`]. Above `Limits::crowd_above` nodes, a node keeps only a partial view: the peers
 //! that share a stream, function, group or tag with it, and a few others. Changes spread by gossip.
-//! Nodes find missed changes by comparing catalogs, and silent peers by probing them. The protocol
-//! itself is the pure state machine `mosaik_protocol::catalog`. This module adds the keys
-//! (`authority`), the storage (`state`), the I/O (`driver`, `io`, `joins`), the ways to find the
-//! first peers (`bootstrap`) and the detection of processes that share a key (`duplicate`).
+//! Nodes find missed changes by comparing catalogs, and silent peers by probing them.
 //!
-//! Any node that knows the network's name can take part, unless a ticket is required (`gate`).
-//! A ticket that the whole network requires is enforced on the links as well (`holders`). Apart from
+//! Any node that knows the network's name can take part, unless a ticket is required.
+//! A ticket that the whole network requires is enforced on the links as well. Apart from
 //! that, each subsystem validates tickets itself. Two nodes are not guaranteed to see the same
 //! peers at the same moment.
 

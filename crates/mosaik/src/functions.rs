@@ -32,16 +32,11 @@
 //!
 //! A caller ignores the handler on its own node, unless it is built with
 //! [`include_local`](caller::Builder::include_local).
-//!
-//! # How it is built
-//!
-//! `wire` defines the protocol and `types` checks compatibility. In `handler`, `server` admits
-//! calls, `run` executes them and `shutdown` waits for their answers. In `caller`, `coordinator`
-//! tracks handlers, `pool` picks one, `health` avoids those that fail, and `engine` retries.
-//! `requirements` and `caller::mismatch` explain why required tickets keep the two sides apart.
+
+mod declared;
 
 pub use {
-    crate::ext::functions::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf},
+    declared::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf},
     mosaik_messaging::functions::{
         CallContext, CallError, Caller, Config, ConfigBuilder, ConfigBuilderError, Function,
         FunctionDef, FunctionId, Functions, Handler, InvalidTrace, Preference, Shapes,

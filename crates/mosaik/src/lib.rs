@@ -52,7 +52,6 @@ pub mod declare;
 pub mod deployments;
 pub mod discovery;
 pub mod dynamic;
-mod ext;
 pub mod functions;
 #[cfg(fuzzing)]
 #[doc(hidden)]

@@ -18,10 +18,10 @@
 //! A program that sends items and then exits should first wait for [`Producer::finish`], which
 //! returns whether every consumer has everything, or close its network.
 
+mod declared;
+
 pub use {
-    crate::ext::streams::{
-        ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamProducer,
-    },
+    declared::{ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamProducer},
     mosaik_messaging::streams::{
         BackoffFactory, Config, ConfigBuilder, ConfigBuilderError, Consumer, Criteria,
         CriteriaError, Field, Literal, ParseCriteriaError, Producer, StreamDef, StreamId, Streams,

@@ -6,7 +6,6 @@ use {
     mosaik_peers::{discovery, util::impl_debug},
     mosaik_primitives::Digest,
     mosaik_server::{Role, Server},
-    mosaik_topics as topics,
     std::{io, sync::Arc},
     tempfile::TempDir,
     tokio_util::task::AbortOnDropHandle,
@@ -66,7 +65,9 @@ impl TestNetwork {
         }));
         let client = builder(&name, Some(&server.0)).with_role(Role::Client);
         let client = Box::pin(client.build()).await.map_err(io::Error::other)?;
-        topics::list(&client).await.map_err(io::Error::other)?;
+        mosaik_topics::list(&client)
+            .await
+            .map_err(io::Error::other)?;
         Ok(Self {
             client,
             serving,

@@ -12,11 +12,14 @@
 //! issues.
 
 #[cfg(feature = "bench")]
-pub use crate::ext::bench::{admitted_of, time_of_known_verdicts};
+mod bench;
+mod revocations;
+
 #[cfg(feature = "tdx")]
 pub use crate::tee::tdx::Tdx;
+#[cfg(feature = "bench")]
+pub use bench::{admitted_of, time_of_known_verdicts};
 pub use {
-    crate::ext::revocations::{Unreadable, revocations_from_file, revocations_from_set},
     mosaik_node::renewal::Renewal,
     mosaik_peers::tickets::{
         Changes, ChronoDuration, Claims, Denial, Duration, EdDsa, EdDsaSigningKey, Es256,
@@ -26,4 +29,5 @@ pub use {
         RevocationsError, Revoked, SigningAlgorithm, SigningKey, Subject, Ticket, TicketClass,
         TicketValidator, Unproven, VerifyingAlgorithm, VerifyingKey,
     },
+    revocations::{Unreadable, revocations_from_file, revocations_from_set},
 };

@@ -3,7 +3,7 @@
 use {
     super::{
         admission::{Admission, Choices},
-        cluster as keepers,
+        cluster,
         credentials::CredentialsFile,
         environment::{self, Deferred},
         error::Error,
@@ -15,7 +15,7 @@ use {
         ticket_file::TicketFile,
     },
     iroh::{RelayMode, SecretKey},
-    mosaik_groups::{self as groups, NodeStore, Warden},
+    mosaik_groups::{NodeStore, Warden},
     mosaik_messaging::{functions, streams},
     mosaik_peers::{
         credentials::Required,
@@ -62,7 +62,7 @@ pub struct NetworkConfig {
     /// The functions' configuration.
     pub functions: functions::ConfigBuilder,
     /// The groups' configuration.
-    pub groups: groups::ConfigBuilder,
+    pub groups: mosaik_groups::ConfigBuilder,
     /// The directory for data that the node keeps across restarts.
     pub data_dir: Option<PathBuf>,
     /// What to do if the store in the data directory is damaged.
@@ -74,7 +74,7 @@ pub struct NetworkConfig {
     pub(super) validators: Validators,
     /// The validators of which a peer must satisfy one to inspect this node.
     pub(super) inspectors: Validators,
-    pub(super) keepers: keepers::Settings,
+    pub(super) keepers: cluster::Settings,
     pub(super) name: String,
     /// The tickets in the node's first entry.
     pub(super) tickets: Vec<Ticket>,
@@ -137,13 +137,13 @@ pub struct NetworkBuilder {
     discovery: discovery::ConfigBuilder,
     streams: streams::ConfigBuilder,
     functions: functions::ConfigBuilder,
-    groups: groups::ConfigBuilder,
+    groups: mosaik_groups::ConfigBuilder,
     data_dir: Option<PathBuf>,
     damaged_data: DamagedData,
     limits: Limits,
     validators: Validators,
     inspectors: Validators,
-    keepers: keepers::Settings,
+    keepers: cluster::Settings,
     name: Option<String>,
     location: Option<Location>,
     tickets: Vec<Ticket>,
@@ -361,7 +361,7 @@ impl NetworkBuilder {
     #[doc(hidden)]
     pub fn with_offsite(
         mut self,
-        offsite: tokio::sync::watch::Receiver<keepers::offsite::Offsite>,
+        offsite: tokio::sync::watch::Receiver<cluster::offsite::Offsite>,
     ) -> Self {
         self.keepers.offsite = Some(offsite);
         self
@@ -377,7 +377,7 @@ impl NetworkBuilder {
 
     /// Gives the node a role in all of its groups and collections. Derived
     /// networks do not inherit it. Default: none, so that every writer votes.
-    pub const fn with_role(mut self, role: keepers::Role) -> Self {
+    pub const fn with_role(mut self, role: cluster::Role) -> Self {
         self.keepers.role = Some(role);
         self
     }
@@ -388,7 +388,7 @@ impl NetworkBuilder {
     /// Default: the first cluster that answers, until the node closes. This guards against
     /// accidents. Only a [rule for keepers](Self::require_keeper_ticket) guards against a node that
     /// lies.
-    pub const fn with_cluster(mut self, cluster: keepers::ClusterId) -> Self {
+    pub const fn with_cluster(mut self, cluster: cluster::ClusterId) -> Self {
         self.keepers.cluster = Some(cluster);
         self
     }
@@ -401,7 +401,7 @@ impl NetworkBuilder {
         self
     }
 
-    /// Lets a node with [`Role::Server`](keepers::Role::Server) start without a network key or a
+    /// Lets a node with [`Role::Server`](cluster::Role::Server) start without a network key or a
     /// [rule for keepers](Self::require_keeper_ticket), although other machines can reach it. Any
     /// node of the network can then gain a vote. A rule that is set still applies.
     pub const fn allow_any_server(mut self) -> Self {
@@ -409,7 +409,7 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets how long a [server](keepers::Role::Server) must be missing before a spare replaces it:
+    /// Sets how long a [server](cluster::Role::Server) must be missing before a spare replaces it:
     /// at least 1 s, and 60 s by default. While a new server without data is present, the wait is
     /// at most 10 s. Give all servers the same time.
     pub const fn with_replace_after(mut self, time: core::time::Duration) -> Self {
@@ -483,7 +483,7 @@ impl NetworkBuilder {
         let file = CredentialsFile::open(
             path,
             network,
-            *self.keepers.role.get_or_insert(keepers::Role::Client),
+            *self.keepers.role.get_or_insert(cluster::Role::Client),
         )?;
         self.keepers.access = Some(Arc::clone(&file.access));
         Ok(Some(Arc::new(file)))
@@ -516,7 +516,7 @@ impl NetworkBuilder {
     }
 
     /// The groups' configuration.
-    pub fn with_groups(mut self, value: groups::ConfigBuilder) -> Self {
+    pub fn with_groups(mut self, value: mosaik_groups::ConfigBuilder) -> Self {
         self.groups = value;
         self
     }

@@ -2,7 +2,6 @@
 
 use {
     iroh::endpoint::{BindError, InvalidSocketAddr},
-    mosaik_groups as groups,
     mosaik_messaging::{functions, streams},
     mosaik_peers::{discovery, transport::UnknownPreset},
 };
@@ -36,7 +35,7 @@ pub enum Error {
     FunctionsConfig(#[from] functions::ConfigBuilderError),
     /// The groups configuration is invalid.
     #[error("Groups config error: {0}")]
-    GroupsConfig(#[from] groups::ConfigBuilderError),
+    GroupsConfig(#[from] mosaik_groups::ConfigBuilderError),
     /// The data directory cannot be used: another process is using it, its disk fails, a newer
     /// version of mosaik has written it, or the identity in it is damaged or missing.
     #[error("Data directory error: {0}")]

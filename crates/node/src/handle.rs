@@ -3,7 +3,7 @@
 use {
     super::{
         builder::{NetworkBuilder, NetworkConfig},
-        cluster::{self as keepers, Keeper},
+        cluster::{self, Keeper},
         derived::Inherited,
         error::Error,
         inspect::{self, Report, Subject},
@@ -85,9 +85,9 @@ pub struct Network {
     #[doc(hidden)]
     pub topics: OnceLock<Arc<dyn Any + Send + Sync>>,
     #[doc(hidden)]
-    pub keepers: Option<Arc<keepers::Registrar>>,
+    pub keepers: Option<Arc<cluster::Registrar>>,
     #[doc(hidden)]
-    pub locator: Arc<keepers::Locator>,
+    pub locator: Arc<cluster::Locator>,
     set_aside: Option<PathBuf>,
     inherited: Arc<Inherited>,
     /// The running subsystems, or `None` once `close` or `drop` has begun to shut them down.
@@ -147,7 +147,7 @@ impl Network {
             }
             None => None,
         };
-        let stored = keepers::Copies::load(&config.keepers, opened.as_ref()).await?;
+        let stored = cluster::Copies::load(&config.keepers, opened.as_ref()).await?;
         let (preset, resumes) = (config.preset, opened.is_some());
         let (keys, follower) = config.admission.clone().keyring(config.network_id).await;
         let prover = Prover {
@@ -285,8 +285,8 @@ impl Network {
             groups: groups.clone(),
         });
         tasks.spawn(inspect::gauges::export(Arc::clone(&subsystems)));
-        let locator = Arc::new(keepers::Locator::new(&config.keepers, &subsystems));
-        let (keeper, client) = keepers::start(&config.keepers, &subsystems, &locator, stored);
+        let locator = Arc::new(cluster::Locator::new(&config.keepers, &subsystems));
+        let (keeper, client) = cluster::start(&config.keepers, &subsystems, &locator, stored);
         super::control::start(&links, &subsystems, inspect::report, opened, keeper.clone());
         unowned.disarm();
         let running = Running {

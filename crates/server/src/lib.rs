@@ -1,5 +1,4 @@
-//! Servers, and the roles that separate them from their clients. [`Cluster`] lists, drops, exports
-//! and imports their objects.
+//! Hosts the `collections` and `topics` of clients, and answers an administrator's requests (`admin`).
 //!
 //! This crate is a part of `mosaik`, which programs depend on instead. `mosaik` re-exports the public
 //! items, and has the introduction to each module. The other items may change in any release.

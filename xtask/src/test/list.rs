@@ -4,6 +4,7 @@ use {
     super::costs,
     crate::{
         cargo::{self, stdout},
+        library,
         python::{self, Environment},
         soak,
     },
@@ -98,11 +99,10 @@ impl fmt::Display for Test {
     }
 }
 
-/// The option that selects the [`LIBRARY`].
+/// The option that selects the library and [`BELOW_LIBRARY`].
 pub(super) const ONLY_LIBRARY: &str = "--library";
-/// The library and the crates below it that hold its logic.
-const LIBRARY: [&str; 8] = [
-    "mosaik",
+/// The crates below the library that hold its logic.
+const BELOW_LIBRARY: [&str; 7] = [
     "mosaik-jwt",
     "mosaik-machines",
     "mosaik-macros",
@@ -178,7 +178,11 @@ pub(crate) fn artifacts(root: &Path, options: &[&str]) -> Result<Vec<Value>> {
     }
     messages(
         tuned(root, "test")
-            .args(LIBRARY.iter().flat_map(|name| ["--package", name]))
+            .args(
+                library::packages()
+                    .chain(BELOW_LIBRARY)
+                    .flat_map(|name| ["--package", name]),
+            )
             .args(["--no-run", "--features=mosaik/zones,mosaik/tee-testing"])
             .args(options.iter().filter(|option| **option != ONLY_LIBRARY)),
     )

@@ -1,6 +1,6 @@
 //! Allowed dependencies between packages. Licences and bans are in `deny.toml`.
 
-use {super::Violation, serde_json::Value, std::collections::BTreeSet};
+use {super::Violation, crate::library::Crate, serde_json::Value, std::collections::BTreeSet};
 
 /// Packages that must stay deterministic, and so cannot depend on any [`IMPURE`] crate.
 pub(crate) const PURE: &[&str] = &[
@@ -16,7 +16,7 @@ pub(crate) const PURE: &[&str] = &[
 /// Crates that provide runtimes, sockets, clocks or entropy, which break deterministic simulation.
 const IMPURE: &[&str] = &["tokio", "iroh", "getrandom", "rand", "mio", "socket2"];
 
-/// Crates that only `mosaik` and programs built on it may depend on directly.
+/// Crates that only the library and programs built on it may depend on directly.
 const RUNTIME: &[&str] = &["tokio", "tokio-util", "iroh", "iroh-gossip", "iroh-relay"];
 
 /// Allowed dependencies within the workspace. An unlisted package may depend only on `mosaik`.
@@ -50,20 +50,19 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "mosaik-storage",
         ],
     ),
-    (
-        "mosaik",
-        &[
-            "mosaik-primitives",
-            "mosaik-attest",
-            "mosaik-image",
-            "mosaik-jwt",
-            "mosaik-machines",
-            "mosaik-macros",
-            "mosaik-protocol",
-            "mosaik-state",
-            "mosaik-storage",
-        ],
-    ),
+];
+
+/// The packages that every crate of the library may use, besides the library's crates below it.
+const BELOW_LIBRARY: &[&str] = &[
+    "mosaik-attest",
+    "mosaik-image",
+    "mosaik-jwt",
+    "mosaik-machines",
+    "mosaik-macros",
+    "mosaik-primitives",
+    "mosaik-protocol",
+    "mosaik-state",
+    "mosaik-storage",
 ];
 
 fn packages(metadata: &Value) -> Result<&[Value], String> {
@@ -117,8 +116,9 @@ pub(crate) fn check_packages(metadata: &Value, tree: &str) -> Result<Vec<Violati
 /// Checks a workspace member's direct dependencies, except dev-dependencies.
 fn check_direction(package: &Value) -> Vec<Violation> {
     let name = text(package, "name");
+    let part = Crate::named(name);
     let layer = MAY_IMPORT.iter().find(|(layer, _)| *layer == name);
-    let may_run = layer.is_none() || ["mosaik", "mosaik-relay", "testkit"].contains(&name);
+    let may_run = layer.is_none() || ["mosaik-relay", "testkit"].contains(&name);
     let dependencies = package["dependencies"]
         .as_array()
         .map_or_default(Vec::as_slice);
@@ -134,6 +134,9 @@ fn check_direction(package: &Value) -> Vec<Violation> {
                 _ if to.starts_with("near-intents") => name != "near-intents",
                 _ if to.starts_with("zipnet") => name != "zipnet",
                 Some((_, may)) => internal && !may.contains(&to),
+                None if let Some(part) = part => {
+                    internal && !part.is_above(to) && !BELOW_LIBRARY.contains(&to)
+                }
                 None if name == "mosaik-python" => {
                     internal && !["mosaik", "mosaik-cli", "mosaik-toolkit"].contains(&to)
                 }
@@ -212,6 +215,11 @@ mod tests {
             ("mosaik-sim", "mosaik"),
             ("mosaik-bench", "mosaik-protocol"),
             ("mosaik", "testkit"),
+            ("mosaik-peers", "mosaik"),
+            ("mosaik-groups", "mosaik-messaging"),
+            ("mosaik-topics", "mosaik-collections"),
+            ("mosaik-server", "mosaik-tee"),
+            ("mosaik-cli", "mosaik-node"),
             ("mosaik-cli", "near-intents-core"),
         ] {
             let expected = format!("{from}: must not depend on {to}");
@@ -223,6 +231,7 @@ mod tests {
         }
         for (from, to) in [
             ("mosaik", "tokio"),
+            ("mosaik-server", "mosaik-peers"),
             ("mosaik-bench", "iroh"),
             ("orders", "mosaik"),
         ] {

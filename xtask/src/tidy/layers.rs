@@ -1,40 +1,20 @@
-//! Checks that each folder of the library imports only from lower layers, so that it can be
+//! Checks that each folder of the library's crates imports only from lower layers, so that it can be
 //! understood without the layers above it.
 //!
-//! Tests may use anything. A `mod.rs` may re-export an item of `ext` to give it a public path, but
-//! the item still counts as part of `ext`.
+//! A file beside a folder of the same name is part of that folder. Tests may use anything, and so may
+//! the other files at the top of a crate, which hold its main types.
 
-use super::{Violation, lexer};
+use {
+    super::{Violation, lexer},
+    crate::library::Crate,
+    std::collections::BTreeMap,
+};
 
-const ROOT: &str = "crates/mosaik/src/";
-
-/// The library's folders by layer, lowest first. Folders in one layer must not use each other.
-const LAYERS: &[&[&str]] = &[
-    &["util"],
-    &["primitives", "dynamic"],
-    &["transport"],
-    &["peer"],
-    &["tickets"],
-    &["credentials"],
-    &["discovery"],
-    &["streams", "functions", "groups", "channels"],
-    &["network"],
-    &["collections"],
-    &["topics"],
-    &["ext", "keepers", "machines"],
-    &["deployments", "testing"],
-    &["tee", "declare"],
-    &["zones"],
-    &["fuzzing", "gateway"],
-    &["lib"],
-];
-
-/// A path in the code that starts with `crate` or `super`.
+/// A path in the code.
 struct Reference {
     line: usize,
     /// The segments of the referenced path, relative to the crate root.
     path: Vec<String>,
-    is_pub_use: bool,
 }
 
 /// A word or a punctuation character, with its line.
@@ -42,70 +22,63 @@ pub(super) type Token<'a> = (&'a str, usize);
 
 /// Checks the library's files among `files`, which are pairs of name and content.
 pub(super) fn check(files: &[(String, String)]) -> Vec<Violation> {
+    let exported = exported_from_roots(files);
     let mut violations = Vec::new();
-    let (mut uses, mut extensions) = (Vec::new(), Vec::new());
     for (name, text) in files {
-        let Some(module) = module_of(name) else {
+        let Some((part, module)) = module_of(name) else {
             continue;
         };
-        let from = folder_of(&module).to_owned();
-        if layer(&from).is_none() {
-            violations.push(Violation::new(
-                name,
-                format!("`{from}` is not listed in `LAYERS`"),
-            ));
+        let layer = |folder: &str| part.layers.iter().position(|layer| layer.contains(&folder));
+        let from = module[0].as_str();
+        let Some(own_layer) = layer(from) else {
+            if module.len() > 1 || name.ends_with("/mod.rs") {
+                let what = format!("`{from}` is not listed in xtask/src/library.rs");
+                violations.push(Violation::new(name, what));
+            }
             continue;
-        }
-        for reference in references(&module, text) {
-            if reference.is_pub_use
-                && name.ends_with("/mod.rs")
-                && folder_of(&reference.path) == "ext"
-            {
-                let mut alias = module.clone();
-                alias.extend(reference.path.last().cloned());
-                extensions.push(alias);
-            } else {
-                uses.push((name, from.clone(), reference));
+        };
+        for Reference { line, path } in references(&module, text) {
+            let Some(first) = path.first() else { continue };
+            let to = exported.get(&(part.folder, first.clone())).unwrap_or(first);
+            if to != from && layer(to).is_some_and(|layer| layer >= own_layer) {
+                let path = path.join("::");
+                let what = format!("`crate::{path}`: `{to}` is not in a layer below `{from}`");
+                violations.push(Violation::new(format!("{name}:{line}"), what));
             }
         }
-    }
-    for (name, from, Reference { line, path, .. }) in uses {
-        let is_extension = extensions.iter().any(|alias| path.starts_with(alias));
-        let to = if is_extension {
-            "ext"
-        } else {
-            folder_of(&path)
-        };
-        let problem = match layer(to) {
-            // The `declare` module may import from the crate root, because `#[macro_export]`
-            // macros are available only there.
-            None if from == "declare" => continue,
-            None => "import it from its own module, not from the crate root".to_owned(),
-            target if to == from || target < layer(&from) => continue,
-            Some(_) => format!("`{to}` is not in a layer below `{from}`"),
-        };
-        let what = format!("`crate::{}`: {problem}", path.join("::"));
-        violations.push(Violation::new(format!("{name}:{line}"), what));
     }
     violations
 }
 
-fn layer(folder: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&folder))
+/// Returns, for each crate and each name that its root imports, the module that the name comes from.
+fn exported_from_roots(files: &[(String, String)]) -> BTreeMap<(&'static str, String), String> {
+    let mut exported = BTreeMap::new();
+    for (name, text) in files {
+        let Some((part, "lib.rs")) = Crate::of_file(name) else {
+            continue;
+        };
+        let code = lexer::split(text).code;
+        let tokens = tokens(&code);
+        for start in (0..tokens.len()).filter(|&at| tokens[at].0 == "use") {
+            expand(&tokens[start + 1..], Vec::new(), &mut |_, path| {
+                if let [module, .., item] = &path[..] {
+                    exported.insert((part.folder, item.clone()), module.clone());
+                }
+            });
+        }
+    }
+    exported
 }
 
-fn folder_of(path: &[String]) -> &str {
-    path.first().map_or("", String::as_str)
-}
-
-/// Returns the module path of a file, or `None` for tests and for files outside the library.
-fn module_of(name: &str) -> Option<Vec<String>> {
-    let path = name.strip_prefix(ROOT)?.strip_suffix(".rs")?;
-    let module: Vec<_> = path.split('/').filter(|part| *part != "mod").collect();
+/// Returns a file's crate and module path, or `None` for tests and for files outside the library.
+fn module_of(name: &str) -> Option<(&'static Crate, Vec<String>)> {
+    let (part, file) = Crate::of_file(name)?;
+    let segments = file.strip_suffix(".rs")?.split('/');
+    let module: Vec<_> = segments.filter(|segment| *segment != "mod").collect();
     let is_test = module
         .iter()
-        .any(|part| *part == "tests" || part.ends_with("_tests"));
-    (!is_test).then(|| module.into_iter().map(str::to_owned).collect())
+        .any(|segment| matches!(*segment, "tests" | "simulation") || segment.ends_with("_tests"));
+    (!is_test).then(|| (part, module.into_iter().map(str::to_owned).collect()))
 }
 
 pub(super) fn tokens(code: &str) -> Vec<Token<'_>> {
@@ -129,7 +102,6 @@ fn references(module: &[String], text: &str) -> Vec<Reference> {
     let mut found = Vec::new();
     // One entry per open brace: the name of the inline module that it opens, if any.
     let mut scopes = Vec::new();
-    let mut is_pub_use = false;
     loop {
         match rest {
             [] => return found,
@@ -142,11 +114,7 @@ fn references(module: &[String], text: &str) -> Vec<Reference> {
                 let mut base = module.to_vec();
                 base.extend(scopes.iter().flatten().map(ToString::to_string));
                 rest = expand(rest, base, &mut |line, path| {
-                    found.push(Reference {
-                        line,
-                        path,
-                        is_pub_use,
-                    });
+                    found.push(Reference { line, path });
                 });
                 continue;
             }
@@ -154,8 +122,6 @@ fn references(module: &[String], text: &str) -> Vec<Reference> {
             [("}", _), ..] => {
                 scopes.pop();
             }
-            [("pub", _), ("use", _), ..] => is_pub_use = true,
-            [(";", _), ..] => is_pub_use = false,
             _ => {}
         }
         rest = &rest[1..];
@@ -199,9 +165,10 @@ mod tests {
     use super::*;
 
     fn violations(files: &[(&str, &str)]) -> Vec<String> {
-        let files = files
-            .iter()
-            .map(|&(name, text)| (format!("{ROOT}{name}"), text.to_owned()));
+        let files = files.iter().map(|&(name, text)| {
+            let name = name.replacen('/', "/src/", 1);
+            (format!("crates/{name}"), text.to_owned())
+        });
         check(&files.collect::<Vec<_>>())
             .iter()
             .map(ToString::to_string)
@@ -210,28 +177,32 @@ mod tests {
 
     #[test]
     fn a_violation_names_its_line_and_both_folders() {
-        let text = "use {crate::{\nutil::{self as u, A},\nnetwork::{B},\n}, std::io};";
+        let text = "use {crate::{\nutil::{self as u, A},\ndiscovery::{B},\n}, std::io};";
         assert_eq!(
-            violations(&[("peer/a.rs", text)]),
+            violations(&[("peers/peer/a.rs", text)]),
             [
-                "crates/mosaik/src/peer/a.rs:3: `crate::network::B`: `network` is not in a layer below `peer`"
+                "crates/peers/src/peer/a.rs:3: `crate::discovery::B`: `discovery` is not in a layer below `peer`"
             ]
         );
     }
 
     #[test]
-    fn references_upwards_sideways_and_through_the_root_are_reported() {
+    fn references_upwards_and_sideways_are_reported() {
         for file in [
-            ("streams/a.rs", "fn f() { crate::groups::f::<u8>() }"),
-            ("streams/a.rs", "use crate::Network;"),
-            ("streams/a.rs", "use crate::*;"),
-            ("streams/a.rs", "use super::super::network::A;"),
-            ("streams/a.rs", "pub use crate::ext::A;"),
-            ("streams/a.rs", "mod tests { fn f() {} } use crate::ext::A;"),
-            ("streams/mod.rs", "use super::network::A;"),
-            ("streams/mod.rs", "pub use crate::network::A;"),
-            ("streams/mod.rs", "pub use a::B; use crate::ext::A;"),
-            ("unlisted/a.rs", ""),
+            (
+                "messaging/streams/a.rs",
+                "fn f() { crate::functions::f::<u8>() }",
+            ),
+            ("groups/driver/a.rs", "use super::super::registry::A;"),
+            (
+                "groups/driver/a.rs",
+                "mod tests { fn f() {} } use crate::replica::A;",
+            ),
+            ("groups/driver/mod.rs", "use super::replica::A;"),
+            ("groups/driver/mod.rs", "pub use crate::replica::A;"),
+            ("groups/applier.rs", "use crate::registry::A;"),
+            ("groups/unlisted/a.rs", ""),
+            ("groups/unlisted/mod.rs", ""),
         ] {
             assert_eq!(violations(&[file]).len(), 1, "{file:?}");
         }
@@ -240,21 +211,28 @@ mod tests {
     #[test]
     fn lower_layers_tests_and_comments_are_allowed() {
         for file in [
-            ("groups/a.rs", "pub(crate) use {super::A, crate::peer::B};"),
-            ("groups/mod.rs", "mod inner { use super::A; }"),
-            ("groups/a.rs", "/// [`crate::Network`]"),
-            ("groups/a.rs", "mod tests { use crate::Network; }"),
-            ("groups/tests/a.rs", "use crate::Network;"),
+            (
+                "groups/driver/a.rs",
+                "pub(crate) use {super::A, crate::store::B};",
+            ),
+            ("groups/driver/mod.rs", "mod inner { use super::A; }"),
+            ("groups/driver/a.rs", "/// [`crate::registry::A`]"),
+            (
+                "groups/driver/a.rs",
+                "mod tests { use crate::registry::A; }",
+            ),
+            ("groups/driver/tests/a.rs", "use crate::registry::A;"),
+            ("groups/handle.rs", "use crate::registry::A;"),
         ] {
             assert!(violations(&[file]).is_empty(), "{file:?}");
         }
     }
 
     #[test]
-    fn a_reexported_extension_cannot_be_used_from_below() {
-        let reexport = ("tickets/mod.rs", "pub use crate::ext::renewal::Renewal;");
-        let text = "use crate::tickets::Renewal;";
-        assert!(violations(&[reexport, ("tee/a.rs", text)]).is_empty());
-        assert_eq!(violations(&[reexport, ("groups/a.rs", text)]).len(), 1);
+    fn a_name_in_the_crate_root_counts_as_part_of_its_folder() {
+        let root = ("groups/lib.rs", "pub use {a::B, replica::{parts::Outlet}};");
+        let text = "use crate::Outlet;";
+        assert!(violations(&[root, ("groups/registry/a.rs", text)]).is_empty());
+        assert_eq!(violations(&[root, ("groups/driver/a.rs", text)]).len(), 1);
     }
 }

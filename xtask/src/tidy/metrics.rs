@@ -11,14 +11,13 @@ use {
         lexer::{self, is_word},
         source::line_of,
     },
-    crate::manual::markdown,
+    crate::{library::Crate, manual::markdown},
     pulldown_cmark::Tag,
     std::collections::{BTreeMap, BTreeSet},
 };
 
 pub(crate) const FILE: &str = "docs/metrics.md";
 pub(crate) const ALERTS: &str = "docs/prometheus/alerts.yml";
-const LIBRARY: &str = "crates/mosaik/src/";
 const STATES: &str = "crates/state/src/";
 const HTTP: &str = "crates/http/src/metrics.rs";
 const BACKUPS: &str = "crates/cli/src/offsite/schedule.rs";
@@ -110,7 +109,7 @@ fn mentions(file: &str, text: &str) -> Vec<Mention> {
     if file == RELAY {
         of_relay(text)
     } else if [HTTP, BACKUPS].contains(&file)
-        || (file.starts_with(LIBRARY) || file.starts_with(STATES)) && !file.contains("tests")
+        || (Crate::of_file(file).is_some() || file.starts_with(STATES)) && !file.contains("tests")
     {
         of_library(file, text)
     } else {
@@ -189,7 +188,7 @@ mod tests {
             const NEW: &str = \"mosaik.new\"; hash(b\"mosaik.bytes\"); f(\"mosaik.derived\");\n\
             counter(\"other\");\n#[cfg(test)]\nmod tests { counter!(\"hits\"); }";
         let sources = [
-            (format!("{LIBRARY}a.rs"), library.to_owned()),
+            ("crates/node/src/a.rs".to_owned(), library.to_owned()),
             (
                 RELAY.to_owned(),
                 "\ncounters! {\n/// One, two.\nc_total,\n}".to_owned(),

@@ -1,8 +1,11 @@
 //! Rules about single source files.
 
-use super::{
-    Violation,
-    lexer::{self, Views, is_word},
+use {
+    super::{
+        Violation,
+        lexer::{self, Views, is_word},
+    },
+    crate::library::Crate,
 };
 
 pub(crate) fn check(name: &str, text: &str) -> Vec<Violation> {
@@ -16,7 +19,26 @@ pub(crate) fn check(name: &str, text: &str) -> Vec<Violation> {
     {
         found.extend(unbounded_channels(name, &views.code));
     }
+    if Crate::of_file(name).is_some_and(|(part, _)| part.package != "mosaik") {
+        found.extend(events_without_target(name, &views.code));
+    }
     found
+}
+
+/// Finds log events whose target would be a private crate's path, which users' filters do not name.
+fn events_without_target(name: &str, code: &str) -> Vec<Violation> {
+    let lacks_target = |&at: &usize| {
+        let call = rest_of_word(code, at).strip_prefix("!(");
+        code[..at].ends_with("tracing::")
+            && call.is_some_and(|call| !call.trim_start().starts_with("target:"))
+    };
+    let what = "use the macro of `util::logging`, without `tracing::`";
+    ["error", "warn", "info", "debug", "trace"]
+        .into_iter()
+        .flat_map(|level| words(code, level))
+        .filter(lacks_target)
+        .map(|at| Violation::new(format!("{name}:{}", line_of(code, at)), what))
+        .collect()
 }
 
 fn unfinished(name: &str, views: &Views) -> Vec<Violation> {
@@ -176,6 +198,22 @@ mod tests {
             "use tokio::sync::mpsc::unbounded_channel;",
         ] {
             assert!(found(good).is_empty(), "{good}");
+        }
+    }
+
+    #[test]
+    fn events_of_the_private_crates_need_a_target() {
+        for (file, code, count) in [
+            ("crates/node/src/a.rs", "tracing::warn!(\"a\")", 1),
+            (
+                "crates/node/src/a.rs",
+                "tracing::info!(\n target: A, \"a\")",
+                0,
+            ),
+            ("crates/node/src/a.rs", "warn!(\"a\")", 0),
+            ("crates/mosaik/src/a.rs", "tracing::warn!(\"a\")", 0),
+        ] {
+            assert_eq!(check(file, code).len(), count, "{file}: {code}");
         }
     }
 }

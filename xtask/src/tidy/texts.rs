@@ -4,15 +4,19 @@
 //! literal, a constant, a `format!`, or a variable that the file binds to one of those. Tests,
 //! `stored` modules and [`MARKERS`] may read texts.
 
-use super::{
-    Violation,
-    layers::{Token, tokens},
-    lexer,
+use {
+    super::{
+        Violation,
+        layers::{Token, tokens},
+        lexer,
+    },
+    crate::library::Crate,
 };
 
-const CRATES: &[&str] = &["mosaik", "state", "http", "cli", "python", "toolkit"];
+/// The crates that are checked besides the library's.
+const CRATES: &[&str] = &["state", "http", "cli", "python", "toolkit"];
 /// Writes and reads the facts that public errors carry only as text.
-const MARKERS: &str = "crates/mosaik/src/util/texts.rs";
+const MARKERS: &str = "crates/peers/src/util/texts.rs";
 
 /// The names of variables, fields, methods and macros that give a message.
 const MESSAGES: &[&str] = &[
@@ -66,12 +70,12 @@ const THIRD_PARTIES: &[Exemption] = &[
         "the error of rustls arrives inside the text of a failed connection",
     ),
     (
-        "crates/mosaik/src/transport/relay/problem.rs",
+        "crates/peers/src/transport/relay/problem.rs",
         "CaUsedAsEndEntity",
         "rustls erases the type of this error of webpki",
     ),
     (
-        "crates/mosaik/src/transport/relay/problem.rs",
+        "crates/peers/src/transport/relay/problem.rs",
         "signature invalid",
         "iroh's relay protocol gives the reason for a denial only as text",
     ),
@@ -113,7 +117,7 @@ fn is_checked(name: &str) -> bool {
     };
     name != MARKERS
         && matches!(&parts[..], ["crates", package, "src", module @ ..]
-        if CRATES.contains(package) && !module.iter().any(is_exempt))
+        if (CRATES.contains(package) || Crate::of_file(name).is_some()) && !module.iter().any(is_exempt))
 }
 
 /// Returns the lines that compare a message with a fixed text.
@@ -279,7 +283,7 @@ mod tests {
             ("crates/http/src/a.rs", true),
             ("crates/http/src/restored.rs", true),
             ("crates/state/src/stored/topics.rs", false),
-            ("crates/mosaik/src/util/texts.rs", false),
+            ("crates/peers/src/util/texts.rs", false),
             ("crates/http/src/texts.rs", true),
             ("crates/cli/src/a/tests.rs", false),
             ("crates/cli/tests/a.rs", false),

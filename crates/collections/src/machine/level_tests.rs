@@ -3,8 +3,7 @@
 use {
     super::{Packed, Served},
     crate::{
-        self as collections, Cell, CollectionConfig, Error, Lock, Locks, Map, Once, PriorityQueue,
-        Set,
+        Cell, CollectionConfig, Error, Lock, Locks, Map, Once, PriorityQueue, Set,
         replicated::{Replicated, Role, Typed},
         state::{
             State,
@@ -13,7 +12,7 @@ use {
     },
     futures::future::join_all,
     mosaik_groups::{Halted, sweep::Scope},
-    mosaik_node::{Network, Preset, cluster as keepers},
+    mosaik_node::{Network, Preset, cluster},
     mosaik_peers::primitives::Digest,
     mosaik_state::cluster::Level,
     testkit::future::{until, within},
@@ -113,7 +112,7 @@ async fn raise<T: Typed>(nodes: &[Network]) {
     follows::<T>(&nodes[2], &writer).await;
 }
 
-async fn raise_every_kind(roles: [Option<keepers::Role>; 3]) {
+async fn raise_every_kind(roles: [Option<cluster::Role>; 3]) {
     let (id, directory) = (Digest::random(), tempfile::tempdir().unwrap());
     let mut nodes = Vec::<Network>::new();
     for role in roles {
@@ -132,7 +131,7 @@ async fn raise_every_kind(roles: [Option<keepers::Role>; 3]) {
     let kinds: [core::pin::Pin<Box<dyn Future<Output = ()> + '_>>; _] = [
         Box::pin(raise::<Map<u8, u8>>(&nodes)),
         Box::pin(raise::<Set<u8>>(&nodes)),
-        Box::pin(raise::<collections::Vec<u8>>(&nodes)),
+        Box::pin(raise::<crate::Vec<u8>>(&nodes)),
         Box::pin(raise::<Cell<u8>>(&nodes)),
         Box::pin(raise::<Once<u8>>(&nodes)),
         Box::pin(raise::<Lock>(&nodes)),
@@ -150,6 +149,6 @@ async fn a_replica_stops_at_a_level_that_it_lacks_and_continues_once_upgraded() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clients_replica_stops_at_a_level_that_it_lacks_and_continues_once_upgraded() {
-    let (server, client) = (keepers::Role::Keeper { of: 1 }, keepers::Role::Client);
+    let (server, client) = (cluster::Role::Keeper { of: 1 }, cluster::Role::Client);
     raise_every_kind([server, client, client].map(Some)).await;
 }

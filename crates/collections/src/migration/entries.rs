@@ -3,8 +3,7 @@
 use {
     super::Migratable,
     crate::{
-        self as collections, Cell, Key, Lock, Locks, Map, Once, OrderedKey, PriorityQueue, Set,
-        Unreadable, Value,
+        Cell, Key, Lock, Locks, Map, Once, OrderedKey, PriorityQueue, Set, Unreadable, Value,
         error::WriteRejection,
         machine::export::{Export, Moved},
         reading::{ContentAccess, try_key, unreadable::Place},
@@ -181,7 +180,7 @@ macro_rules! values {
 }
 
 values! {
-    collections::Vec<T>: index => Place::Index(index as u64);
+    crate::Vec<T>: index => Place::Index(index as u64);
     Cell<T>: _ => Place::Only;
     Once<T>: _ => Place::Only;
 }

@@ -1,4 +1,4 @@
-//! [`Remote`]: the untyped core of every handle without a replica.
+//! `Remote`: the untyped core of every handle without a replica.
 
 mod batches;
 mod connection;

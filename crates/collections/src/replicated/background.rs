@@ -1,10 +1,10 @@
-//! [`BackgroundTasks`]: reports problems, migrates and serves clients while a handle is open.
+//! `BackgroundTasks`: reports problems, migrates and serves clients while a handle is open.
 
 use {
     super::{Opening, Replicated, Role, service::Registration},
     crate::{machine::Served, reading::ContentAccess, site::Site, state::succession::Phase},
     core::{sync::atomic::Ordering, time::Duration},
-    mosaik_groups::{self as groups, Shared},
+    mosaik_groups::Shared,
     mosaik_peers::util::{
         GroupId,
         inspection::{
@@ -128,7 +128,7 @@ struct Monitor<S: Served> {
 }
 
 impl<S: Served> Monitor<S> {
-    async fn run(mut self, when: groups::When) {
+    async fn run(mut self, when: mosaik_groups::When) {
         let (mut standing, mut since) = (self.access.store.standing.subscribe(), Instant::now());
         // Wait for the replica to catch up, because replaying its log passes through past problems.
         let _ = tokio::time::timeout(MIGRATION_GRACE, when.online()).await;
@@ -241,7 +241,7 @@ impl<S: Served> Monitor<S> {
         }
         let (discovery, tag): (_, Digest) = (
             &self.site.discovery,
-            groups::naming::closed_tag(&self.subject.id),
+            mosaik_groups::naming::closed_tag(&self.subject.id),
         );
         // Another handle's monitor may have removed the tag when it ended.
         if is_closed && !discovery.my_info().tags().contains(&tag) {

@@ -181,7 +181,7 @@ macro_rules! lifecycle {
     (writer) => {
         /// Removes the content on every node, then leaves the collection and erases this node's
         /// stored copy. Other members keep an empty collection until they leave, and may write to
-        /// it again. Needs a majority. A [keeper]($crate::keepers::Role) does not leave.
+        /// it again. Needs a majority. A keeper does not leave.
         ///
         /// Fails with [`InUse`]($crate::groups::ManageError::InUse) for a lock that is held, for
         /// a `Once` that has a value and other members, and while the content is being migrated.

@@ -13,7 +13,7 @@ use {
         task::{Context, Poll, ready},
     },
     futures::{Stream, StreamExt, stream},
-    mosaik_groups::{self as groups, Stall},
+    mosaik_groups::Stall,
     mosaik_peers::util::impl_debug,
     std::{collections::VecDeque, sync::Arc},
     tokio::sync::watch,
@@ -168,7 +168,7 @@ pub struct Changes<T> {
     /// The unreadable entries of `postponed`, which are yielded first.
     unreadable: VecDeque<Unreadable>,
     postponed: Option<Box<Update<T>>>,
-    when: groups::When,
+    when: mosaik_groups::When,
     /// Yields an item when a stall begins, changes or ends. Set by `with_stalls`.
     stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
     /// Yields an item whenever the collection is sealed.

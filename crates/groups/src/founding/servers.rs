@@ -1,4 +1,4 @@
-//! [`KnownServers`]: what this machine knows of a network's servers, also while they are stopped.
+//! `KnownServers`: what this machine knows of a network's servers, also while they are stopped.
 //!
 //! Servers and their clients note in the runtime directories what the servers keep, so that a node
 //! without a role creates no private copy of it. A *key* stands for a collection's kind and name,

@@ -1,4 +1,9 @@
 //! Typed remote calls with discovery, load balancing and failover.
+//!
+//! `wire` defines the protocol and `types` checks compatibility. In `handler`, `server` admits
+//! calls, `run` executes them and `shutdown` waits for their answers. In `caller`, `coordinator`
+//! tracks handlers, `pool` picks one, `health` avoids those that fail, and `engine` retries.
+//! `requirements` and `caller::mismatch` explain why required tickets keep the two sides apart.
 
 mod admission;
 pub mod caller;

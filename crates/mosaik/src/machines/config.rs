@@ -6,7 +6,6 @@ use {
     mosaik_groups::ConsensusConfig,
     mosaik_machines::MAX_SHARDS,
     mosaik_peers::{tickets::TicketValidator, util::impl_debug},
-    mosaik_topics as topics,
     std::sync::Arc,
 };
 
@@ -99,8 +98,11 @@ impl Config {
         })
     }
 
-    pub(super) fn of_topic(&self) -> topics::Config {
+    pub(super) fn of_topic(&self) -> mosaik_topics::Config {
         let validators = self.validators.iter().cloned();
-        validators.fold(topics::Config::default(), topics::Config::require_ticket)
+        validators.fold(
+            mosaik_topics::Config::default(),
+            mosaik_topics::Config::require_ticket,
+        )
     }
 }

@@ -1,10 +1,10 @@
 //! Plays a node's [`Role`] in all of its groups (ADR 32).
 //!
-//! The `client` finds servers and sends them requests. The `server` replicates the `registry`, and
+//! The `client` finds servers and sends them requests. The `keeper` replicates the `registry`, and
 //! steers the node's groups by its state. `wire` has the messages between the two, and
 //! `positional` encodes those of all servers' protocols. `copies`
 //! records which generation of each object this node stores. The rules are in `mosaik_state`.
-//! Topics, collections and administration are answered in higher layers; see
+//! Topics, collections and administration are answered in `mosaik-server`; see
 //! `docs/internals/servers.md`.
 
 #[doc(hidden)]

@@ -2,7 +2,7 @@
 //!
 //! A leader hands each write to its store before the write can be acknowledged, and the store keeps
 //! the order across groups. So one snapshot of the store is a cut through all the groups that the
-//! node leads meanwhile. A spread cluster's cut is made in `keepers/server/cut`.
+//! node leads meanwhile. A spread cluster's cut is made in `cluster/keeper/cut`.
 
 use {
     super::Refused,

@@ -5,7 +5,6 @@ use {
         Refused,
         overview::{GroupOverview, NodeOverview, disk_bytes},
     },
-    mosaik_groups as groups,
     mosaik_primitives::Digest,
     mosaik_storage::{DiskStore, LogStore, OpenError},
     std::{fs, io, path::Path},
@@ -45,7 +44,7 @@ pub(super) fn overview(directory: &Path) -> Result<NodeOverview, Refused> {
     let mut store = open_store(directory)?;
     let (mut groups, mut node) = (Vec::new(), None);
     for id in store.groups().map_err(Refused::new)? {
-        let stored = groups::stored(&mut store, id).map_err(Refused::new)?;
+        let stored = mosaik_groups::stored(&mut store, id).map_err(Refused::new)?;
         node = node.or(stored.node);
         groups.push(GroupOverview::stored(id, &stored));
     }

@@ -3,7 +3,6 @@
 use {
     super::{Refused, outside_the_cut, stopped},
     crate::{cluster::stored_registry, identity},
-    mosaik_groups as groups,
     mosaik_peers::util::GroupId,
     mosaik_primitives::ShortFmtExt,
     mosaik_state::cluster::{MachineDescription, grants::Target, registry::State},
@@ -70,7 +69,7 @@ pub fn verify(
     let (is_cut, mut doubts) = (cut.is_some(), cut.unwrap_or_default());
     let (mut founded, mut empty) = (BTreeSet::new(), Vec::new());
     for id in &ids {
-        let stored = groups::stored(&mut store, *id).map_err(Refused::new)?;
+        let stored = mosaik_groups::stored(&mut store, *id).map_err(Refused::new)?;
         let is_alone = matches!(stored.status.voters().collect::<Vec<_>>()[..], [only] if Some(only.peer) == stored.node);
         if stored.status.lineage.is_none() {
             empty.push(*id);

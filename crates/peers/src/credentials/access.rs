@@ -458,7 +458,7 @@ impl Access {
             .is_ok_and(|ticket| ticket.certificate.holder == Holder::Server)
     }
 
-    /// Returns whether the peer is admitted only for the [`GRACE_PERIOD`] of its revocation.
+    /// Returns whether the peer is admitted only for the `GRACE_PERIOD` of its revocation.
     pub fn is_in_grace(&self, peer: &PeerEntry) -> bool {
         self.presented(peer)
             .is_ok_and(|ticket| self.check_ticket(&ticket).is_err())

@@ -43,7 +43,7 @@ impl Access {
         })
     }
 
-    /// Like [`Self::check_issued`], for a request that needs no grant.
+    /// Like `Self::check_issued`, for a request that needs no grant.
     pub fn check_file_of(&self, peer: &PeerEntry) -> Result<(), Refused> {
         self.presented(peer)
             .map_err(|why| Refused::stranger(peer, &why))

@@ -245,13 +245,10 @@ impl ConfigBuilder {
     /// A peer without a ticket learns only the entry of the node that it contacts. It is not added
     /// to catalogs, so its streams, consumers and members are not discovered. A peer whose ticket
     /// becomes invalid is removed from the catalogs within 5 s, but its running subscriptions, calls
-    /// and group connections continue. To end those too, use [`NetworkBuilder::require_ticket`].
+    /// and group connections continue. To end those too, use `NetworkBuilder::require_ticket`.
     ///
-    /// Pass this builder itself to [`NetworkBuilder::with_discovery`]: the [`Config`] that
+    /// Pass this builder itself to `NetworkBuilder::with_discovery`: the [`Config`] that
     /// [`build`](ConfigBuilder::build) returns does not include the validators.
-    ///
-    /// [`NetworkBuilder::require_ticket`]: UPWARD
-    /// [`NetworkBuilder::with_discovery`]: UPWARD
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.1.0.push(Arc::new(validator));

@@ -1,4 +1,9 @@
 //! Discovery: which peers are in the network, what they offer, and how to reach them.
+//!
+//! The protocol is the pure state machine `mosaik_protocol::catalog`. This module adds the keys
+//! (`authority`), the storage (`state`), the I/O (`driver`, `io`, `joins`), the ways to find the
+//! first peers (`bootstrap`) and the detection of processes that share a key (`duplicate`). `gate`
+//! checks the tickets that discovery requires, and `holders` enforces the network's on the links.
 
 mod authority;
 mod bootstrap;

@@ -110,7 +110,7 @@ impl From<&Self> for GroupKey {
 /// that nodes which require the same tickets share a key.
 ///
 /// Anyone who can guess how the validator is configured knows this key. Therefore also require the
-/// tickets, with [`GroupBuilder::require_ticket`](super::GroupBuilder::require_ticket).
+/// tickets, with `GroupBuilder::require_ticket`.
 impl<T: TicketValidator + ?Sized> From<&T> for GroupKey {
     fn from(validator: &T) -> Self {
         Self::new(Digest::hash(b"mosaik.groups.key.of.validator").derive(validator.signature()))

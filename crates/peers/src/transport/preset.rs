@@ -10,13 +10,10 @@ use {
 /// The default depends on whom the node [admits](Audience): [`Preset::Local`] with no setting, [`Preset::Lan`] under
 /// credentials or a ticket rule, and [`Preset::Internet`] with a network key or `open()`. The environment variable `MOSAIK_PRESET` (`isolated`,
 /// `local`, `lan`, `internet`) changes the default, but does not override a preset that the program
-/// sets. [`with_addresses`] and [`with_relay_mode`] take precedence over the preset.
+/// sets. `with_addresses` and `with_relay_mode` take precedence over the preset.
 ///
 /// Only [`Preset::Internet`] asks public DNS servers, when the system's do not answer. The other
 /// presets resolve a relay's name with the system's servers alone.
-///
-/// [`with_addresses`]: UPWARD
-/// [`with_relay_mode`]: UPWARD
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Preset {
     /// Loopback only. The node contacts only peers that it is given.

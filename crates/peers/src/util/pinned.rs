@@ -1,6 +1,7 @@
-//! Checks wire and disk formats against the hashes in `crates/mosaik/tests/fixtures/formats.txt`. Other releases
-//! read and write these formats, so a changed hash needs a new wire version, or a conversion of
-//! stored bytes.
+//! Checks wire and disk formats against the hashes in `crates/mosaik/tests/fixtures/formats.txt`.
+//!
+//! Other releases read and write these formats, so a changed hash needs a new wire version, or a
+//! conversion of stored bytes.
 
 /// Adds a test that pins the shapes of these types: the names, order and types of their fields and
 /// variants. `mosaik-primitives` pins how a shape is encoded.

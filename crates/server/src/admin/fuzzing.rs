@@ -61,10 +61,7 @@ pub fn export(bytes: &[u8]) -> bool {
 
 #[test]
 fn random_messages_and_exports_cause_no_panic() {
-    use {
-        mosaik_collections as collections, mosaik_node::cluster as keepers,
-        mosaik_primitives::prng::Prng,
-    };
+    use {mosaik_node::cluster, mosaik_primitives::prng::Prng};
     // Small numbers select variants and give lengths that fit.
     fn message(random: &mut Prng) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -96,8 +93,8 @@ fn random_messages_and_exports_cause_no_panic() {
         }
         file.extend(&bytes);
         let outcomes = [
-            collections::wire::fuzz(&bytes),
-            keepers::fuzz(&bytes),
+            mosaik_collections::wire::fuzz(&bytes),
+            cluster::fuzz(&bytes),
             wire(&bytes),
             export(&file),
         ];

@@ -1,7 +1,7 @@
 //! Sends servers what a well-behaved client would refuse by itself.
 
 use {
-    crate::{self as keepers, Cluster, Grant, Right, Server},
+    crate::{Cluster, Grant, Right, Server},
     core::time::Duration,
     futures::future::join_all,
     mosaik_collections::{
@@ -43,7 +43,7 @@ async fn servers_check_a_replica_that_ignores_their_refusals() {
             .with_credentials_file(file)
     };
     let server = builder(Holder::Server)
-        .with_role(keepers::Role::Keeper { of: 1 })
+        .with_role(crate::Role::Keeper { of: 1 })
         .with_data_dir(directory.path().join("data"))
         .build()
         .await

@@ -10,7 +10,6 @@ use {
     mosaik_peers::{peer::PeerInfo, util::GroupId},
     mosaik_state::cluster::grants::Need,
     mosaik_topics::{
-        self as topics,
         state::{Entry, Import, Outcome, check_name, root},
         wire::Refusal,
     },
@@ -30,8 +29,8 @@ impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         match refusal.error() {
             _ if refusal.may_have_run => Self::Unknown(refusal.to_string()),
-            Some(topics::Error::NotAllowed(why)) => Self::NotAllowed(why.clone()),
-            Some(error @ topics::Error::NotFound) => Self::NotFound(error.to_string()),
+            Some(mosaik_topics::Error::NotAllowed(why)) => Self::NotAllowed(why.clone()),
+            Some(error @ mosaik_topics::Error::NotFound) => Self::NotFound(error.to_string()),
             Some(error) => Self::Invalid(error.to_string()),
             None if refusal.is_denial() => Self::NotAllowed(refusal.to_string()),
             None if refusal.is_final() => Self::Invalid(refusal.to_string()),
@@ -42,7 +41,10 @@ impl From<Refusal> for Error {
 
 impl TopicServer {
     async fn current(&self, name: &str) -> Result<Replica, Refusal> {
-        let replica = self.find(name).await?.ok_or(topics::Error::NotFound)?;
+        let replica = self
+            .find(name)
+            .await?
+            .ok_or(mosaik_topics::Error::NotFound)?;
         replica.refresh().await?;
         Ok(replica)
     }
@@ -104,7 +106,7 @@ impl TopicServer {
             return Ok(());
         }
         match self.authorize(name, Need::Manage, peer).await {
-            Err(refusal) if refusal.error() != Some(&topics::Error::NotFound) => {
+            Err(refusal) if refusal.error() != Some(&mosaik_topics::Error::NotFound) => {
                 Err(refusal.into())
             }
             _ => Ok(()),
@@ -124,7 +126,7 @@ impl TopicServer {
         let ((first, last), segments) = {
             let state = Some(replica.store.state.read())
                 .filter(|state| state.exists)
-                .ok_or(Refusal::from(topics::Error::NotFound))?;
+                .ok_or(Refusal::from(mosaik_topics::Error::NotFound))?;
             let files = state.files().map(|file| (file, state.export_file(file)));
             (state.export(), files.collect::<Vec<_>>())
         };

@@ -19,7 +19,7 @@ use {
     core::{pin::pin, time::Duration},
     futures::{FutureExt, future::BoxFuture},
     mosaik_groups::NodeStore,
-    mosaik_node::{self as network, DeriveError, Guard, Network},
+    mosaik_node::{DeriveError, Guard, Network},
     mosaik_peers::{
         discovery::Held,
         util::{blocking, impl_debug},
@@ -91,7 +91,7 @@ pub enum JoinError {
     Keyring(#[source] io::Error),
     /// The zone's network or its data directory could not be opened.
     #[error(transparent)]
-    Network(#[from] network::Error),
+    Network(#[from] mosaik_node::Error),
 }
 
 /// Configures how a guest joins a zone. See [`Zone::join`].
@@ -197,10 +197,10 @@ impl<'n> JoinBuilder<'n> {
         let cipher = Arc::new(StoreCipher::new());
         let (mut store, mut stored) = (None, Vec::new());
         if let Some(directory) = self.directory.clone() {
-            let disk = network::open_strictly(directory, builder.id())
+            let disk = mosaik_node::open_strictly(directory, builder.id())
                 .await
                 .map_err(|error| match error {
-                    network::Error::DamagedData { damage, .. } => JoinError::Tampered(damage),
+                    mosaik_node::Error::DamagedData { damage, .. } => JoinError::Tampered(damage),
                     other => other.into(),
                 })?;
             let mut reader = disk.clone();
@@ -267,14 +267,14 @@ impl<'n> JoinBuilder<'n> {
         tasks.spawn(Custody::new(Arc::clone(&guest)).run(store, unlock));
         self.attest(&member.network)?;
         let handler = orders::serve(&parent.functions, self.parent.local().id(), guest);
-        let handler = handler.map_err(|_| network::Error::from(DeriveError::AlreadyDerived))?;
+        let handler = handler.map_err(|_| mosaik_node::Error::from(DeriveError::AlreadyDerived))?;
         tasks.spawn(keep((
             handler,
             Held::tag(&parent.discovery, trust.guest_tag()),
         )));
 
         let mut outcome = pin!(async {
-            let closed = || Err(network::Error::from(DeriveError::ParentClosed).into());
+            let closed = || Err(mosaik_node::Error::from(DeriveError::ParentClosed).into());
             tokio::select! {
                 result = unlocked => result.unwrap_or_else(|_| closed()),
                 () = member.excluded() => Err(member.not_admitted()),

@@ -16,7 +16,7 @@ use {
     mosaik_peers::util::{impl_debug, progress::system_time},
     mosaik_primitives::{Datum, Unreadable, shape::Shape},
     mosaik_state::{cluster::MachineDescription, request::Repeat},
-    mosaik_topics::{self as topics, Item, Reader, Start, Topic},
+    mosaik_topics::{Item, Reader, Start, Topic},
     std::{
         collections::VecDeque,
         io,
@@ -245,7 +245,7 @@ impl<O: Datum> Outputs<O> {
         };
         let (earlier, end) = match from_first.locate(sought).await {
             Ok(found) => (found.offset, found.end),
-            Err(topics::Error::NotFound) => (0, 0),
+            Err(mosaik_topics::Error::NotFound) => (0, 0),
             Err(error) => return Err(from_topic(error)),
         };
         let start = if position.is_after_gap() {
@@ -262,14 +262,17 @@ impl<O: Datum> Outputs<O> {
     /// Returns the item's output if that is the next one.
     fn take_item(
         &mut self,
-        item: Result<Option<Item<Decoded<O>>>, topics::Error>,
+        item: Result<Option<Item<Decoded<O>>>, mosaik_topics::Error>,
     ) -> Result<Option<Decoded<O>>, Error> {
         let item = match item {
             Ok(item) => item.ok_or(Error::Closed)?,
             // Retention has removed items. The next item shows whether any of them were due.
-            Err(topics::Error::Gap { missed: 1.., .. }) => return Ok(None),
+            Err(mosaik_topics::Error::Gap { missed: 1.., .. }) => return Ok(None),
             // The topic has gone back, and so may the machine have.
-            Err(topics::Error::Gap { first: next, .. } | topics::Error::Ahead { next, .. }) => {
+            Err(
+                mosaik_topics::Error::Gap { first: next, .. }
+                | mosaik_topics::Error::Ahead { next, .. },
+            ) => {
                 return Err(self.gap(next));
             }
             Err(error) => return Err(from_topic(error)),
@@ -289,13 +292,13 @@ impl<O: Datum> Outputs<O> {
     }
 }
 
-fn from_topic(error: topics::Error) -> Error {
+fn from_topic(error: mosaik_topics::Error) -> Error {
     match error {
-        topics::Error::Closed => Error::Closed,
-        topics::Error::NotAllowed(why) => Error::NotAllowed(why),
-        topics::Error::WrongType(why) => Error::WrongType(why),
-        topics::Error::Unreadable { reason, .. } => Error::Unreadable(reason),
-        topics::Error::Invalid(why) => Error::Invalid(why),
+        mosaik_topics::Error::Closed => Error::Closed,
+        mosaik_topics::Error::NotAllowed(why) => Error::NotAllowed(why),
+        mosaik_topics::Error::WrongType(why) => Error::WrongType(why),
+        mosaik_topics::Error::Unreadable { reason, .. } => Error::Unreadable(reason),
+        mosaik_topics::Error::Invalid(why) => Error::Invalid(why),
         error => Error::Unavailable(error.to_string()),
     }
 }

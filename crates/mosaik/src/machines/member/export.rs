@@ -15,7 +15,7 @@ use {
     mosaik_groups::Consistency,
     mosaik_machines::{Entry, Output},
     mosaik_peers::util::inspection::problem_kind,
-    mosaik_topics::{self as topics, Publisher, Topic},
+    mosaik_topics::{Publisher, Topic},
     std::sync::Arc,
     tokio::{sync::watch, time::sleep},
 };
@@ -31,14 +31,14 @@ pub(super) fn task(host: Host, topic: Topic<Raw>) -> Task {
 }
 
 /// Returns the task that gives the machine's ticket rules to a topic that predates them.
-pub(super) fn protect(topic: Topic<Raw>, rules: topics::Config) -> Task {
+pub(super) fn protect(topic: Topic<Raw>, rules: mosaik_topics::Config) -> Task {
     Box::new(move |_| {
         let (topic, rules) = (topic.clone(), rules.clone());
         Box::pin(async move {
             let protected = match topic.status().await {
                 // A server is refused only if it declares other rules than the topic has.
-                Err(topics::Error::NotAllowed(_)) => topic.configure(rules).await,
-                Err(topics::Error::NotFound) => Ok(()),
+                Err(mosaik_topics::Error::NotAllowed(_)) => topic.configure(rules).await,
+                Err(mosaik_topics::Error::NotFound) => Ok(()),
                 status => status.map(drop),
             };
             protected.map_err(|why| {
@@ -121,7 +121,7 @@ async fn publish(
                 stored.send_replace(sent);
                 host.group.shared().withdraw(problem_kind::UNSTORED_OUTPUTS);
             }
-            Err(topics::Error::Conflict { next, .. }) => {
+            Err(mosaik_topics::Error::Conflict { next, .. }) => {
                 (end, consistency) = (next, Consistency::Strong);
             }
             Err(why) => {

@@ -37,8 +37,12 @@ const WRITE: &str = "write manage";
 const WORK: &str = "work manage";
 
 /// The folders whose public functions may reach a server, and those of the functions that need no right of their own.
-const SOURCES: [&str; 3] = ["collections", "topics/client", "keepers/admin"];
-const LOCAL: [(&str, &str); 6] = [
+const SOURCES: [&str; 3] = ["collections/src", "topics/src/client", "server/src/admin"];
+const LOCAL: [(&str, &str); 9] = [
+    // Only the server calls these three, on its own replicas.
+    ("collections/replicated/commands", "raise_level"),
+    ("collections/replicated/gate", "barrier"),
+    ("collections/replicated/mod", "refreshed"),
     (
         "collections/when",
         "online not_kept unusable stalled refused offline updated reaches",
@@ -287,9 +291,12 @@ impl Table<'_> {
         rows!(self, "collections/dynamic/clients", map;
             READ => get(one), contains_key(one), keys("").try_next(), entries("").try_next(), changes("").try_next(),
                 shapes(), page("", None, 1);
-            WRITE => insert(one, one, None), extend(pairs, None), compare_exchange(one, None, Some(one), None), add(one, one, None),
-                remove(keys), transact(&[], changes), has_exchanged(one, Some(one), None), clear();
         );
+        rows!(self, "collections/dynamic/edits", map;
+            WRITE => insert(one, one, None), extend(pairs, None), compare_exchange(one, None, Some(one), None), add(one, one, None),
+                remove(keys), transact(&[], changes);
+        );
+        rows!(self, "collections/dynamic/clients", map; WRITE => has_exchanged(one, Some(one), None), clear(););
         let set =
             DynamicSetClient::open(node, there, &CollectionType::set(shape), config()).unwrap();
         rows!(self, "collections/dynamic/clients", set; READ => changes("").try_next(); WRITE => insert(one, None), remove(one););
@@ -309,11 +316,12 @@ impl Table<'_> {
         rows!(self, "collections/dynamic/clients", queue;
             WORK => claim(LEASE, policy), claim_next(LEASE, policy), settle(&lease, Action::Renew);
             ANY => get(one), pending().try_next();
-            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one), clear();
         );
+        rows!(self, "collections/dynamic/edits", queue; WRITE => extend(0, pairs), insert_if_absent(0, one, one););
+        rows!(self, "collections/dynamic/clients", queue; WRITE => remove(one), requeue(one), clear(););
         let map = DynamicMap::open(node, here, &maps, config()).unwrap();
         rows!(self, "collections/dynamic/mod", map; READ => refreshed(););
-        rows!(self, "collections/dynamic/map", map;
+        rows!(self, "collections/dynamic/edits", map;
             WRITE => insert(one, one, None), extend(pairs, None), compare_exchange(one, None, Some(one), None), add(one, one, None),
                 remove(keys), transact(&[], changes);
         );
@@ -329,9 +337,10 @@ impl Table<'_> {
             .await
             .unwrap();
         let queue = DynamicQueue::open(node, here, &queues, config()).unwrap();
+        rows!(self, "collections/dynamic/queue", queue; WORK => claim(LEASE, policy););
+        rows!(self, "collections/dynamic/edits", queue; WRITE => extend(0, pairs), insert_if_absent(0, one, one););
         rows!(self, "collections/dynamic/queue", queue;
-            WORK => claim(LEASE, policy);
-            WRITE => extend(0, pairs), insert_if_absent(0, one, one), remove(one), requeue(one), remove_dead_letter(dead);
+            WRITE => remove(one), requeue(one), remove_dead_letter(dead);
         );
         rows!(self, "collections/dynamic/queue", some(queue.claim(LEASE, policy).await)?;
             WORK => renew(LEASE), done(), release(), retry(), retry_after(LEASE), reject();
@@ -405,24 +414,24 @@ impl Table<'_> {
         );
         rows!(self, "a migration", next; "manage" => online(););
         admin.export(name, &file).await.unwrap();
-        rows!(self, "keepers/admin/transfer", cluster; READ => export(name, &copy););
+        rows!(self, "server/admin/transfer", cluster; READ => export(name, &copy););
         let listed = admin.to_drop(name.into()).await.unwrap();
-        rows!(self, "keepers/admin/mod", cluster;
+        rows!(self, "server/admin/mod", cluster;
             READ => list(name), to_drop(name.into());
             "manage" => drop(name), drop_listed(&listed);
             "admin" => purge();
         );
         drop(next);
-        rows!(self, "keepers/admin/transfer", cluster; "manage" => import(name, &file););
+        rows!(self, "server/admin/transfer", cluster; "manage" => import(name, &file););
         let all = &[Grant::new(self.right, Right::Manage, "*")];
-        rows!(self, "keepers/admin/grants", cluster;
+        rows!(self, "server/admin/grants", cluster;
             self.right => grants();
             "admin" => grant(all), revoke(all), limit("*", None, None), revoke_credentials("ffffffffffffffff"),
                 revoke_token(&"f".repeat(64)), confirm_grants();
         );
-        rows!(self, "keepers/admin/level", cluster; "admin" => feature_level(), upgrade(), pretend(););
+        rows!(self, "server/admin/level", cluster; "admin" => feature_level(), upgrade(), pretend(););
         let server = Digest::zero();
-        rows!(self, "keepers/admin/servers", cluster;
+        rows!(self, "server/admin/servers", cluster;
             "admin" => plan(), add_server(server), retire_server(server), replace_server(server, server), pause_repairs(LEASE),
                 require_tag("*", None);
         );
@@ -455,11 +464,12 @@ fn operations(path: &Path, found: &mut Vec<(String, String)>) {
         return entries.for_each(|it| operations(&it.unwrap().path(), found));
     }
     let file = path
-        .strip_prefix("src")
+        .strip_prefix("..")
         .unwrap()
         .with_extension("")
         .to_string_lossy()
-        .replace('\\', "/");
+        .replace('\\', "/")
+        .replacen("/src/", "/", 1);
     for item in fs::read_to_string(path).unwrap().split("pub ") {
         let signature = item.split('{').next().unwrap();
         let waits = item.starts_with("async")
@@ -534,7 +544,7 @@ async fn every_operation_takes_its_right_on_every_path() {
             .map(|it| ((*file).to_owned(), it.to_owned()))
     }));
     for folder in SOURCES {
-        operations(&Path::new("src").join(folder), &mut all);
+        operations(&Path::new("..").join(folder), &mut all);
     }
     assert!(
         all.len() > 150,

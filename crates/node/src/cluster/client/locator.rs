@@ -501,7 +501,7 @@ impl Locator {
         }
     }
 
-    /// Like [`ask_to_keep`](Self::ask_to_keep), for a guest, which has no copy and no replica.
+    /// Like `ask_to_keep`, for a guest, which has no copy and no replica.
     pub async fn ask_for_guest(&self, config: &GroupConfig, used: Option<Stamp>) -> Reply {
         self.ask_to_keep(config, used, Request::default()).await
     }

@@ -176,7 +176,7 @@ impl Links {
     }
 
     /// Resolves when a peer has ignored pings for nearly half a second and a round trip. The link may
-    /// still recover until [`SILENCE_TIMEOUT`] has passed.
+    /// still recover until `SILENCE_TIMEOUT` has passed.
     pub async fn silence(&self, peer: &PeerId) {
         let (mut heard, mut silent) = (None, 0);
         loop {

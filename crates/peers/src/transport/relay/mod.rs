@@ -2,7 +2,7 @@
 //!
 //! A node is reached through its home relay, the nearest configured one. iroh reselects it only
 //! every half minute, so this module forces a selection among the live relays when the home relay
-//! dies. The node cannot tell peers its new relay, so they try all their relays ([`Everywhere`]).
+//! dies. The node cannot tell peers its new relay, so they try all their relays (`Everywhere`).
 //!
 //! `known` holds relay state, `health` connects and checks health, `problem` explains failures, and
 //! `ticket` renews tickets. `gate` is a proxy that keeps a dead relay from blocking the others, and

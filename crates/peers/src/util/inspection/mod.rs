@@ -1,5 +1,5 @@
 //! The parts of inspection that every layer uses: the [`report`] types, and the [`Probes`] through
-//! which the subsystems fill them in. `network::inspect` assembles and serves the report.
+//! which the subsystems fill them in. `mosaik_node::inspect` assembles and serves the report.
 
 pub mod plan;
 #[doc(hidden)]

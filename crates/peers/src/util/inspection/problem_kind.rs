@@ -6,7 +6,7 @@
 //! After changing the table, regenerate the end of `docs/problems.md`:
 //!
 //! ```sh
-//! UPDATE_MANUAL=1 cargo test -p mosaik --lib problem_kind
+//! UPDATE_MANUAL=1 cargo test -p mosaik-peers --lib problem_kind
 //! ```
 
 /// Declares a constant for each kind, and the manual's sections in Markdown.
@@ -651,7 +651,7 @@ mod tests {
 
     /// The line of the page after which everything is generated.
     const MARKER: &str = "<!-- The rest is generated from \
-        crates/mosaik/src/util/inspection/problem_kind.rs, which says how. -->";
+        crates/peers/src/util/inspection/problem_kind.rs, which says how. -->";
 
     #[test]
     fn the_manual_lists_the_kinds_of_the_table() {
