@@ -80,7 +80,8 @@ pub enum ConnectError {
     /// The peer runs, but has no listener with this id.
     #[error("the peer does not listen on this channel")]
     NotListening,
-    /// This node or the peer lacks a grant. The text names the grant, and the command that gives it.
+    /// This node or the peer lacks a grant. The text names the grant, and the command that gives
+    /// it.
     #[error("not allowed: {0}")]
     NotAllowed(String),
     /// The peer could not be reached, or refused this node.
@@ -133,8 +134,9 @@ impl Channels {
         }
     }
 
-    /// Returns a handle whose channels lead only to this service, which then needs no grant. Repeat the call for
-    /// further services. A node without [credentials](mosaik_peers::credentials) then admits no peer.
+    /// Returns a handle whose channels lead only to this service, which then needs no grant. Repeat
+    /// the call for further services. A node without [credentials](mosaik_peers::credentials) then admits
+    /// no peer.
     #[must_use]
     pub fn require_service(&self, name: &str) -> Self {
         let mut channels = self.clone();
@@ -142,7 +144,8 @@ impl Channels {
         channels
     }
 
-    /// Returns a handle whose channels demand no grant of the other side, for a protocol that checks its peers itself.
+    /// Returns a handle whose channels demand no grant of the other side, for a protocol that
+    /// checks its peers itself.
     #[must_use]
     pub fn without_grants(&self) -> Self {
         let mut channels = self.clone();
@@ -150,7 +153,8 @@ impl Channels {
         channels
     }
 
-    /// Accepts channels to `id` from the peers that the network admits. Under credentials, a peer needs the right `write`.
+    /// Accepts channels to `id` from the peers that the network admits. Under credentials, a peer
+    /// needs the right `write`.
     pub fn listen(&self, id: impl Into<UniqueId>) -> Result<Listener, AlreadyListening> {
         let id = id.into();
         let mut listeners = self.listeners.lock();
@@ -167,7 +171,8 @@ impl Channels {
     }
 
     /// Opens a channel to the listener `id` on `peer`. The peer need not be in the catalog, whose
-    /// addresses are only added to the given ones. Under credentials, the peer needs the right `work`.
+    /// addresses are only added to the given ones. Under credentials, the peer needs the right
+    /// `work`.
     pub async fn connect(
         &self,
         peer: impl Into<EndpointAddr>,
@@ -189,7 +194,8 @@ impl Channels {
                 .and_then(|code| rule.gate.explain(code))
                 .map_or(ConnectError::Link(error), ConnectError::NotAllowed),
         })?;
-        // The peer's entry can be fetched only now, if the catalog lacks its address.
+        // Check the peer only after connecting. If the catalog lacks its address, its entry cannot
+        // be fetched earlier.
         let permit = rule.admit(opened.link.peer()).await;
         let permit = permit.map_err(|why| ConnectError::NotAllowed(why.to_string()))?;
         let reader = Reader::new(opened.recv);
@@ -201,7 +207,8 @@ impl Channels {
     }
 }
 
-/// The link's limit on sub-streams bounds the channels that wait for their listener.
+/// Admits an incoming channel and passes it to its listener. The link's limit on sub-streams bounds
+/// the number of channels that wait here.
 async fn serve(incoming: Incoming, listener: Option<(Rule, mpsc::Sender<Channel>)>) {
     let Some((rule, listener)) = listener else {
         return incoming.refuse(StreamNotFound::REASON).await;
@@ -291,7 +298,7 @@ impl Sender {
         let mut stream = self.stream.take().ok_or(ChannelError::Closed)?;
         let written = self
             .permit
-            .cover(stream.write_all_chunks(&mut chunks))
+            .run_while_valid(stream.write_all_chunks(&mut chunks))
             .await;
         written.and_then(Result::ok).ok_or(ChannelError::Closed)?;
         self.stream = Some(stream);
@@ -318,7 +325,7 @@ impl Receiver {
     }
 
     async fn take(&mut self, len: usize) -> Result<Bytes, ChannelError> {
-        let taken = self.permit.cover(self.reader.take(len)).await;
+        let taken = self.permit.run_while_valid(self.reader.take(len)).await;
         taken.and_then(Result::ok).ok_or(ChannelError::Closed)
     }
 }

@@ -20,8 +20,9 @@
 //! # }
 //! ```
 //!
-//! Under [credentials](crate::credentials), a channel takes the same grants as a function with its name:
-//! `work` to listen, and `write` to connect. Each side checks the other, and a lost grant closes the channel.
+//! Under [credentials](crate::credentials), a channel takes the same grants as a function with its
+//! name: `work` to listen, and `write` to connect. Each side checks the other, and a lost grant
+//! closes the channel.
 //!
 //! On the wire, each message follows its length, a big-endian `u32`.
 

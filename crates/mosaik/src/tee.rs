@@ -1,8 +1,8 @@
 //! Trusted execution environments: admit only peers whose hardware proves what they run.
 //!
 //! A peer in a confidential virtual machine publishes a ticket with evidence that its processor has
-//! signed. A producer, consumer, group or collection that [requires](crate::tickets) such tickets admits
-//! nobody else. `docs/attestation.md` says what this proves and what it does not.
+//! signed. A producer, consumer, group or collection that [requires](crate::tickets) such tickets
+//! admits nobody else. `docs/attestation.md` says what this proves and what it does not.
 //!
 //! | module | hardware | feature |
 //! |---|---|---|

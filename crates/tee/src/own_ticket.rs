@@ -1,4 +1,4 @@
-//! What all platforms share in issuing and renewing the local node's ticket.
+//! Issues and renews the local node's ticket, on any platform.
 
 use {
     chrono::{DateTime, TimeDelta, Utc},

@@ -27,8 +27,8 @@ pub enum Start {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum WhenFull {
-    /// Keeps them, and publishers get [`Error::Full`](super::Error::Full) when the topic has reached
-    /// its size. The limit on age removes them only if the topic has no consumer group.
+    /// Keeps them, and publishers get [`Error::Full`](super::Error::Full) when the topic has
+    /// reached its size. The limit on age removes them only if the topic has no consumer group.
     #[default]
     Refuse,
     /// Removes them like other items. The group gets [`Error::Gap`](super::Error::Gap).

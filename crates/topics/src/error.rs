@@ -51,8 +51,8 @@ pub enum Error {
         /// single space if the topic has no consumer group.
         slowest: String,
     },
-    /// The servers lack disk space or memory, or cannot write. A topic's ids of the last two minutes
-    /// may take 256 MiB, which is room for 74,000 a second.
+    /// The servers lack disk space or memory, or cannot write. A topic's ids of the last two
+    /// minutes may take 256 MiB, which is room for 74,000 a second.
     #[error("the servers cannot store more items: {0}")]
     DiskFull(String),
     /// More than 65,536 items or 64 MiB are waiting in this handle.
@@ -131,11 +131,12 @@ pub enum Error {
     /// The worker's filter differs from that of its consumer group, which the text describes.
     #[error("the consumer group selects {0}. Use that filter or none, or delete the group first")]
     OtherFilter(String),
-    /// An earlier item with another key or value has this [id](super::Publish::id). The item, or its
-    /// whole batch, was not stored. The publisher's other items are not affected.
+    /// An earlier item with another key or value has this [id](super::Publish::id). The item, or
+    /// its whole batch, was not stored. The publisher's other items are not affected.
     ///
     /// Values are compared by their bytes, so a retry gets this error too if its timestamp or the
-    /// order of a `HashMap` differs. The first attempt is then stored, and a new id would double it.
+    /// order of a `HashMap` differs. The first attempt is then stored, and a new id would double
+    /// it.
     #[error(
         "the id belongs to item {offset}, which has another key or value. If this is a retry of \
          that item, it is already stored; only a different item needs a new id"

@@ -35,7 +35,7 @@ pub const POLL: Duration = Duration::from_secs(2);
 
 /// The most requests in one bundle.
 pub const MAX_BUNDLED: usize = 128;
-/// Larger requests gain nothing from sharing a call.
+/// The largest publish that joins a bundle. Larger ones gain nothing from sharing a call.
 const MAX_BUNDLED_BYTES: usize = 16 << 10;
 const MAX_BUNDLED_SETTLEMENTS: usize = 32;
 
@@ -58,7 +58,7 @@ pub fn caller(functions: &Functions) -> Calls {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Call {
     pub topic: String,
-    /// The data that the caller expects.
+    /// The stamp of the data that the caller expects.
     pub stamp: Option<Stamp>,
     /// The version of the topic's types that the caller has.
     pub types: Option<u64>,
@@ -100,7 +100,7 @@ pub enum Request {
     LeaseOnce(Turn, Claim, Applicant, u128),
 }
 
-/// The worker behind a claim.
+/// The name and the filter of the worker that makes a claim.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Applicant {
     pub name: String,
@@ -139,7 +139,8 @@ pub struct Repair {
     pub action: Action,
     /// `None` means all dead letters.
     pub offset: Option<u64>,
-    /// The part of the topic of dead letters that is left to search, if an earlier answer has told.
+    /// `from..end` is the range of the dead-letter topic that is left to search. Both are `None`
+    /// until an answer has supplied them.
     pub from: Option<u64>,
     pub end: Option<u64>,
 }
@@ -257,13 +258,13 @@ pub enum Answer {
     Count(u64),
 }
 
-/// What a client needs besides a command's outcome.
+/// The data that a client needs in addition to a command's outcome.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Attached {
     Nothing,
     /// The records that a claim has leased.
     Records(Bytes),
-    /// Where the topic ended before a publish, which tells new items from repeats.
+    /// The topic's end offset before a publish, which distinguishes new items from repeats.
     End(u64),
 }
 
@@ -312,7 +313,8 @@ async fn check_tickets(
     }
 }
 
-/// The error of a node that would trust any node with a protected topic's items.
+/// Returns the error for a protected topic whose client or server (`who`) would accept any node as
+/// a keeper.
 pub fn unguarded(who: &str) -> Error {
     Error::NotAllowed(format!(
         "the topic requires tickets, but {who} would accept any node as a keeper. Give clients and servers a role, and \

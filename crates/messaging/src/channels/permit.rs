@@ -23,7 +23,8 @@ pub(super) struct Rule {
     policy: Policy,
 }
 
-/// A peer's right to use one channel. Holds no watch if the node checks no grants.
+/// A peer's right to use one channel. Dropping the last clone ends the task that watches the grant.
+/// There is no such task if the node checks no grants.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Permit(Option<Arc<DropGuard>>);
 
@@ -58,7 +59,7 @@ impl Rule {
 
 impl Permit {
     /// Runs `work`, unless the peer has lost its right or loses it meanwhile.
-    pub(super) async fn cover<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn run_while_valid<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         match &self.0 {
             Some(guard) => guard.token().run_until_cancelled(work).await,
             None => Some(work.await),

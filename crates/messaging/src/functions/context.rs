@@ -72,7 +72,8 @@ impl CallContext {
         }))
     }
 
-    /// The caller's discovery entry. For a call through the HTTP API, it has only the caller's id and tickets.
+    /// The caller's discovery entry. For a call through the HTTP API, it has only the caller's id
+    /// and tickets.
     pub fn caller(&self) -> &PeerEntry {
         &self.0.caller
     }
@@ -82,8 +83,9 @@ impl CallContext {
         &self.0.caller
     }
 
-    /// Returns what keeps the idempotency keys of callers apart. A guest may repeat a call through another gateway, and
-    /// with a newer token.
+    /// Returns the scope of the caller's idempotency keys. A node's scope is its id. A guest's is
+    /// the holder of its credentials, because it may repeat a call through another gateway and with
+    /// a newer token.
     #[doc(hidden)]
     pub fn key_scope(&self, discovery: &Discovery) -> Digest {
         let caller = &self.0.caller;

@@ -4,7 +4,7 @@ use {
     super::{
         requirements::Variants,
         types::{Shapes, Types},
-        wire::{Ask, Head, Reply},
+        wire::{Ask, FrameHeader, Reply},
     },
     bytes::Bytes,
     mosaik_primitives::Limits,
@@ -23,5 +23,5 @@ pub fn reply(bytes: &[u8]) -> bool {
 }
 
 pub fn frame(bytes: &[u8]) -> bool {
-    Head::decode(bytes, Limits::DEFAULT.frame_bytes).is_ok()
+    FrameHeader::decode(bytes, Limits::DEFAULT.frame_bytes).is_ok()
 }

@@ -38,7 +38,8 @@ const CLOSE_GRACE: Duration = Duration::from_secs(3);
 /// How long a closing network waits for callers to receive their answers.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that has had calls closes its links only after no call has arrived for this long. A call
-/// that crosses with the closing gets no refusal, so its caller could not safely retry it.
+/// that is in transit when the link closes gets no refusal, so its caller could not safely retry
+/// it.
 const QUIET_PERIOD: Duration = Duration::from_millis(100);
 
 /// Creates the handlers and callers of one node. Cheap to clone.
@@ -118,7 +119,7 @@ impl Functions {
     #[doc(hidden)]
     pub fn caller_id(&self) -> PeerId {
         self.guest()
-            .map_or_else(|| self.0.links.local_id(), |it| *it.entry.id())
+            .map_or_else(|| self.0.links.local_id(), |guest| *guest.entry.id())
     }
 
     /// Resolves when the network begins to close, and waits for running calls.

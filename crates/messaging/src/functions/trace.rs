@@ -10,8 +10,8 @@ use {
 
 /// A call's position in a distributed trace: the W3C [Trace Context] `traceparent` header.
 ///
-/// Mosaik carries it from the caller to the handler, and on to calls that the handler makes. It does
-/// not collect traces.
+/// Mosaik carries it from the caller to the handler, and on to calls that the handler makes. It
+/// does not collect traces.
 ///
 /// [Trace Context]: https://www.w3.org/TR/trace-context/#traceparent-header
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -110,8 +110,8 @@ fn from_hex<const LEN: usize>(text: &str) -> Result<[u8; LEN], InvalidTrace> {
 /// The size of a `tracestate` that W3C asks to pass on.
 pub(super) const MAX_STATE_BYTES: usize = 512;
 
-/// Returns as many members of a `tracestate` as fit, or `None` if there is none, or the text could
-/// not be a header.
+/// Truncates a `tracestate` to the members that fit in the limit. Returns `None` if no member is
+/// left, or if the text is not a valid header value.
 pub(super) fn fitted_state(state: &str) -> Option<Arc<str>> {
     let fitted = match state.as_bytes().get(..=MAX_STATE_BYTES) {
         Some(start) => &state[..start.iter().rposition(|byte| *byte == b',')?],

@@ -126,7 +126,8 @@ pub(super) fn nest(message: Bytes, form: Option<&Arc<Shape>>) -> Result<Bytes, V
     }
 }
 
-/// Encodes a function's types. If they are too large, leaves out their notes, or else returns no bytes.
+/// Encodes a function's types. If they are too large, leaves out their notes. If they are still too
+/// large, returns no bytes.
 fn describe(shapes: [&Option<Arc<Shape>>; 3], to_wire: fn(&Shape) -> Bytes) -> Bytes {
     let encode = |to_wire: fn(&Shape) -> Bytes| {
         let [request, answer, error] = shapes.map(|shape| shape.as_deref().map_or_default(to_wire));
@@ -177,7 +178,8 @@ impl Types {
         self.wire.clone()
     }
 
-    /// Like [`Types::to_wire`], with the marks of UUIDs, for a caller that takes its types from the handler.
+    /// Like [`Types::to_wire`], with the marks of UUIDs, for a caller that takes its types from the
+    /// handler.
     pub(super) fn to_marked_wire(&self) -> Bytes {
         describe(
             [&self.request, &self.answer, &self.error],
@@ -190,10 +192,11 @@ impl Types {
         shapes
             .into_iter()
             .flatten()
-            .any(|it| it.forms().count() > 1)
+            .any(|shape| shape.forms().count() > 1)
     }
 
-    /// Returns these types with unions nested as in the encoded types of a peer, if those nest any.
+    /// Returns these types with their unions nested like those in `theirs`, a peer's encoded types.
+    /// Returns `None` if that changes nothing.
     pub(super) fn nested_for(&self, peer: Peer, theirs: &[u8]) -> Option<Self> {
         let theirs = self.has_nested_forms().then(|| Shapes::from_wire(theirs))?;
         let mut chosen = self.chosen.clone();

@@ -30,7 +30,7 @@ use {
 const MAX_INLINE_BYTES: usize = 8 << 10;
 /// Buffer capacity for a typical request header.
 const ASK_BYTES: usize = 128;
-const HEAD_BYTES: usize = 5;
+const HEADER_BYTES: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ask {
@@ -49,11 +49,11 @@ pub(super) struct Ask {
     pub(super) many: bool,
     /// The proof of the guest for which the caller acts.
     pub(super) guest: Option<Bytes>,
-    /// The W3C `tracestate`, which the handler has yet to fit to its limit.
+    /// The W3C `tracestate`. It may exceed the size limit, so the handler truncates it.
     pub(super) trace_state: Option<String>,
 }
 
-/// How long callers and handlers remember an idempotency key at least.
+/// The minimum time for which callers and handlers remember an idempotency key.
 pub(crate) const KEY_RETENTION: Duration = Duration::from_mins(2);
 
 /// Where the caller sent the first request with an idempotency key.
@@ -156,12 +156,12 @@ pub(super) enum FrameError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct FrameHeader {
     kind: u8,
     len: usize,
 }
 
-impl Head {
+impl FrameHeader {
     /// Decodes the first bytes of a frame, whose value may have at most `max` bytes.
     pub(super) fn decode(mut bytes: &[u8], max: usize) -> Result<Self, FrameError> {
         let (Ok(kind), Ok(len)) = (bytes.try_get_u8(), bytes.try_get_u32_le()) else {
@@ -195,7 +195,7 @@ impl Frame {
             Self::Failure(code) => (2, Bytes::copy_from_slice(&code.to_le_bytes())),
             Self::End => (3, Bytes::new()),
         };
-        front.reserve(HEAD_BYTES + value.len().min(MAX_INLINE_BYTES));
+        front.reserve(HEADER_BYTES + value.len().min(MAX_INLINE_BYTES));
         front.put_u8(kind);
         front.put_u32_le(value.len() as u32);
         if value.len() <= MAX_INLINE_BYTES {
@@ -210,7 +210,7 @@ impl Frame {
 pub(super) struct Frames {
     reader: Reader,
     /// The header of a partially read frame.
-    head: Option<Head>,
+    head: Option<FrameHeader>,
     max_bytes: usize,
 }
 
@@ -233,12 +233,12 @@ impl Frames {
 /// read frame, so this is cancel safe as long as the next call gets the same `begun`.
 pub(super) async fn next(
     reader: &mut Reader,
-    begun: &mut Option<Head>,
+    begun: &mut Option<FrameHeader>,
     max: usize,
 ) -> Result<Frame, FrameError> {
     let head = match *begun {
         Some(head) => head,
-        None => *begun.insert(Head::decode(&reader.take(HEAD_BYTES).await?, max)?),
+        None => *begun.insert(FrameHeader::decode(&reader.take(HEADER_BYTES).await?, max)?),
     };
     let value = reader.take(head.len).await?;
     *begun = None;
@@ -330,13 +330,13 @@ mod tests {
         ] {
             let [front, value] = frame.clone().encode(BytesMut::new());
             let bytes = [front, value].concat();
-            let head = Head::decode(&bytes, 1 << 20).unwrap();
-            let value = Bytes::copy_from_slice(&bytes[HEAD_BYTES..]);
+            let head = FrameHeader::decode(&bytes, 1 << 20).unwrap();
+            let value = Bytes::copy_from_slice(&bytes[HEADER_BYTES..]);
             assert_eq!(value.len(), head.len);
             assert_eq!(head.frame(value), frame);
         }
         let [front, _] = Frame::Answer(Bytes::from_static(b"answer")).encode(BytesMut::new());
-        let refused = Head::decode(&front, 5);
+        let refused = FrameHeader::decode(&front, 5);
         assert!(matches!(
             refused,
             Err(FrameError::TooLarge { len: 6, max: 5 })
@@ -347,7 +347,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             let bytes = Bytes::from(bytes);
-            let _ = Head::decode(&bytes, 64);
+            let _ = FrameHeader::decode(&bytes, 64);
             let _ = Ask::decode(&bytes);
             let _ = Reply::decode(bytes);
         }

@@ -84,14 +84,14 @@ impl Versioned for Subscribe {
     const VERSION: u16 = 3;
 }
 
-/// The greeting of a consumer that shares its items with the others of this name.
+/// The handshake of a consumer that shares its items with the other consumers of this name.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Share {
     pub(super) subscribe: Subscribe,
     pub(super) name: Digest,
 }
 
-/// The version tells this greeting from [`Subscribe`].
+/// The version distinguishes this handshake from [`Subscribe`].
 impl Versioned for Share {
     const VERSION: u16 = 4;
 }

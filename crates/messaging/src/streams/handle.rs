@@ -34,7 +34,8 @@ pub(super) struct Inner {
     pub(super) config: Config,
     /// This node's producers. One stream id can have producers of several item types.
     pub(super) producers: Mutex<HashMap<StreamId, Vec<(TypeId, Registered)>>>,
-    /// Limits each peer's subscriptions, so that some of its sub-streams remain for other protocols.
+    /// Limits each peer's subscriptions, so that some of its sub-streams remain for other
+    /// protocols.
     pub(super) subscriptions: Arc<Quota<1>>,
     /// Tracks the tasks that serve subscriptions, which may still run after a producer is dropped.
     pub(super) served: TaskTracker,

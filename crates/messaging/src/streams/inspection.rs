@@ -1,4 +1,4 @@
-//! What producers and consumers share when they report on themselves.
+//! Helpers for the reports of producers and consumers.
 
 use {
     super::status::ChannelInfo,

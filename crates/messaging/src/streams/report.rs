@@ -10,7 +10,7 @@
 //! - **A bound on small writes.** iroh buffers unread data as at least one chunk per
 //!   packet, and closes the whole connection if a sub-stream exceeds 1,024 chunks. Flow
 //!   control counts only bytes, so many small items sent to a stalled consumer would break
-//!   the link. A producer therefore allows at most [`SMALL_WRITES`] unacknowledged writes
+//!   the link. A producer therefore allows at most [`MAX_SMALL_WRITES`] unacknowledged writes
 //!   that are smaller than [`FULL_WRITE_BYTES`]. This keeps the total below 910 chunks: the
 //!   receive window ([`Limits::substream_window_bytes`]) holds about 570 full packets at
 //!   the minimum MTU, and each write, small or large, can add one partly filled packet.
@@ -32,17 +32,17 @@ use {
     tokio::sync::watch,
 };
 
-/// Writes of at least this many bytes do not count towards the `SMALL_WRITES` limit.
+/// Writes of at least this many bytes do not count towards the `MAX_SMALL_WRITES` limit.
 pub(super) const FULL_WRITE_BYTES: usize = 8 << 10;
 /// How many writes below `FULL_WRITE_BYTES` may be unacknowledged before the producer pauses.
-const SMALL_WRITES: usize = 256;
-/// A consumer acknowledges after this many items. Must be below `SMALL_WRITES`, the number of
+const MAX_SMALL_WRITES: usize = 256;
+/// A consumer acknowledges after this many items. Must be below `MAX_SMALL_WRITES`, the number of
 /// unacknowledged small writes (of at least one item each) at which a producer pauses.
 const REPORT_ITEMS: u64 = 128;
 /// A consumer reports after receiving this many bytes.
 const REPORT_BYTES: usize = 256 << 10;
 const _: () = assert!(
-    REPORT_ITEMS < SMALL_WRITES as u64,
+    REPORT_ITEMS < MAX_SMALL_WRITES as u64,
     "a blocked producer would never get a report"
 );
 /// A consumer reports after receiving nothing for this long.
@@ -94,14 +94,15 @@ impl SmallWrites {
         }
     }
 
-    /// Returns whether `SMALL_WRITES` or more small writes await the consumer's acknowledgement.
+    /// Returns whether `MAX_SMALL_WRITES` or more small writes await the consumer's
+    /// acknowledgement.
     pub(super) fn are_too_many(&mut self, reported: &Reported) -> bool {
-        if self.ends.len() >= SMALL_WRITES {
+        if self.ends.len() >= MAX_SMALL_WRITES {
             let items = reported.items.load(Ordering::Acquire);
             let read = self.ends.partition_point(|end| *end <= items);
             self.ends.drain(..read);
         }
-        self.ends.len() >= SMALL_WRITES
+        self.ends.len() >= MAX_SMALL_WRITES
     }
 }
 
@@ -125,7 +126,7 @@ impl Reporter {
         items > self.reported
     }
 
-    pub(super) const fn got(&mut self, bytes: usize) {
+    pub(super) const fn add_received_bytes(&mut self, bytes: usize) {
         self.bytes += bytes;
     }
 
@@ -160,7 +161,7 @@ mod tests {
     #[test]
     fn small_writes_are_bounded_until_they_are_reported() {
         let (mut writes, reported) = (SmallWrites::default(), Reported::default());
-        for _ in 0..SMALL_WRITES {
+        for _ in 0..MAX_SMALL_WRITES {
             assert!(!writes.are_too_many(&reported));
             writes.wrote(2, 100);
         }

@@ -23,8 +23,8 @@ use {
     tokio_util::sync::CancellationToken,
 };
 
-/// How long a producer that learns its shape keeps consumers that read anything waiting, in case
-/// one with a definite type follows.
+/// How long a producer that is learning its shape makes untyped consumers wait, in case a consumer
+/// with a definite type follows. An untyped consumer is one that reads any item.
 const LEARNING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Where a producer's shape comes from.
@@ -44,8 +44,8 @@ pub(super) struct Offered {
     chosen: OnceLock<Option<Arc<Shape>>>,
     /// Cancelled when learning ends.
     has_learned: CancellationToken,
-    /// The number of consumers that read anything and arrived during learning.
-    undemanding: AtomicU32,
+    /// The number of untyped consumers that arrived during learning.
+    untyped_consumers: AtomicU32,
     /// The shape of the latest admitted consumer that has a definite type.
     pub(super) requested: watch::Sender<Option<Arc<Shape>>>,
     /// Consumers whose type mismatch was already reported.
@@ -62,7 +62,7 @@ impl Offered {
                 Typing::Learned => OnceLock::new(),
             },
             has_learned: CancellationToken::new(),
-            undemanding: AtomicU32::new(0),
+            untyped_consumers: AtomicU32::new(0),
             requested: watch::Sender::new(None),
             logged: LogOnce::default(),
         }
@@ -96,7 +96,7 @@ impl Offered {
             self.choose((!is_readable).then(|| Arc::clone(&wanted)));
             self.requested.send_replace(Some(wanted));
         } else if self.chosen.get().is_none() {
-            if self.undemanding.fetch_add(1, Ordering::Relaxed) + 1 < expected() {
+            if self.untyped_consumers.fetch_add(1, Ordering::Relaxed) + 1 < expected() {
                 let learned = self.has_learned.cancelled();
                 // After the timeout, the item type's own shape applies.
                 let _ = tokio::time::timeout(LEARNING_TIMEOUT, learned).await;
@@ -143,10 +143,12 @@ impl Offered {
         reader.reads(self.shape()?).err()
     }
 
-    /// Returns the form with nested unions in which a consumer with the encoded schema `wanted` needs the items.
+    /// Returns the form with nested unions in which a consumer with the encoded schema `wanted`
+    /// needs the items.
     pub(super) fn nested_for(&self, wanted: &[u8]) -> Option<Arc<Shape>> {
-        self.shape()?
-            .nested_form(|form| Shape::from_wire(wanted).is_ok_and(|it| it.reads(form).is_ok()))
+        self.shape()?.nested_form(|form| {
+            Shape::from_wire(wanted).is_ok_and(|reader| reader.reads(form).is_ok())
+        })
     }
 
     /// Records that `consumer` has an incompatible type. Returns `true` if this has not been
@@ -188,12 +190,13 @@ impl Wanted {
     /// Returns the form with nested unions that a producer with the encoded schema `offered` sends.
     pub(super) fn nested_for(&self, offered: &[u8]) -> Option<Arc<Shape>> {
         let reads = |form: &Arc<Shape>| {
-            Shape::from_wire(offered).is_ok_and(|it| form.reads(&Arc::new(it)).is_ok())
+            Shape::from_wire(offered).is_ok_and(|writer| form.reads(&Arc::new(writer)).is_ok())
         };
         self.chosen.as_ref()?.nested_form(reads)
     }
 
-    /// Returns the encoded schema, or its `nested` form. Returns no bytes if there is none or it exceeds `max` bytes.
+    /// Returns the encoded schema, or its `nested` form. Returns no bytes if there is none or it
+    /// exceeds `max` bytes.
     pub(super) fn to_wire(&self, nested: Option<Arc<Shape>>, max: usize) -> Bytes {
         let shape = nested.or_else(|| self.shape());
         let mut wires = shape

@@ -113,7 +113,9 @@ fn differences(ours: &[FieldDigest], theirs: &[FieldDigest]) -> Vec<String> {
 
 fn missing<'f>(of: &'f [FieldDigest], from: &[FieldDigest]) -> impl Iterator<Item = &'f str> {
     let present: HashSet<[u8; 8]> = from.iter().map(|field| field.digest).collect();
-    let absent = of.iter().filter(move |it| !present.contains(&it.digest));
+    let absent = of
+        .iter()
+        .filter(move |field| !present.contains(&field.digest));
     absent.map(|field| field.name.as_str())
 }
 
@@ -132,7 +134,7 @@ mod tests {
         let names = differences(&[], &(0..100).map(field).collect::<Vec<_>>());
         assert_eq!(names.len(), MAX_FOREIGN_NAMES);
         for name in names {
-            assert!(name.len() < 100 && name.chars().all(|it| it.is_ascii_graphic()));
+            assert!(name.len() < 100 && name.chars().all(|character| character.is_ascii_graphic()));
         }
     }
 }

@@ -51,8 +51,8 @@ impl Plan {
         Self { fingerprint, items }
     }
 
-    /// Fails if the instance names an operator, whose key looks as if it restricted the servers, and an item does not
-    /// say who may serve it.
+    /// Fails if the instance names an operator, but an item does not say who may serve it. The
+    /// operator's key would look as if it restricted the servers, which it does not.
     pub(super) fn check_operators(&self) -> Result<(), NoOperatorsRule> {
         // A `read_write` collection cannot have an `operators` rule.
         let is_unstated =
@@ -156,7 +156,9 @@ impl<D> Binding<D> {
     pub fn mismatches(&self) -> Vec<Mismatch> {
         let peers = self.observer().refresh();
         let found = self.observer().unexpected(&peers).into_iter();
-        let distinct: BTreeMap<_, _> = found.map(|(_, it)| (it.deployment, it)).collect();
+        let distinct: BTreeMap<_, _> = found
+            .map(|(_, mismatch)| (mismatch.deployment, mismatch))
+            .collect();
         distinct.into_values().cloned().collect()
     }
 

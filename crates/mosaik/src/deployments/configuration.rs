@@ -1,4 +1,5 @@
-//! [`Configuration`] and the two kinds of field that mosaik interprets: [`Instance`] and [`Access`].
+//! [`Configuration`] and the two kinds of field that mosaik interprets: [`Instance`] and
+//! [`Access`].
 
 use {
     super::canonical::{Canonical, encoded},
@@ -142,7 +143,9 @@ impl Access {
     /// Returns the class and the signature of each validator.
     pub(super) fn signatures(&self) -> Vec<(UniqueId, UniqueId)> {
         let validators = self.0.iter();
-        validators.map(|it| (it.class(), it.signature())).collect()
+        validators
+            .map(|validator| (validator.class(), validator.signature()))
+            .collect()
     }
 }
 
@@ -161,7 +164,8 @@ impl fmt::Debug for Access {
     }
 }
 
-/// The name and the encoded value of each field, by its number and those of the fields around it.
+/// The name and the encoded value of each field. The key is the numbers of the enclosing fields,
+/// followed by the field's own.
 pub(super) type Encoded = BTreeMap<Vec<u16>, (String, Vec<u8>)>;
 
 /// Collects the fields of a [`Configuration`]. Each method implements the attribute of its name.

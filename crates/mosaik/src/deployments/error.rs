@@ -9,7 +9,8 @@ use {
     mosaik_peers::{tickets::Denial, util::PeerId},
 };
 
-/// Why a node did not bind to a deployment. Nothing was sent to the service, so it is safe to retry.
+/// Why a node did not bind to a deployment. Nothing was sent to the service, so it is safe to
+/// retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BindError {
@@ -86,7 +87,10 @@ pub enum BindError {
 }
 
 fn mismatch(differing: &[String], peers: &[PeerId], is_verified: bool) -> String {
-    let peers: Vec<_> = peers.iter().map(|it| it.fmt_short().to_string()).collect();
+    let peers: Vec<_> = peers
+        .iter()
+        .map(|peer| peer.fmt_short().to_string())
+        .collect();
     let what = if differing.is_empty() {
         "the advert does not show what differs".to_owned()
     } else {

@@ -20,12 +20,12 @@ pub(super) struct Step {
     /// The record that was seen first.
     pub(super) record: Successor,
     /// A record that contradicts it.
-    pub(super) rival: Option<Successor>,
+    pub(super) conflicting: Option<Successor>,
 }
 
 impl Step {
     pub(super) fn conflict(&self) -> Option<[Successor; 2]> {
-        Some([self.record.clone(), self.rival.clone()?])
+        Some([self.record.clone(), self.conflicting.clone()?])
     }
 }
 
@@ -47,19 +47,23 @@ impl History {
         self.0.get(&key(record)?)
     }
 
-    /// Adds a verified record. `own` is the deployment for which there is always room.
+    /// Adds a verified record. The step that replaces the deployment `own` is added even if the
+    /// history is full.
     pub(super) fn add(&mut self, record: Successor, own: Option<DeploymentId>) {
-        let has_room = self.0.len() < MAX_STEPS || own == Some(record.from());
+        let has_capacity = self.0.len() < MAX_STEPS || own == Some(record.from());
         match self
             .0
             .entry(key(&record).expect("a verified epoch is not 0"))
         {
-            Entry::Vacant(entry) if has_room => {
-                let rival = None;
-                entry.insert(Step { record, rival });
+            Entry::Vacant(entry) if has_capacity => {
+                let conflicting = None;
+                entry.insert(Step {
+                    record,
+                    conflicting,
+                });
             }
             Entry::Occupied(entry) if entry.get().record.contradicts(&record) => {
-                entry.into_mut().rival.get_or_insert(record);
+                entry.into_mut().conflicting.get_or_insert(record);
             }
             _ => {}
         }
@@ -67,8 +71,8 @@ impl History {
 
     /// Verifies and adds the records that a peer advertises.
     ///
-    /// Stops at the first invalid one, which an honest peer never has. A forger thus costs one
-    /// signature check for each version of its entry, as much as the entry itself does.
+    /// Stops at the first invalid record, which an honest peer never has. A forger thus costs one
+    /// signature check for each version of its entry, which is as much as the entry itself costs.
     pub(super) fn read(
         &mut self,
         peer: &PeerEntry,
@@ -76,7 +80,8 @@ impl History {
         own: Option<DeploymentId>,
     ) -> Result<(), SuccessorError> {
         for record in Successor::all_of(peer, intent.id()) {
-            let is_known = |step: &Step| step.rival.is_some() || !step.record.contradicts(&record);
+            let is_known =
+                |step: &Step| step.conflicting.is_some() || !step.record.contradicts(&record);
             if !self.step_of(&record).is_some_and(is_known) {
                 record.verify_for(intent)?;
                 self.add(record, own);

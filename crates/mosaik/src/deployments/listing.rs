@@ -87,7 +87,7 @@ pub fn advertised(catalog: &Catalog) -> Vec<Advertised> {
     let mut list = Vec::new();
     for (intent, (mut versions, history)) in instances {
         for (key, step) in history.steps() {
-            let records = [&step.record].into_iter().chain(&step.rival);
+            let records = [&step.record].into_iter().chain(&step.conflicting);
             versions.entry(*key).or_default().1 = records.cloned().collect();
         }
         for ((epoch, id), (servers, successors)) in versions {

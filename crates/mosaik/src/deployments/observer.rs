@@ -45,7 +45,8 @@ pub(super) type Peers = BTreeMap<PeerId, Arc<Claims>>;
 pub(super) struct Observer {
     pub(super) fingerprint: Fingerprint,
     pub(super) discovery: Discovery,
-    /// Shared with the observers of the deployments that this one was followed from or to.
+    /// Shared with the observers of earlier and later deployments that were reached by following
+    /// successors.
     pub(super) history: watch::Sender<History>,
     peers: Mutex<Peers>,
     refused: ByReason,
@@ -80,7 +81,9 @@ impl Observer {
     pub(super) fn refresh(&self) -> Peers {
         let mut peers = self.peers.lock();
         let (catalog, tag) = (self.discovery.catalog(), self.fingerprint.instance_id());
-        let tagged = catalog.iter_signed().filter(|it| it.tags().contains(&tag));
+        let tagged = catalog
+            .iter_signed()
+            .filter(|entry| entry.tags().contains(&tag));
         let claims = tagged.map(|entry| {
             let known = peers.get(entry.id());
             let known = known.filter(|known| known.version == entry.update_version());
@@ -115,14 +118,16 @@ impl Observer {
         }
     }
 
-    /// Returns the mismatches among `peers`, except for earlier versions and, once this deployment
-    /// has a successor, later ones.
+    /// Returns the mismatches among `peers`. Leaves out earlier epochs, and also later ones if this
+    /// deployment has a successor.
     pub(super) fn unexpected<'p>(&self, peers: &'p Peers) -> Vec<(PeerId, &'p Mismatch)> {
         let epoch = self.fingerprint.epoch();
         let is_superseded = self.history.borrow().after(&self.fingerprint).is_some();
         let all = peers.iter();
-        all.flat_map(|(peer, claims)| claims.mismatches.iter().map(|it| (*peer, it)))
-            .filter(|(_, it)| it.epoch == epoch || it.epoch > epoch && !is_superseded)
+        all.flat_map(|(peer, claims)| claims.mismatches.iter().map(|mismatch| (*peer, mismatch)))
+            .filter(|(_, mismatch)| {
+                mismatch.epoch == epoch || mismatch.epoch > epoch && !is_superseded
+            })
             .collect()
     }
 
@@ -194,7 +199,7 @@ impl Reports {
 
     fn conflicts(&mut self, history: &History) {
         for ((epoch, deployment), step) in history.steps() {
-            if let Some(rival) = &step.rival
+            if let Some(conflicting) = &step.conflicting
                 && self.contested.insert(*deployment)
             {
                 self.conflict_count.increment(1);
@@ -202,7 +207,7 @@ impl Reports {
                     instance = self.instance,
                     epoch,
                     first = %step.record.to(),
-                    second = %rival.to(),
+                    second = %conflicting.to(),
                     "the operator signed two different successors for one deployment; its users \
                      may have followed either"
                 );

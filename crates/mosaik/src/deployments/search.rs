@@ -80,7 +80,7 @@ pub(super) async fn find_server(
             .borrow()
             .after(&observer.fingerprint)
             .cloned();
-        let is_deciding = search.judge(&peers);
+        let is_deciding = search.update_verdicts(&peers);
         let servers = || {
             let serving = peers.iter().filter(|(_, claims)| claims.serves);
             serving.map(|(peer, _)| search.verdicts.get(peer))
@@ -98,7 +98,7 @@ pub(super) async fn find_server(
             () = &mut closed => return Err(BindError::Closed),
             () = &mut deadline => is_late = true,
             () = &mut settled, if !is_settled && options.allow_superseded => is_settled = true,
-            // A rejection can also end without a change of the catalog, when keys are rotated.
+            // Poll too, because rotating keys can end a rejection without changing the catalog.
             () = sleep(if is_deciding { READ_INTERVAL } else { 20 * READ_INTERVAL }) => {}
             Ok(()) = catalog.changed() => {}
         }
@@ -142,7 +142,7 @@ impl<'o> Search<'o> {
     }
 
     /// Updates the verdicts, and returns whether a validator has yet to answer.
-    fn judge(&mut self, peers: &Peers) -> bool {
+    fn update_verdicts(&mut self, peers: &Peers) -> bool {
         let mut before = std::mem::take(&mut self.verdicts);
         let mut is_deciding = false;
         for (peer, claims) in peers {
@@ -154,7 +154,7 @@ impl<'o> Search<'o> {
                 let earlier = before.remove(peer);
                 let earlier = earlier.filter(|earlier| earlier.is_err() || !claims.serves);
                 self.verdicts
-                    .extend(verdict.or(earlier).map(|it| (*peer, it)));
+                    .extend(verdict.or(earlier).map(|verdict| (*peer, verdict)));
             }
         }
         is_deciding
@@ -181,8 +181,10 @@ impl<'o> Search<'o> {
         if denials.len() < self.policies.len() {
             return None;
         }
-        // A ticket that was rejected says more than one that is missing.
-        let denial = denials.into_iter().min_by_key(|it| it.label() == "missing");
+        // Prefer a rejected ticket to a missing one, because it explains more.
+        let denial = denials
+            .into_iter()
+            .min_by_key(|denial| denial.label() == "missing");
         denial.map(Err)
     }
 
@@ -193,11 +195,20 @@ impl<'o> Search<'o> {
         };
         let mismatches: Vec<(bool, PeerId, &Mismatch)> = peers
             .iter()
-            .flat_map(|(peer, claims)| claims.mismatches.iter().map(move |it| (peer, it)))
+            .flat_map(|(peer, claims)| {
+                claims
+                    .mismatches
+                    .iter()
+                    .map(move |mismatch| (peer, mismatch))
+            })
             .map(|(peer, mismatch)| (is_verified(peer), *peer, mismatch))
             .collect();
-        let closest = mismatches.iter().min_by_key(|(is_verified, _, it)| {
-            (!is_verified, it.differing.is_empty(), it.differing.len())
+        let closest = mismatches.iter().min_by_key(|(is_verified, _, mismatch)| {
+            (
+                !is_verified,
+                mismatch.differing.is_empty(),
+                mismatch.differing.len(),
+            )
         });
         let serving = peers.iter().filter(|(_, claims)| claims.serves);
         let refused = serving.take(MAX_LISTED).map(|(peer, _)| {

@@ -16,7 +16,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// The payload and the other fields.
+/// Maximum size of an encoded record: the payload and the other fields.
 const MAX_RECORD_BYTES: usize = Successor::MAX_PAYLOAD_BYTES + 256;
 /// Maximum number of one instance's records that are read from one peer.
 const MAX_RECORDS_READ: usize = 256;
@@ -193,7 +193,7 @@ impl Successor {
         }
     }
 
-    /// Returns whether two records for one deployment would send users different ways.
+    /// Returns whether two records for one deployment differ in their target or final digest.
     pub(super) fn contradicts(&self, other: &Self) -> bool {
         (self.to(), self.final_digest()) != (other.to(), other.final_digest())
     }

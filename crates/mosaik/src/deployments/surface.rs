@@ -180,8 +180,9 @@ impl Surface {
         C::writer_with_config(network, id, config)
     }
 
-    /// Warns if this node fails a collection's `users` rule. A server with only its own ticket would
-    /// otherwise write to a collection that no user accepts it in, and notice nothing.
+    /// Warns if this node fails a collection's `users` rule. A server with only its own ticket
+    /// would otherwise keep writing to the collection, and not notice that no user accepts it as a
+    /// member.
     fn check_membership(&self, item: &Item) {
         if item.users.is_open() {
             return;

@@ -1,8 +1,10 @@
-//! Applies a gateway's own credentials to its callers. Each function takes a handle from `Network::acting_for`.
+//! Applies a gateway's own credentials to its callers. Each function takes a handle from
+//! `Network::acting_for`.
 
 use {mosaik_node::Network, mosaik_peers::credentials::Refused};
 
-/// Returns whether the node has credentials without the line `report-only`. A reload can change that.
+/// Returns whether the node has credentials without the line `report-only`. A reload can change
+/// that.
 pub fn enforces_credentials(network: &Network) -> bool {
     network
         .discovery()
@@ -10,7 +12,8 @@ pub fn enforces_credentials(network: &Network) -> bool {
         .is_some_and(|access| access.enforces())
 }
 
-/// Returns whether the node admits the handle's guest. A node that only reports does, and reports what it would refuse.
+/// Returns whether the node admits the handle's guest. A node with `report-only` credentials always
+/// does, and reports the guests that it would have refused.
 pub fn admit_guest(network: &Network) -> bool {
     let checked = network
         .discovery()

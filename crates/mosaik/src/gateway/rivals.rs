@@ -22,9 +22,10 @@ use {
 const MAX_FUNCTIONS: usize = 1_024;
 const MAX_SHOWN: usize = 8;
 const MAX_NAME_BYTES: usize = 256;
-/// A check reads the whole catalog, which is too much for every call.
+/// The shortest time between two checks of one function. A check reads the whole catalog, which
+/// costs too much for every call.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const LIFETIME: Duration = Duration::from_mins(10);
+const CALL_RETENTION: Duration = Duration::from_mins(10);
 
 struct Called {
     function: Subject,
@@ -51,7 +52,8 @@ impl Rivals {
         rivals
     }
 
-    /// Notes a call that any service may answer, and logs when several have begun to serve the function.
+    /// Notes a call that any service may answer, and logs when several have begun to serve the
+    /// function.
     pub fn note_call(&self, id: FunctionId, name: &str) {
         let mut called = self.called.lock();
         if called
@@ -105,7 +107,7 @@ impl Rivals {
 impl Probe for Rivals {
     fn report(&self, report: &mut Report) {
         let mut called = self.called.lock();
-        called.retain(|_, call| call.checked_at.elapsed() < LIFETIME);
+        called.retain(|_, call| call.checked_at.elapsed() < CALL_RETENTION);
         let functions: Vec<_> = called.values().map(|call| call.function.clone()).collect();
         drop(called);
         report.problems.extend(

@@ -35,8 +35,9 @@ impl Config {
         self
     }
 
-    /// Sets how long members wait for a silent leader before they elect another, from 50 ms to 1 min.
-    /// Heartbeats are five times as frequent, and continue while the machine is idle. Default: 2 s, with the heartbeats of any group.
+    /// Sets how long members wait for a silent leader before they elect another, from 50 ms to
+    /// 1 min. Heartbeats are five times as frequent, and continue while the machine is idle.
+    /// Default: 2 s, with the heartbeats of any group.
     ///
     /// Choose several times the longest round trip and disk sync, or leaders change for no reason.
     pub const fn with_election_timeout(mut self, timeout: Duration) -> Self {
@@ -55,8 +56,8 @@ impl Config {
         self
     }
 
-    /// Runs the machine as `count` shards, from 1 to 256. Each is a group with a state of its own, and
-    /// [owns](super::Context::owns) a share of the keys. Default: 1.
+    /// Runs the machine as `count` shards, from 1 to 256. Each is a group with a state of its own,
+    /// and [owns](super::Context::owns) a share of the keys. Default: 1.
     ///
     /// **The number cannot change**, so choose it generously. A member with another number
     /// [stops](super::Stopped::Shards). A [`Client`](super::Client) learns it from the members.

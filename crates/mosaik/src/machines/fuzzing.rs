@@ -71,8 +71,8 @@ fn founded() -> (Replica, Vec<Bytes>) {
     (replica, log)
 }
 
-/// Handles `bytes` as a client's query and command, neither of which may stop the member. Returns the
-/// command's entry.
+/// Handles `bytes` as a client's query and command, neither of which may stop the member. Returns
+/// the command's entry.
 fn serve(replica: &mut Replica, bytes: &Bytes) -> Option<Bytes> {
     let types = BUILD.types.id();
     drop(replica.query(&Encoded {

@@ -1,4 +1,5 @@
-//! The messages between a machine's clients and its members, and the names by which they meet.
+//! The messages between a machine's clients and its members, and the names by which they find each
+//! other.
 
 use {
     super::{Error, Types},
@@ -19,7 +20,7 @@ use {
 /// The most commands in a batch. A batch also ends once it has [`MAX_COMMAND_BYTES`].
 pub(super) const MAX_BATCH: usize = 256;
 pub(super) const MAX_CALL_BYTES: usize = 3 * MAX_COMMAND_BYTES;
-/// The header of an item in the outputs' topic that has the output's place in the chain.
+/// The header that carries an output's link in the chain, on items in the outputs' topic.
 pub(super) const LINK_HEADER: &str = "mosaik-link";
 
 pub(super) type Refusal = request::Refusal<Error>;
@@ -29,7 +30,7 @@ pub(super) fn function(name: &str) -> FunctionId {
     FunctionId::from(format!("{MACHINE_PREFIX}{name}").as_str())
 }
 
-/// Checks the name of a machine with this many shards, whose topics' names are longer.
+/// Checks a machine's name, and the longer names of the topics of its `count` shards.
 pub(super) fn check(name: &str, count: u32) -> Result<(), Error> {
     let last = Shard {
         index: count.saturating_sub(1),
@@ -51,20 +52,20 @@ pub(super) struct Call {
     /// The id of the version that the client takes to be active, and has encoded its values in.
     pub(super) types: Option<u64>,
     pub(super) request: Request,
-    /// `None` is for the only shard. A handshake, or a request for the version, then goes to any.
+    /// The shard to ask. `None` means the only shard, or any shard for `Hello` and `Version`.
     pub(super) shard: Option<Shard>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     Hello,
-    /// Asks for the active version, as of every earlier activation.
+    /// Asks for the active version. The answer reflects every earlier activation.
     Version,
     Execute(Turn, Vec<Option<Order>>),
-    /// Asks the member that has answered this batch for the outcomes of which this many are left.
+    /// Asks for this many remaining outcomes of a batch, from the member that answered it.
     Unsent(Turn, usize),
     Query(Bytes),
-    /// Waits a moment for the outputs after this many.
+    /// Asks for the outputs after this many, and waits briefly if there are none.
     Outputs(u64),
     /// Waits a moment for the voters, and activates this version.
     Activate(u32),
@@ -80,7 +81,7 @@ pub(super) struct Glance {
     /// The shard that asks, and the latest message that it has applied.
     pub(super) from: u32,
     pub(super) received: Link,
-    /// The answer waits a moment while the side is still this one.
+    /// The side of the pair that the asking shard last saw. The answer waits a while for a change.
     pub(super) known: Option<Pair>,
     /// Whether the answer must reflect every acknowledged command.
     pub(super) is_strong: bool,
@@ -126,8 +127,8 @@ pub(super) enum Answer {
     Done,
     /// The request is not in the active version or the current lineage, and has not run.
     OtherVersion,
-    /// The outcomes of the first commands, at least one. The next `unsent` commands have run too, and
-    /// any others have not.
+    /// The outcomes of the first commands, at least one. The next `unsent` commands have run too,
+    /// and any others have not.
     Executed {
         outcomes: Vec<Result<Encoded, Error>>,
         unsent: usize,
@@ -138,7 +139,7 @@ pub(super) enum Answer {
     Page(Page),
     /// The outputs are in the topic.
     InTopic,
-    /// The request names no shard, or one of another number of shards, and has not run.
+    /// The request has not run, because it names no shard or assumes another number of shards.
     OtherShards,
     /// The number of pairs that continue.
     Resumed(u32),

@@ -180,7 +180,8 @@ pub fn parse_url(text: &str) -> Result<Url, String> {
         .ok_or_else(|| "expected a URL such as https://HOST:PORT".into())
 }
 
-/// Includes the causes, because reqwest's own text says only that the request failed.
+/// Converts an error and includes its causes, because reqwest's own text says only that the request
+/// failed.
 fn failed(error: reqwest::Error) -> Error {
     let error = error.without_url();
     let (mut text, mut cause) = (error.to_string(), core::error::Error::source(&error));

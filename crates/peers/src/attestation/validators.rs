@@ -1,4 +1,4 @@
-//! The policies of all platforms as validators of tickets.
+//! Implements [`TicketValidator`] for the policy of each platform.
 
 use {
     crate::{

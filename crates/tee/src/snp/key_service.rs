@@ -17,7 +17,8 @@ use {
 const AMD: &str = "https://kdsintf.amd.com";
 /// Maximum size of an answer in bytes. A cache may send the whole chain in PEM.
 const MAX_ANSWER: usize = 32 << 10;
-/// The pause after a status 429 that names none. AMD limits identical requests to one in 10 s.
+/// The pause after a status 429 without `Retry-After`. AMD limits identical requests to one in
+/// 10 s.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(10);
 /// The longest pause that a call waits out instead of failing.
 const MAX_PAUSE: Duration = Duration::from_secs(15);
@@ -123,7 +124,7 @@ impl KeyService {
         Ok(self)
     }
 
-    /// Omits the path and any credentials, since the result is logged.
+    /// Returns the server's origin. Omits the path and any credentials, since the result is logged.
     fn server(&self) -> String {
         self.url.origin().ascii_serialization()
     }
@@ -165,7 +166,8 @@ impl KeyService {
         }
     }
 
-    /// Makes a request outside the server's pauses. The outer error means that they did not end.
+    /// Makes a request, first waiting out any pause that the server has asked for. The outer error
+    /// means that a pause was too long, or that the server kept asking for more.
     async fn get(&self, path: &str) -> Result<Result<Vec<u8>, http::Error>, KeyServiceError> {
         // AMD's documentation includes this prefix in the service's address.
         let base = self

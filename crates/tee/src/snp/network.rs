@@ -74,7 +74,7 @@ pub struct NetworkSnpOps<'n> {
 struct Guest {
     issuer: Issuer,
     discovery: Discovery,
-    /// An error matters only if a certificate must be fetched.
+    /// The key service. An error here matters only if a certificate must be fetched.
     service: Result<KeyService, KeyServiceError>,
     /// The certificate that was fetched last, or else the program's.
     certificate: Arc<Mutex<Vec<u8>>>,
@@ -94,8 +94,8 @@ impl NetworkSnpOps<'_> {
         self
     }
 
-    /// Supplies the certificate of the processor's key, in PEM or DER, for a guest that cannot fetch
-    /// it. It is used as long as it matches the reports, which ends with a firmware update.
+    /// Supplies the certificate of the processor's key, in PEM or DER, for a guest that cannot
+    /// fetch it. It is used as long as it matches the reports, which ends with a firmware update.
     ///
     /// Blocks to compare it with a report, so call this after [`with_source`](Self::with_source).
     pub fn with_certificate(
@@ -175,12 +175,12 @@ impl Guest {
         Ok((report, certificates))
     }
 
-    /// Generates the evidence for a new ticket, as far as that needs no server.
+    /// Generates the evidence for a new ticket, without contacting a server.
     fn attest(&self) -> Result<(Statement, Evidence), NetworkSnpError> {
         let statement = self.issuer.statement(&self.discovery, None);
         let statement = statement.ok_or(NetworkSnpError::ExpirationInThePast)?;
         let (report, from_host) = self.report(&statement.report_data(Platform::Snp))?;
-        // A certificate that can be fetched again is replaced before it expires.
+        // If a new certificate can be fetched, require one that lasts until the ticket expires.
         let needed_at = match (report.signing_key(), &self.service) {
             (SigningKey::Vcek, Ok(_)) => *statement.expires(),
             _ => *statement.quoted(),

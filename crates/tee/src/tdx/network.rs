@@ -153,7 +153,7 @@ impl Issuer {
             Ok(Platform::Tdx) => {}
             Ok(_) => return Err(NetworkTdxError::TdxUnsupported),
             Err(why @ QuoteGenerationError::Unsupported(_)) => {
-                // The released error has no room for the cause.
+                // Log the cause, because the released error type has no field for it.
                 warn!("{why}");
                 return Err(NetworkTdxError::TdxUnsupported);
             }

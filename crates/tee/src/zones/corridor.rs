@@ -3,8 +3,9 @@
 //! Hop `n` leads into zone `n`. It is a stream or function on the parent network whose ends require
 //! the tickets of the zones that it joins. Anyone may send on hop 0.
 //!
-//! Every party publishes the manifests that it uses. A peer with an older one is refused, because it
-//! could pass data to an evicted guest, and takes the newer one from the entry of the refusing node.
+//! Every party publishes the manifests that it uses. A peer with an older manifest is refused,
+//! because it could pass data to an evicted guest. That peer then takes the newer manifest from the
+//! refusing node's entry.
 
 use {
     super::{ManifestError, Member, Route, Zone, member::Parent, trust::Trust},
@@ -136,7 +137,7 @@ impl Corridor {
     /// In the first zone, a [gap](Consumer::take_gap) is only logged and reported as an event.
     /// Otherwise any sender could end the consumer.
     pub fn consumer<D: Datum>(&self, member: &Member) -> Result<Consumer<D>, CorridorError> {
-        let (chain, hop) = self.place_of(member)?;
+        let (chain, hop) = self.hop_into(member)?;
         let consumer = member
             .parent
             .streams
@@ -161,7 +162,7 @@ impl Corridor {
         &self,
         member: &'m Member,
     ) -> Result<handler::Builder<'m, Req, Res, E>, CorridorError> {
-        let (chain, hop) = self.place_of(member)?;
+        let (chain, hop) = self.hop_into(member)?;
         let handler = member
             .parent
             .functions
@@ -219,19 +220,19 @@ impl Corridor {
     }
 
     /// Returns the hop that leads into the member's zone.
-    fn place_of(&self, member: &Member) -> Result<(Chain, usize), CorridorError> {
+    fn hop_into(&self, member: &Member) -> Result<(Chain, usize), CorridorError> {
         let chain = self.chain(&member.parent, Some(&member.trust))?;
         let hop = chain
             .zones
             .iter()
-            .position(|it| it.id() == member.trust.id());
+            .position(|zone| zone.id() == member.trust.id());
         let hop = hop.ok_or_else(|| CorridorError::NotOnCorridor(member.zone().name().into()))?;
         chain.check_zone(&member.trust)?;
         Ok((chain, hop))
     }
 
     fn hop_after(&self, member: &Member) -> Result<(Chain, usize), CorridorError> {
-        let (chain, hop) = self.place_of(member)?;
+        let (chain, hop) = self.hop_into(member)?;
         let has_next = hop + 1 < chain.zones.len();
         let ends = || CorridorError::Ends(member.zone().name().into());
         has_next.then_some((chain, hop + 1)).ok_or_else(ends)
@@ -325,10 +326,12 @@ struct Gate {
 }
 
 impl Gate {
-    /// Returns whether a member is up to date with all zones, since it passes on items and answers.
+    /// Returns whether a member is up to date with all zones of the chain. All of them matter,
+    /// because the member passes on items and answers.
     fn is_up_to_date(&self, peer: &PeerEntry) -> bool {
         self.chain.zones.iter().enumerate().all(|(zone, trust)| {
-            // A receiver without the manifest of a later zone could still be given an old one.
+            // A receiver must also publish the manifests of later zones. Without one, it could
+            // still be given an old version.
             let is_required = zone == self.zone || zone > self.zone && self.is_receiver;
             trust.is_up_to_date(peer).unwrap_or(!is_required)
         })

@@ -42,7 +42,7 @@ pub(super) struct Guest {
     pub(super) trust: Trust,
     pub(super) register: Arc<Register>,
     pub(super) cipher: Arc<StoreCipher>,
-    /// Both are those of the zone's network.
+    /// `discovery` and `groups` belong to the zone's network, not to the parent.
     pub(super) discovery: Discovery,
     pub(super) groups: Groups,
     pub(super) directory: Option<PathBuf>,
@@ -100,9 +100,10 @@ pub(super) struct Custody {
     keyring: Option<Keyring>,
     /// The sealed keyring that was last opened, and whether it lacked secrets that this member has.
     opened: Option<(Bytes, bool)>,
-    /// The backup on the disk, but with the register's position at the last comparison.
+    /// The backup on the disk. Its `position` is updated at each comparison, even if nothing is
+    /// written.
     saved: Option<Backup>,
-    /// Since when the keys in the register need to be changed.
+    /// Since when the keys in the register have needed to be changed.
     due_since: Option<Instant>,
     warned_of_backup: Option<Instant>,
     warned_of_expiry: Option<Instant>,
@@ -166,7 +167,7 @@ impl Custody {
             if let Some(keyring) = self.keyring.as_ref().filter(|_| is_new) {
                 self.guest.cipher.install(keyring);
             }
-            self.hand_out().await;
+            self.distribute_keys().await;
             self.withdraw_allowances().await;
             self.warn_of_expiry();
             self.next_change().await;
@@ -188,7 +189,7 @@ impl Custody {
                 _ = manifest.changed() => {}
             }
         };
-        // A check is due after a change as well as after the timeout.
+        // The next check is due whether something has changed or the wait has timed out.
         drop(timeout(CHECK_INTERVAL, changed).await);
     }
 
@@ -238,7 +239,7 @@ impl Custody {
     }
 
     /// Rotates the secret after a new manifest, and gives it to the members that lack it.
-    async fn hand_out(&mut self) {
+    async fn distribute_keys(&mut self) {
         let guest = &self.guest;
         let (Some(keys), Some(current), Some(keyring), Some((opened, is_behind))) = (
             guest.register.keys(),
@@ -250,7 +251,12 @@ impl Custody {
         };
         let must_rotate = *is_behind || keys.manifest_version < current.manifest.version();
         let waits = |peer: &PeerEntry| !keys.envelopes.contains_key(peer.id());
-        let is_needed = must_rotate || guest.discovery.catalog().iter_signed().any(|it| waits(it));
+        let is_needed = must_rotate
+            || guest
+                .discovery
+                .catalog()
+                .iter_signed()
+                .any(|peer| waits(peer));
         if !is_needed || *opened != keys.keyring {
             self.due_since = None;
             return;
@@ -287,14 +293,19 @@ impl Custody {
         };
         let position = guest.register.position();
         let saved = self.saved.as_ref();
-        if saved.is_some_and(|it| it.position == position && it.keyring == *keyring) {
+        if saved.is_some_and(|saved| saved.position == position && saved.keyring == *keyring) {
             return Ok(());
         }
         let backup = Backup {
             keyring: keyring.clone(),
             groups: guest.register.groups(),
             manifest_version: current.manifest.version(),
-            voters: guest.register.status().voters().map(|it| it.peer).collect(),
+            voters: guest
+                .register
+                .status()
+                .voters()
+                .map(|voter| voter.peer)
+                .collect(),
             writer: Some(*guest.discovery.me().id()),
             position,
         };
@@ -330,7 +341,12 @@ impl Custody {
 
     fn warn_of_expiry(&mut self) {
         const REMEDY: &str = "the owner must run `mosaik zone sign` and `mosaik zone publish`";
-        let Some(expires) = self.guest.trust.current().map(|it| it.manifest.expires()) else {
+        let Some(expires) = self
+            .guest
+            .trust
+            .current()
+            .map(|current| current.manifest.expires())
+        else {
             return;
         };
         let (zone, left) = (self.guest.trust.zone().name(), expires - Utc::now());

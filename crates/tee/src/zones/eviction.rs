@@ -1,8 +1,9 @@
-//! Keeps a member's data from reaching an evicted guest through a member on an older manifest.
+//! Keeps a member's data from reaching an evicted guest through a member that uses an older
+//! manifest.
 //!
-//! On the zone's network, a member publishes a manifest at once, and [`UpToDate`] gives its peers a
-//! moment to follow. On the parent network, where senders read it, the member publishes it only when
-//! it is [`enforced`].
+//! On the zone's network, a member publishes a new manifest at once, and [`UpToDate`] gives its
+//! peers a moment to adopt it. On the parent network, where senders read it, the member publishes
+//! it only when it is [`enforced`].
 
 use {
     super::trust::Trust,
@@ -22,7 +23,8 @@ use {
 const FOLLOW_TIMEOUT: TimeDelta = TimeDelta::seconds(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The validator of a zone's network. Admits the guests that satisfy the newest manifest and use it.
+/// The validator of a zone's network. Admits the guests that satisfy the newest manifest and use
+/// it.
 pub(super) struct UpToDate(pub(super) Trust);
 
 impl UpToDate {
@@ -67,8 +69,8 @@ pub(super) async fn enforced(trust: Trust, zone: Discovery) {
         let have_followed = blocking(move || {
             peers
                 .iter()
-                .all(|it| checking.is_up_to_date(it) == Some(true))
-                && peers.iter().all(|it| checking.admits(it).is_ok())
+                .all(|peer| checking.is_up_to_date(peer) == Some(true))
+                && peers.iter().all(|peer| checking.admits(peer).is_ok())
         });
         if !have_followed.await {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -77,7 +79,7 @@ pub(super) async fn enforced(trust: Trust, zone: Discovery) {
         if current.replaced.lock().take().is_none() {
             return;
         }
-        // An outdated peer could connect until now, so look once more.
+        // An outdated peer could have connected until now, so check once more.
         trust.revalidate();
     }
 }

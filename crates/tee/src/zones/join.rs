@@ -160,8 +160,8 @@ impl<'n> JoinBuilder<'n> {
     /// Publishes and renews a ticket on `network`, unless it has one.
     fn attest(&self, network: &Network) -> Result<(), JoinError> {
         if let Some(ticket) = network.discovery().me().tickets_of(Tdx::CLASS).next() {
-            let origin =
-                mosaik_attest::Ticket::decode(ticket.data()).map(|it| it.statement().key_origin());
+            let origin = mosaik_attest::Ticket::decode(ticket.data())
+                .map(|ticket| ticket.statement().key_origin());
             return (origin == Ok(KeyOrigin::Generated))
                 .then_some(())
                 .ok_or(JoinError::ParentKey);
@@ -216,7 +216,8 @@ impl<'n> JoinBuilder<'n> {
             warden: Arc::clone(&warden) as _,
             store: store.clone(),
         };
-        // An outdated guest may learn the members' addresses, and gets the manifest from their entries.
+        // This rule lets an outdated guest learn the members' addresses, and get the manifest from
+        // their entries.
         let builder = builder.require_ticket(trust.clone());
         let network = builder
             .guarded(UpToDate(trust.clone()), guard)
@@ -268,7 +269,7 @@ impl<'n> JoinBuilder<'n> {
         self.attest(&member.network)?;
         let handler = orders::serve(&parent.functions, self.parent.local().id(), guest);
         let handler = handler.map_err(|_| mosaik_node::Error::from(DeriveError::AlreadyDerived))?;
-        tasks.spawn(keep((
+        tasks.spawn(keep_alive((
             handler,
             Held::tag(&parent.discovery, trust.guest_tag()),
         )));
@@ -290,14 +291,15 @@ impl<'n> JoinBuilder<'n> {
             warn!("waiting to join the zone {zone:?}: {why}");
             wait = WARNING_INTERVAL;
         }
-        let tags = [discovery, &parent.discovery].map(|it| Held::tag(it, trust.member_tag()));
-        tasks.spawn(keep(tags));
+        let tags = [discovery, &parent.discovery]
+            .map(|discovery| Held::tag(discovery, trust.member_tag()));
+        tasks.spawn(keep_alive(tags));
         Ok(())
     }
 }
 
 /// Keeps a value alive for as long as a task.
-async fn keep(_value: impl Send) {
+async fn keep_alive(_value: impl Send) {
     core::future::pending::<()>().await;
 }
 

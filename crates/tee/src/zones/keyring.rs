@@ -27,7 +27,7 @@ pub(super) type Secret = [u8; 32];
 pub(super) struct Keyring {
     /// See `OwnerSecret::token`.
     pub(super) token: Digest,
-    /// The last one encrypts new records. The others are kept for the records that they encrypted.
+    /// The last secret encrypts new records. The others are kept to decrypt older records.
     pub(super) secrets: Vec<Secret>,
 }
 
@@ -42,8 +42,11 @@ impl Keyring {
         let is_newer = other
             .secrets
             .last()
-            .is_some_and(|it| !self.secrets.contains(it));
-        let lacking = other.secrets.iter().filter(|it| !self.secrets.contains(it));
+            .is_some_and(|secret| !self.secrets.contains(secret));
+        let lacking = other
+            .secrets
+            .iter()
+            .filter(|secret| !self.secrets.contains(secret));
         let lacking: Vec<_> = lacking.copied().collect();
         let at = if is_newer { self.secrets.len() } else { 0 };
         self.secrets.splice(at..at, lacking);
@@ -117,7 +120,7 @@ impl Backup {
     ) -> Option<Self> {
         let plaintext = key.open(zone, sealed.strip_prefix(&[BACKUP_FORMAT])?)?;
         let backup: Self = postcard::from_bytes(&plaintext).ok()?;
-        // Unlike digests, the hashes inside them are compared in constant time.
+        // Compare the hashes inside the digests, because only that comparison takes constant time.
         (*backup.keyring.token == **token).then_some(backup)
     }
 }

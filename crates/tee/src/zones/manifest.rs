@@ -84,7 +84,8 @@ pub struct Image {
     /// What the program adds, or `None` for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rtmr3: Option<Measurement>,
-    /// Not signed, so that stored manifests keep their bytes.
+    /// Whether the owner has opted out of pinning RTMR0. It is not signed, so that stored manifests
+    /// keep their bytes.
     #[serde(skip)]
     allows_any_rtmr0: bool,
 }
@@ -108,8 +109,8 @@ impl Image {
         }
     }
 
-    /// Pins the machine's configuration. It includes the host's ACPI tables, which contain code that
-    /// the guest's kernel runs.
+    /// Pins the machine's configuration. It includes the host's ACPI tables, which contain code
+    /// that the guest's kernel runs.
     #[must_use]
     pub const fn with_rtmr0(mut self, rtmr0: Measurement) -> Self {
         self.rtmr0 = Some(rtmr0);
@@ -291,8 +292,9 @@ fn malformed(why: impl Display) -> ManifestError {
 impl Manifest {
     /// Signs a manifest. Give each new manifest of a zone a higher `version`.
     ///
-    /// Fails if an [`Image`] neither pins RTMR0 nor allows any. A signed manifest does not record the
-    /// latter, so call [`Image::with_any_rtmr0`] again on images taken from [`Manifest::rules`].
+    /// Fails if an [`Image`] neither pins RTMR0 nor allows any. A signed manifest does not record
+    /// the latter, so call [`Image::with_any_rtmr0`] again on images taken from
+    /// [`Manifest::rules`].
     pub fn sign(
         zone: &Zone,
         secret: &OwnerSecret,
@@ -301,7 +303,11 @@ impl Manifest {
         rules: Rules,
     ) -> Result<Self, ManifestError> {
         let id = zone.id();
-        if let Some(route) = rules.corridors.iter().find(|it| !it.zones.contains(&id)) {
+        if let Some(route) = rules
+            .corridors
+            .iter()
+            .find(|route| !route.zones.contains(&id))
+        {
             let name = &route.name;
             return Err(malformed(format_args!(
                 "the corridor {name:?} does not contain this zone, {id}"
@@ -401,11 +407,11 @@ impl Manifest {
 
     /// Returns whether a node that uses this manifest refuses all that `other` refuses.
     ///
-    /// Of the older versions, only the one just before `other` can. A host could move the node from
-    /// any earlier one to a version in between, whose rules are unknown.
+    /// An older version qualifies only if it directly precedes `other`. From any earlier version, a
+    /// host could move the node to one in between, whose rules are unknown.
     pub(super) fn enforces(&self, other: &Self) -> bool {
         fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
-            part.iter().all(|it| whole.contains(it))
+            part.iter().all(|element| whole.contains(element))
         }
         let (old, new) = (self.rules(), other.rules());
         self.version() >= other.version()
@@ -432,8 +438,8 @@ impl Manifest {
 
     /// Returns the policy that admits the listed images. Without images it admits nobody.
     pub(super) fn policy(&self, collateral: &CollateralStore) -> Revocable<Tdx> {
-        // A period that counts from the change of collateral would not do, because a guest has no
-        // memory of earlier collateral after a restart.
+        // The grace period has fixed dates. It cannot count from a change of collateral, because a
+        // guest has no memory of earlier collateral after a restart.
         let requirements = self.rules().grace.map_or(Requirements::DEFAULT, |grace| {
             Requirements::DEFAULT.allow_levels_since(grace.levels_since, grace.until)
         });

@@ -58,7 +58,8 @@ impl Parent {
 ///
 /// Everything that is opened on that network is shared only with the images in the manifest. A
 /// member has a new identity at each start, so a group survives restarts only while a majority of
-/// its voters keeps running. Otherwise it waits for the owner to [recover](super::Owner::recover) it.
+/// its voters keeps running. Otherwise it waits for the owner to [recover](super::Owner::recover)
+/// it.
 ///
 /// # Cancel safety
 /// `evicted` is cancel safe. A cancelled `close` goes on in the background.
@@ -110,7 +111,8 @@ impl Member {
                 if blocking(move || checking.excludes(&me)).await {
                     return;
                 }
-                // A revoked processor shows only once collateral has arrived, so look again later.
+                // A revoked processor is detected only once collateral has arrived, so check again
+                // later.
                 drop(timeout(EVICTION_CHECK_INTERVAL, manifests.changed()).await);
             }
         }
@@ -130,10 +132,13 @@ impl Member {
             let (trust, catalog) = (self.trust.clone(), self.parent.discovery.catalog());
             let is_in_use = blocking(move || {
                 let (current, tag) = (trust.current(), trust.member_tag());
-                let mut members = catalog.signed_peers().filter(|it| it.tags().contains(&tag));
-                let current = current.as_ref().map(|it| &it.encoded[..]);
-                members.any(|it| trust.published_by(it) == current && trust.admits(it).is_ok())
-                    && trust.excludes(catalog.local())
+                let mut members = catalog
+                    .signed_peers()
+                    .filter(|peer| peer.tags().contains(&tag));
+                let current = current.as_ref().map(|current| &current.encoded[..]);
+                members.any(|member| {
+                    trust.published_by(member) == current && trust.admits(member).is_ok()
+                }) && trust.excludes(catalog.local())
             });
             if is_in_use.await {
                 return;

@@ -31,7 +31,8 @@ use {
 /// How long a guest waits for the register to get a leader.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The host chooses the file's size. This is enough for half a million groups.
+/// The limit on reading a backup, whose size the host controls. It is enough for half a million
+/// groups.
 const MAX_BACKUP_BYTES: u64 = 16 << 20;
 
 /// Why a guest refused the owner's order.
@@ -109,7 +110,7 @@ pub(super) struct GroupReport {
 /// A guest's answer to every order.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Report {
-    /// For the next order.
+    /// The nonce for the next order.
     pub(super) nonce: Digest,
     /// The number of secrets that the guest holds. It is 0 until the guest is a member.
     pub(super) secrets: u64,
@@ -239,7 +240,7 @@ async fn execute(guest: &Arc<Guest>, order: Order) -> Result<(), OrderError> {
             );
             guest
                 .register
-                .interrupt(&groups)
+                .allow_resume(&groups)
                 .await
                 .map_err(|_| OrderError::Unavailable)
         }
@@ -270,7 +271,7 @@ async fn start(guest: &Arc<Guest>, backup: Backup) -> Result<(), OrderError> {
     let admitted = guest.trust.verdict(guest.discovery.me()).await;
     admitted.map_err(|why| OrderError::NotAdmitted(why.to_string()))?;
     continue_register(guest).await?;
-    // Keys are there only if every member that could open them has stopped.
+    // The register has keys only if every member that could open them has stopped.
     let old = guest.register.keys();
     if is_running() {
         return Err(OrderError::AlreadyRunning);
@@ -284,7 +285,7 @@ async fn start(guest: &Arc<Guest>, backup: Backup) -> Result<(), OrderError> {
     // The groups come first, because members open them as soon as they have the keys.
     guest
         .register
-        .interrupt(&backup.groups)
+        .allow_resume(&backup.groups)
         .await
         .map_err(unavailable)?;
     let is_started = guest
@@ -311,7 +312,7 @@ async fn report(guest: &Guest, nonce: Digest) -> Result<Report, OrderError> {
         .directory
         .as_ref()
         .filter(|_| secrets == 0)
-        .map(|it| it.join(BACKUP_FILE))
+        .map(|directory| directory.join(BACKUP_FILE))
     {
         let read = blocking(move || {
             let mut content = Vec::new();

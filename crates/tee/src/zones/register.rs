@@ -63,14 +63,15 @@ pub(super) struct Register {
 
 impl Register {
     pub(super) fn open(network: &Network) -> Self {
-        // Two registers exist only if the owner recovered a zone that was still running.
+        // Refuse merges. Two registers exist only if the owner recovered a zone that was still
+        // running.
         let consensus = ConsensusConfig {
             merge_policy: MergePolicy::Refuse,
             ..ConsensusConfig::default()
         };
         let config = CollectionConfig::default().with_consensus(consensus);
         Self {
-            // No record that a peer has written may stop this node.
+            // Use `lossy`, so that no record that a peer has written can stop this node.
             map: Map::writer_with_config(network, "mosaik.zone.register", config)
                 .lossy()
                 .into_background(),
@@ -123,7 +124,7 @@ impl Register {
     }
 
     /// Allows each group to continue once from the members' disks.
-    pub(super) async fn interrupt(&self, groups: &[GroupId]) -> Result<(), Unavailable> {
+    pub(super) async fn allow_resume(&self, groups: &[GroupId]) -> Result<(), Unavailable> {
         let records = groups
             .iter()
             .map(|group| (Key::Group(*group), Record::Interrupted));
@@ -134,14 +135,15 @@ impl Register {
             .map_err(|_| Unavailable)
     }
 
-    /// Withdraws that allowance from a group that has a leader, so that the host cannot use it later.
+    /// Withdraws the allowance to continue from a group that has a leader, so that the host cannot
+    /// use it later.
     pub(super) async fn note_running(&self, group: GroupId) -> Result<(), Unavailable> {
-        self.take(group, Some(Record::Interrupted), 0)
+        self.claim(group, Some(Record::Interrupted), 0)
             .await
             .map(drop)
     }
 
-    async fn take(
+    async fn claim(
         &self,
         group: GroupId,
         expected: Option<Record>,
@@ -189,7 +191,8 @@ pub(super) struct RegisterWarden {
 }
 
 impl RegisterWarden {
-    /// Returns the register if it decides about `group`. Only the owner starts the register.
+    /// Returns the register that decides about `group`. Returns `None` for the register's own
+    /// group, which only the owner starts.
     fn register_for(&self, group: &GroupId) -> Option<Arc<Register>> {
         self.register
             .get()?
@@ -207,7 +210,13 @@ impl Warden for RegisterWarden {
             Permit::Bootstrap => None,
             Permit::Resume => Some(Record::Interrupted),
         };
-        async move { register.take(group, expected, token).await.unwrap_or(false) }.boxed()
+        async move {
+            register
+                .claim(group, expected, token)
+                .await
+                .unwrap_or(false)
+        }
+        .boxed()
     }
 
     fn release(&self, group: GroupId) {

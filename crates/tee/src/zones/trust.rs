@@ -48,7 +48,8 @@ pub(super) struct Current {
     pub(super) manifest: Manifest,
     pub(super) encoded: Bytes,
     policy: Revocable<Tdx>,
-    /// The manifest that this one replaced, and when. A member clears it once its peers have followed.
+    /// The manifest that this one replaced, and when. A member clears it once its peers have
+    /// followed.
     pub(super) replaced: Mutex<Option<(Manifest, DateTime<Utc>)>>,
 }
 
@@ -66,7 +67,7 @@ impl Trust {
         trust
     }
 
-    /// Like [`Trust::follow`], and publishes the newest manifest for as long.
+    /// Like [`Trust::follow`], and also publishes the newest manifest for the same time.
     pub(super) fn relay(zone: &Zone, discovery: &Discovery) -> Self {
         let trust = Self::follow(zone, discovery);
         // Peers rely on what this node publishes already, so never start with an older manifest.
@@ -107,8 +108,8 @@ impl Trust {
         self.0.current.subscribe()
     }
 
-    /// Takes `manifest` unless the same or a newer version is known. It may have expired, because
-    /// it has replaced the older versions all the same.
+    /// Adopts `manifest` unless the same or a newer version is known. An expired manifest is
+    /// adopted too, because it still replaces the older versions.
     pub(super) fn offer(&self, manifest: &Manifest) -> Result<(), ManifestError> {
         self.0.zone.check_origin(manifest)?;
         let mut result = Ok(());
@@ -116,7 +117,7 @@ impl Trust {
             let version = manifest.version();
             if let Some(known) = current
                 .as_ref()
-                .filter(|it| it.manifest.version() >= version)
+                .filter(|known| known.manifest.version() >= version)
             {
                 let newest = known.manifest.version();
                 if known.manifest != *manifest {
@@ -124,7 +125,9 @@ impl Trust {
                 }
                 return false;
             }
-            let replaced = current.as_ref().map(|it| (it.manifest.clone(), Utc::now()));
+            let replaced = current
+                .as_ref()
+                .map(|known| (known.manifest.clone(), Utc::now()));
             *current = Some(Arc::new(Current {
                 manifest: manifest.clone(),
                 encoded: manifest.encode(),
@@ -146,7 +149,7 @@ impl Trust {
         if self
             .current()
             .is_none_or(|current| current.encoded != encoded)
-            && let Err(error) = Manifest::parse(encoded).and_then(|it| self.offer(&it))
+            && let Err(error) = Manifest::parse(encoded).and_then(|manifest| self.offer(&manifest))
         {
             debug!(zone = self.0.zone.name(), %error, "ignoring a peer's manifest");
         }
@@ -160,13 +163,15 @@ impl Trust {
     }
 
     /// Returns whether a peer [enforces](Manifest::enforces) `manifest`, or `None` if it publishes
-    /// none. If it publishes several, some part of it uses each. Call this only for attested peers.
+    /// none. If it publishes several, all must enforce it, because each is used by some part of the
+    /// peer. Call this only for attested peers.
     pub(super) fn is_enforced_by(&self, peer: &PeerEntry, manifest: &Manifest) -> Option<bool> {
         self.published_by(peer)?;
         let encoded = manifest.encode();
         let mut published = peer.tickets_of(self.manifest_class()).map(Ticket::data);
         Some(published.all(|theirs| {
-            encoded == theirs || Manifest::parse(theirs).is_ok_and(|it| it.enforces(manifest))
+            encoded == theirs
+                || Manifest::parse(theirs).is_ok_and(|theirs| theirs.enforces(manifest))
         }))
     }
 
@@ -193,8 +198,8 @@ impl Trust {
     ) -> impl Future<Output = ()> + use<P, F> {
         let (mut current, class) = (self.watch(), self.manifest_class());
         let discovery = discovery.clone();
-        let hold = move |it: Arc<Current>| {
-            Held::ticket(&discovery, Ticket::new(class, it.encoded.clone()))
+        let hold = move |current: Arc<Current>| {
+            Held::ticket(&discovery, Ticket::new(class, current.encoded.clone()))
         };
         let first = current.borrow_and_update().clone();
         let mut held = first.map(&hold);
@@ -203,7 +208,8 @@ impl Trust {
                 let next = current.borrow_and_update().clone();
                 let prepared = prepare();
                 prepared.await;
-                // The old ticket goes last, because peers refuse an entry without a manifest.
+                // Remove the old ticket only after adding the new one, because peers refuse an
+                // entry without a manifest.
                 drop(core::mem::replace(&mut held, next.map(&hold)));
             }
         }
@@ -228,22 +234,24 @@ impl Trust {
     }
 
     /// Returns whether a peer satisfies the manifest that it publishes, however old that is.
-    pub(super) fn admitted_earlier(&self, peer: &PeerEntry) -> bool {
+    pub(super) fn satisfies_own_manifest(&self, peer: &PeerEntry) -> bool {
         let manifest = self
             .published_by(peer)
-            .and_then(|it| Manifest::parse(it).ok());
-        let manifest = manifest.filter(|it| self.0.zone.check_origin(it).is_ok());
-        manifest
-            .is_some_and(|it| tickets::judge(&it.policy(self.0.zone.collateral()), peer).is_ok())
+            .and_then(|encoded| Manifest::parse(encoded).ok());
+        let manifest = manifest.filter(|manifest| self.0.zone.check_origin(manifest).is_ok());
+        manifest.is_some_and(|manifest| {
+            tickets::judge(&manifest.policy(self.0.zone.collateral()), peer).is_ok()
+        })
     }
 
     /// Returns whether the manifest excludes a guest, whatever the state of its ticket.
     pub(super) fn excludes(&self, guest: &PeerEntry) -> bool {
         let is_unlisted = self.current().zip(measurements_of(guest));
-        is_unlisted.is_some_and(|(current, it)| current.manifest.image_of(&it).is_none())
-            || self
-                .admits(guest)
-                .is_err_and(|denial| denial.label() == "revoked")
+        is_unlisted.is_some_and(|(current, measurements)| {
+            current.manifest.image_of(&measurements).is_none()
+        }) || self
+            .admits(guest)
+            .is_err_and(|denial| denial.label() == "revoked")
     }
 }
 
@@ -262,7 +270,7 @@ async fn follow(trust: Weak<Inner>, discovery: Discovery, id: UniqueId) {
     while let Some(trust) = trust.upgrade().map(Trust) {
         let peers = catalog.borrow_and_update().clone();
         read.retain(|peer, _| peers.get_signed(peer).is_some());
-        for peer in peers.iter_signed().filter(|it| it.tags().contains(&id)) {
+        for peer in peers.iter_signed().filter(|peer| peer.tags().contains(&id)) {
             if read.insert(*peer.id(), peer.update_version()) != Some(peer.update_version())
                 && let Some(encoded) = trust.published_by(peer)
             {

@@ -92,7 +92,8 @@ impl Zone {
     /// data directory nor a given secret key, because the host could read that key.
     ///
     /// An image cannot contain the manifest that lists it. Pass a manifest that the host supplied,
-    /// or `None` to take it from the other members or the owner. A newer one replaces it either way.
+    /// or `None` to take it from the other members or the owner. A newer one replaces it either
+    /// way.
     pub fn join<'n>(
         &self,
         parent: &'n Network,

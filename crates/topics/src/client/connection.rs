@@ -51,17 +51,18 @@ const TIMING: Timing = Timing {
     stagger: Duration::ZERO,
     head_start: Duration::from_millis(200),
 };
-/// How long a new handle waits for the leader of the node's other handles before it asks further.
+/// How long a new handle waits for the leader that the node's other handles use, before it also
+/// asks the other keepers.
 const LEADER_STAGGER: Duration = Duration::from_millis(50);
-/// How long another keeper than the leader is used before the next search.
+/// How long a handle uses a keeper that is not the leader before it searches again.
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
-/// How long requests fail before that is a problem.
+/// How long requests must keep failing before a problem is reported.
 const PROBLEM_DELAY: Duration = Duration::from_secs(4);
 /// How long a problem is reported after it last occurred. An idle handle cannot tell whether it has
 /// ended.
 const PROBLEM_LIFETIME: Duration = Duration::from_secs(75);
 
-const ABSENT: &str =
+const NO_SERVER_FOUND: &str =
     "no server was found. Topics need `mosaik server`; if one runs, see `mosaik doctor`";
 const SILENT: &str = "no server answers";
 
@@ -128,8 +129,8 @@ pub(super) struct Connection {
     /// program does not bring a deleted topic back.
     may_create: bool,
     has_connected: AtomicBool,
-    /// Whether the latest request was executed by the leader, so that the next is unlikely to hold
-    /// up a bundle.
+    /// Whether the next request may join a bundle. Set if the leader executed the latest request,
+    /// because the next one is then unlikely to delay the others in its bundle.
     may_bundle: AtomicBool,
     /// The keeper in use, and when it was chosen.
     server: Mutex<Option<(PeerId, Instant)>>,
@@ -158,7 +159,8 @@ impl Connection {
         *self.unreadable.lock() = Some((Instant::now(), detail));
     }
 
-    /// Lets the two requests that are about to be sent share a call, and so a commit.
+    /// Makes the next two requests share one call, and therefore one commit, if they may be
+    /// bundled.
     pub(super) fn expect_pair(&self) {
         let server = *self.server.lock();
         if let Some((server, _)) = server.filter(|_| self.may_bundle.load(Relaxed)) {
@@ -235,7 +237,8 @@ impl Connection {
         Ok(reply)
     }
 
-    /// Asks the keepers, and returns the leader's reply, or else any. `avoided` is the last choice.
+    /// Asks the keepers, and returns the leader's reply, or else another keeper's. The keeper
+    /// `avoided` is ranked last.
     async fn ask_all(
         &self,
         request: &Request,
@@ -274,14 +277,16 @@ impl Connection {
             (Some(refusal), _) if refusal.is_final() && !self.has_connected() => {
                 Err(Error::Unavailable(refusal.to_string()).into())
             }
-            // A handle that has been served waits for its cluster's return.
+            // If the handle has connected before, keep retrying until its cluster returns.
             (Some(refusal), _) => Err(refusal.final_if(false).into()),
-            (_, None) => Err(Refusal::unreachable(self.target.locator.with_reach(ABSENT))),
+            (_, None) => Err(Refusal::unreachable(
+                self.target.locator.with_reach(NO_SERVER_FOUND),
+            )),
             (_, Some((server, reply))) => Ok((server, reply?)),
         }
     }
 
-    /// Chooses a server, and has the topic created at first contact.
+    /// Chooses a server. The first handshake also creates the topic, if the handle may do so.
     async fn handshake(&self, avoided: Option<PeerId>, limit: Duration) -> Result<PeerId, Refusal> {
         let TopicRef {
             name,
@@ -329,7 +334,7 @@ impl Connection {
     }
 
     /// Makes the handshake, with retries, so that [`types`](Self::types) are known.
-    pub(super) async fn greet(&self) -> Result<(), Error> {
+    pub(super) async fn load_types(&self) -> Result<(), Error> {
         let greeted = self.run(None, Request::Status, Some(Answer::Count(0)));
         greeted.await.map(drop)
     }
@@ -412,8 +417,8 @@ struct TopicRoute<'a> {
     resets: Option<u64>,
     /// The server of the previous attempt.
     tried: Option<PeerId>,
-    /// The answer, if only the handshake is needed. A listing names no topic, and so serves as its
-    /// own handshake.
+    /// An answer to return without sending the request. Set if only the handshake is needed, and
+    /// for a listing, which names no topic and so serves as its own handshake.
     answered: Option<Answer>,
     log_after: Duration,
 }
@@ -548,7 +553,8 @@ impl Session {
                 .request_unless_reset(self.resets, request(turn))
                 .await?
             {
-                // The session has been idle for long. The reply has brought the current version.
+                // The servers forgot the session while it was idle. Retry with the current version,
+                // which came with this reply.
                 Answer::Done(Outcome::Forgotten, _) => {}
                 answer => return Ok(answer),
             }
@@ -567,7 +573,7 @@ impl Session {
     }
 
     /// Executes an operation that puts a consumer group at `start`, and returns that offset.
-    pub(super) async fn place(
+    pub(super) async fn position_group(
         &mut self,
         start: Start,
         operation: impl Fn(u64) -> Operation,
@@ -575,7 +581,7 @@ impl Session {
         loop {
             let offset = self.connection.seek(start).await?.0.offset;
             match self.execute(operation(offset)).await {
-                // Retention has moved on in between.
+                // Retention removed that offset after the seek, so seek again.
                 Err(Error::Gap { .. }) if !matches!(start, Start::Offset(_)) => {}
                 outcome => return outcome.map(|_| offset),
             }

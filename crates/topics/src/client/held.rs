@@ -11,7 +11,7 @@ use {
     tokio::{sync::oneshot, time::sleep},
 };
 
-/// The jobs of one claim. A task hands them back if the program does not come for them.
+/// The jobs of one claim. A task releases them if the program does not take them in time.
 pub(super) struct Held<T> {
     jobs: Arc<Mutex<VecDeque<Job<T>>>>,
     /// Dropping this ends the task.

@@ -30,7 +30,7 @@ pub struct Item<T> {
     offset: u64,
     time_ms: u64,
     key: Box<[u8]>,
-    /// Most items have none of these.
+    /// Boxed, because most items have none of these.
     extras: Option<Box<Extras>>,
 }
 

@@ -17,7 +17,8 @@ use {
     tokio::{sync::mpsc, time::Instant},
 };
 
-/// The queue of settlements. `None` only waits for the earlier entries.
+/// The queue of settlements. An entry of `None` settles nothing, and is answered once the earlier
+/// entries are.
 pub(super) type Verdicts = mpsc::Sender<Queued<Option<Settling>, Result<(), Error>>>;
 
 pub(super) struct Settling {
@@ -27,7 +28,8 @@ pub(super) struct Settling {
     id: Option<u128>,
 }
 
-/// Uses the shorter operation unless a settlement has an id.
+/// Builds the operation that settles `batch`. Uses the shorter `Settle` unless a settlement has an
+/// id.
 fn operation<'a>(group: &str, batch: impl Iterator<Item = &'a Settling> + Clone) -> Operation {
     let group = group.to_owned();
     if batch.clone().any(|settling| settling.id.is_some()) {
@@ -90,9 +92,9 @@ pub(super) struct Lease {
     pub(super) length: Duration,
     /// When the lease was requested. The servers cannot have started it earlier.
     pub(super) asked: Instant,
-    /// The verdict if the lease is dropped.
+    /// The verdict to send if the lease is dropped.
     pub(super) fallback: Option<Verdict>,
-    /// The text that a failure carries.
+    /// The error text to send with a retry.
     pub(super) error: Option<String>,
 }
 

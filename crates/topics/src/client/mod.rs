@@ -221,7 +221,7 @@ impl<T> Topic<T> {
         self.0
             .connect(false)
             .session()
-            .place(to, |offset| Operation::Reset(group.to_owned(), offset))
+            .position_group(to, |offset| Operation::Reset(group.to_owned(), offset))
             .await
     }
 

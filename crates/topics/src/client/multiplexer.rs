@@ -1,7 +1,7 @@
 //! [`Multiplexer`]: makes the calls of all of a node's topic handles, and bundles concurrent
 //! requests to one server (ADR 51).
 //!
-//! A session has one request in flight, so a bundle promises no order.
+//! A bundle's requests need no order, because each session has only one request in flight.
 
 use {
     super::connection::ATTEMPT_TIMEOUT,
@@ -29,7 +29,8 @@ use {
     },
 };
 
-/// How long requests wait for the calls in flight, whose callers are likely to join them.
+/// How long a bundle waits for a call in flight to end. That call's senders are likely to add their
+/// next requests to the bundle.
 const MAX_DELAY: Duration = Duration::from_millis(2);
 const MAX_YIELDS: usize = 8;
 
@@ -44,7 +45,8 @@ struct Queue {
     /// request here.
     waiting: VecDeque<Queued>,
     in_flight: usize,
-    /// How many sessions were active when a call last ended, or are about to be.
+    /// The number of requests to expect in the next bundle: one for each session that was active
+    /// when a call last ended, or that is about to be.
     expected: usize,
     call_ended: Arc<Notify>,
 }
@@ -58,10 +60,10 @@ pub(super) struct Multiplexer {
     pub(super) leader: Mutex<Option<PeerId>>,
 }
 
-/// A call in flight, with this number of requests.
-struct Flight<'c>(&'c Multiplexer, PeerId, usize);
+/// Counts a call as in flight until dropped. Holds its server and its number of requests.
+struct CallInFlight<'c>(&'c Multiplexer, PeerId, usize);
 
-impl Drop for Flight<'_> {
+impl Drop for CallInFlight<'_> {
     fn drop(&mut self) {
         let Self(multiplexer, server, requests) = *self;
         let mut queues = multiplexer.queues.lock();
@@ -114,7 +116,8 @@ impl Multiplexer {
         server: PeerId,
         call: Call,
     ) -> Result<Reply, Refusal> {
-        // A claim may wait for items, and must then hold up no other request.
+        // A claim may wait for items. It skips `start_alone`, so that it delays no other request
+        // meanwhile.
         let may_wait = call.request.waits();
         if !may_wait && let Some(_flight) = self.start_alone(server) {
             return self.send_alone(server, call).await;
@@ -138,12 +141,12 @@ impl Multiplexer {
     }
 
     /// Starts a call if no other session is using the server.
-    fn start_alone(&self, server: PeerId) -> Option<Flight<'_>> {
+    fn start_alone(&self, server: PeerId) -> Option<CallInFlight<'_>> {
         let mut queues = self.queues.lock();
         let queue = queues.entry(server).or_default();
         (queue.in_flight == 0 && queue.waiting.is_empty() && queue.expected <= 1).then(|| {
             queue.in_flight += 1;
-            Flight(self, server, 1)
+            CallInFlight(self, server, 1)
         })
     }
 
@@ -183,7 +186,7 @@ impl Multiplexer {
         if self.with_queue(server, |queue| {
             queue.in_flight > 0 && queue.waiting.len() < MAX_BUNDLED
         }) {
-            // The bundle leaves in either case.
+            // Send the bundle whether the call has ended or the wait has timed out.
             let _ = timeout(MAX_DELAY, call_ended).await;
         }
         for _ in 0..MAX_YIELDS {
@@ -208,7 +211,7 @@ impl Multiplexer {
     }
 
     async fn deliver(&self, server: PeerId, bundle: Vec<Queued>) {
-        let flight = Flight(self, server, bundle.len());
+        let flight = CallInFlight(self, server, bundle.len());
         let (requests, senders): (Vec<_>, Vec<_>) = bundle.into_iter().unzip();
         let replies = Box::pin(ask(&self.bundles, &server, requests)).await;
         drop(flight);

@@ -32,14 +32,14 @@ pub(super) struct Outgoing {
     value: Bytes,
     /// A dynamic value that is encoded again once the topic's types are known.
     unfitted: Option<Box<Value>>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Outgoing {
     pub(super) fn new(
         (schema, value): (u32, Bytes),
         unfitted: Option<Box<Value>>,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Self {
         Self {
             id: None,
@@ -49,7 +49,7 @@ impl Outgoing {
             schema,
             value,
             unfitted,
-            _room: room,
+            _permit: permit,
         }
     }
 
@@ -68,7 +68,7 @@ impl Outgoing {
     }
 }
 
-/// Who has made a batch.
+/// The origin of a batch.
 #[derive(Clone, Copy)]
 pub(super) enum Author {
     Program,
@@ -76,7 +76,7 @@ pub(super) enum Author {
     Machine,
 }
 
-pub(super) enum Parcel {
+pub(super) enum Submission {
     Item(Outgoing),
     Batch(Vec<Outgoing>, Whole, Author),
     Cancel(u128),
@@ -88,7 +88,7 @@ pub(super) enum Delivery {
     Cancelled(bool),
 }
 
-impl Parcel {
+impl Submission {
     fn items(&self) -> &[Outgoing] {
         match self {
             Self::Item(item) => core::slice::from_ref(item),
@@ -113,9 +113,9 @@ impl Parcel {
     }
 }
 
-type Waiting = Queued<Parcel, Result<Delivery, Error>>;
+type Waiting = Queued<Submission, Result<Delivery, Error>>;
 pub(super) type Queue = mpsc::Sender<Waiting>;
-/// The results of the first parcels, and why the others have none.
+/// The results of the first submissions, and the error that explains why the rest have none.
 type Sent = (Vec<Result<Delivery, Error>>, Option<Error>);
 
 #[mosaik_macros::precompiled]
@@ -124,14 +124,14 @@ pub(super) async fn run(
     schema: Arc<Schema>,
     mut queue: mpsc::Receiver<Waiting>,
 ) {
-    let size = |parcel: &Parcel| parcel.items().iter().map(Outgoing::size).sum();
+    let size = |submission: &Submission| submission.items().iter().map(Outgoing::size).sum();
     while let Some(mut later) = batches::gather(&mut queue, size).await {
         while !later.is_empty() {
             let runs = later.chunk_by(|one, next| one.0.shares_a_command_with(&next.0));
             let len = runs.map(<[_]>::len).next().unwrap_or(0);
             let rest = later.split_off(len);
-            let mut parcels = core::mem::replace(&mut later, rest);
-            let (receipts, refusal) = send(&mut session, &schema, &mut parcels)
+            let mut submissions = core::mem::replace(&mut later, rest);
+            let (receipts, refusal) = send(&mut session, &schema, &mut submissions)
                 .await
                 .unwrap_or_else(|error| (Vec::new(), Some(error)));
             // Fail the later items too, because storing them would leave a hole in the publisher's
@@ -140,23 +140,25 @@ pub(super) async fn run(
                 refusal,
                 None | Some(Error::Conflict { .. } | Error::IdReused { .. })
             ) {
-                parcels.append(&mut later);
-                parcels.extend(core::iter::from_fn(|| queue.try_recv().ok()));
+                submissions.append(&mut later);
+                submissions.extend(core::iter::from_fn(|| queue.try_recv().ok()));
             }
             let mut receipts = receipts.into_iter();
-            for parcel in parcels {
+            for submission in submissions {
                 let failure = || Err(refusal.clone().unwrap_or_else(unexpected));
-                parcel.answer(receipts.next().unwrap_or_else(failure));
+                submission.answer(receipts.next().unwrap_or_else(failure));
             }
         }
     }
 }
 
 /// Encodes the items, in the `nested` form of their type if there is one.
-fn operation(parcels: &[Waiting], nested: Option<&Schema>) -> Result<Operation, Error> {
-    let items = parcels.iter().flat_map(|parcel| parcel.0.items());
-    let batch = match parcels {
-        [Queued(Parcel::Batch(_, whole, author), ..)] => Some((*whole, *author)),
+fn operation(submissions: &[Waiting], nested: Option<&Schema>) -> Result<Operation, Error> {
+    let items = submissions
+        .iter()
+        .flat_map(|submission| submission.0.items());
+    let batch = match submissions {
+        [Queued(Submission::Batch(_, whole, author), ..)] => Some((*whole, *author)),
         _ => None,
     };
     let is_plain = |item: &Outgoing| item.headers.is_empty() && item.due.is_none();
@@ -218,17 +220,19 @@ async fn declare(session: &mut Session, ours: &Schema) -> Result<(), Error> {
     declared.await.map(drop)
 }
 
-/// Sends parcels that share a command. Those whose dynamic values do not fit the topic are
-/// answered, and removed.
+/// Sends submissions that share a command. First fails and removes those whose dynamic values do
+/// not fit the topic's types.
 async fn send(
     session: &mut Session,
     ours: &Schema,
-    parcels: &mut Vec<Waiting>,
+    submissions: &mut Vec<Waiting>,
 ) -> Result<Sent, Error> {
-    let ids = parcels.iter().map_while(|parcel| match parcel.0 {
-        Parcel::Cancel(id) => Some(id),
-        _ => None,
-    });
+    let ids = submissions
+        .iter()
+        .map_while(|submission| match submission.0 {
+            Submission::Cancel(id) => Some(id),
+            _ => None,
+        });
     let ids: Vec<_> = ids.collect();
     if !ids.is_empty() {
         return cancel(session, ids).await;
@@ -238,15 +242,15 @@ async fn send(
             session.connection.request(Request::Status).await?;
         }
         let types = session.connection.types();
-        for mut parcel in core::mem::take(parcels) {
-            match parcel.0.fit(&types) {
-                Ok(()) => parcels.push(parcel),
-                Err(error) => parcel.answer(Err(error)),
+        for mut submission in core::mem::take(submissions) {
+            match submission.0.fit(&types) {
+                Ok(()) => submissions.push(submission),
+                Err(error) => submission.answer(Err(error)),
             }
         }
     } else if !session.connection.has_connected() {
-        // Only types that the handshake has just brought are current enough to go by.
-        session.connection.greet().await?;
+        // Check the types in advance only right after the handshake, when they are current.
+        session.connection.load_types().await?;
         let types = session.connection.types();
         if !types.schemas.has(types.schemas.form_of(ours)) {
             declare(session, ours).await?;
@@ -255,7 +259,7 @@ async fn send(
     loop {
         let form = session.connection.types().schemas.form_of(ours);
         let nested = (form.fingerprint != ours.fingerprint).then_some(form);
-        let operation = operation(parcels, nested)?;
+        let operation = operation(submissions, nested)?;
         let request = |turn| Request::Execute(turn, operation.clone());
         let Answer::Done(outcome, attached) = session.request(request).await? else {
             return Err(unexpected());
@@ -274,7 +278,9 @@ async fn send(
             }
             _ => return Err(unexpected()),
         };
-        let items = parcels.iter().flat_map(|parcel| parcel.0.items());
+        let items = submissions
+            .iter()
+            .flat_map(|submission| submission.0.items());
         let runs = runs.into_iter();
         let offsets = runs.flat_map(|(first, len)| first..first.saturating_add(len.into()));
         let mut end = match attached {
@@ -287,9 +293,9 @@ async fn send(
             }
             Ok(Receipt::new(offset, item.id.is_some(), &mut end))
         });
-        let results = match (&parcels[..], &refusal) {
-            ([Queued(Parcel::Batch(..), ..)], Some(_)) => Vec::new(),
-            ([Queued(Parcel::Batch(..), ..)], None) => {
+        let results = match (&submissions[..], &refusal) {
+            ([Queued(Submission::Batch(..), ..)], Some(_)) => Vec::new(),
+            ([Queued(Submission::Batch(..), ..)], None) => {
                 vec![receipts.collect::<Result<_, _>>().map(Delivery::Batch)]
             }
             _ => receipts

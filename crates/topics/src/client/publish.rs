@@ -4,7 +4,7 @@ use {
     super::{
         batches,
         connection::unexpected,
-        outbox::{Author, Delivery, Outgoing, Parcel, Queue},
+        outbox::{Author, Delivery, Outgoing, Queue, Submission},
         receipt::Receipt,
     },
     crate::{
@@ -30,7 +30,7 @@ pub struct Publish {
 
 impl_debug! { Publish { .. } }
 
-/// Returns the encoded `headers` with this one, in place of any of its name.
+/// Adds a header to the encoded `headers`, replacing any with the same name.
 fn with_header(headers: &[u8], name: &str, value: &str) -> Result<Vec<u8>, Error> {
     let bytes = name.len() + value.len();
     let too_large = |bytes| Error::HeadersTooLarge {
@@ -139,7 +139,7 @@ impl Publish {
     pub fn send_with_receipt(
         self,
     ) -> impl Future<Output = Result<Receipt, Error>> + Send + 'static {
-        batches::submit(&self.queue, self.item.map(Parcel::Item)).map(|sent| match sent? {
+        batches::submit(&self.queue, self.item.map(Submission::Item)).map(|sent| match sent? {
             Delivery::Item(receipt) => Ok(receipt),
             _ => Err(unexpected()),
         })
@@ -215,10 +215,10 @@ impl Batch {
         let whole = Whole {
             expected_end: self.expected_end,
         };
-        let parcel = self
+        let submission = self
             .items
-            .map(|items| Parcel::Batch(items, whole, self.author));
-        batches::submit(&self.queue, parcel).map(|sent| match sent? {
+            .map(|items| Submission::Batch(items, whole, self.author));
+        batches::submit(&self.queue, submission).map(|sent| match sent? {
             Delivery::Batch(receipts) => Ok(receipts),
             _ => Err(unexpected()),
         })

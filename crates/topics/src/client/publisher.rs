@@ -4,7 +4,7 @@ use {
     super::{
         batches,
         connection::{Connection, unexpected},
-        outbox::{self, Delivery, Outgoing, Parcel, Queue},
+        outbox::{self, Delivery, Outgoing, Queue, Submission},
         publish::{Batch, Publish},
         types::schema_of,
     },
@@ -42,7 +42,7 @@ const MAX_QUEUED_BYTES: usize = 64 << 20;
 pub struct Publisher<T> {
     connection: Arc<Connection>,
     queue: Queue,
-    room: Arc<Semaphore>,
+    byte_quota: Arc<Semaphore>,
     schema: Arc<Schema>,
     item: PhantomData<fn(T)>,
 }
@@ -54,7 +54,7 @@ impl<T> Clone for Publisher<T> {
         Self {
             connection: Arc::clone(&self.connection),
             queue: self.queue.clone(),
-            room: Arc::clone(&self.room),
+            byte_quota: Arc::clone(&self.byte_quota),
             schema: Arc::clone(&self.schema),
             item: PhantomData,
         }
@@ -75,7 +75,7 @@ impl<T: Datum> Publisher<T> {
         Self {
             connection,
             queue,
-            room: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)),
+            byte_quota: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)),
             schema,
             item: PhantomData,
         }
@@ -129,7 +129,7 @@ impl<T: Datum> Publisher<T> {
     pub fn publish(&self, item: impl Borrow<T>) -> Publish {
         let item = self.encode(item.borrow()).and_then(|(schema, value)| {
             Draft::check(&[], &value)?;
-            let room = Arc::clone(&self.room)
+            let permit = Arc::clone(&self.byte_quota)
                 .try_acquire_many_owned(value.len() as u32)
                 .map_err(|_| Error::Overloaded)?;
             let unfitted = (item.borrow() as &dyn Any)
@@ -137,7 +137,7 @@ impl<T: Datum> Publisher<T> {
                 .filter(|_| schema == 0)
                 .cloned()
                 .map(Box::new);
-            Ok(Outgoing::new((schema, value), unfitted, room))
+            Ok(Outgoing::new((schema, value), unfitted, permit))
         });
         Publish {
             queue: self.queue.clone(),
@@ -173,7 +173,7 @@ impl<T: Datum> Publisher<T> {
 }
 
 fn cancel(queue: &Queue, id: u128) -> BoxFuture<'static, Result<bool, Error>> {
-    let sent = batches::submit(queue, Ok(Parcel::Cancel(id))).map(|sent| match sent? {
+    let sent = batches::submit(queue, Ok(Submission::Cancel(id))).map(|sent| match sent? {
         Delivery::Cancelled(is_cancelled) => Ok(is_cancelled),
         _ => Err(unexpected()),
     });

@@ -27,7 +27,7 @@ use {
 };
 
 /// How often a reader looks for a topic that does not exist yet.
-const ABSENT_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 type Page = Result<(Bytes, Arc<Types>), Error>;
 
@@ -135,7 +135,7 @@ impl<T: Datum> Reader<T> {
                     if self.start == Start::Now {
                         self.start = Start::First;
                     }
-                    sleep(ABSENT_INTERVAL).await;
+                    sleep(RETRY_INTERVAL).await;
                 }
                 found => {
                     let ((at, end), (sender, pages)) = (found?, mpsc::channel(2));
@@ -297,7 +297,7 @@ async fn fetch(
                 slot.send(Err(failed.err().unwrap_or_else(unexpected)));
                 // Wait until the program has seen the error, so that errors do not pile up.
                 drop(pages.reserve_many(pages.max_capacity()).await);
-                sleep(ABSENT_INTERVAL).await;
+                sleep(RETRY_INTERVAL).await;
             }
         }
     }

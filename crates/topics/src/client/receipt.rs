@@ -15,7 +15,8 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// `end` is where the topic ended before the item, if that is known. It moves past a new item.
+    /// Creates a receipt. `end` is the topic's end offset before the item, if known. It is advanced
+    /// past the item if that is new.
     pub(super) fn new(offset: u64, has_id: bool, end: &mut Option<u64>) -> Self {
         let is_repeat = if has_id {
             end.map(|end| offset < end)

@@ -1,5 +1,5 @@
-//! [`Trail`]: samples of the items that a reader has seen, which show where a recovered topic
-//! departs from them.
+//! [`Trail`]: samples of the items that a reader has seen. After a recovery, they show where the
+//! topic starts to differ from those items.
 //!
 //! Seeking by time is not enough, because the surviving server may have had earlier items that the
 //! others never committed.
@@ -12,7 +12,7 @@ const DENSITY: u64 = 8;
 
 pub(super) struct Trail {
     start: u64,
-    /// The offset and time of pages' last items.
+    /// The offset and time of the last item of each sampled page.
     samples: Vec<(u64, u64)>,
 }
 
@@ -40,8 +40,8 @@ impl Trail {
         }
     }
 
-    /// Returns an offset up to `limit` before which the topic is unchanged. `time_of` reads an
-    /// item, unless retention has removed it.
+    /// Returns an offset, at most `limit`, before which the topic is unchanged. `time_of` returns
+    /// the time of the item at an offset, or `None` if retention has removed it.
     pub(super) async fn rewind<E, F: Future<Output = Result<Option<u64>, E>>>(
         &mut self,
         limit: u64,

@@ -196,7 +196,7 @@ impl<T: Datum> Worker<T> {
                 Some(filter) => Operation::Select(group.clone(), offset, filter),
                 None => Operation::Join(group.clone(), offset),
             };
-            session.place(start, join).await?;
+            session.position_group(start, join).await?;
             self.start = None;
         }
         Ok(())
@@ -219,8 +219,8 @@ impl<T: Datum> Worker<T> {
         self.claim_job(false).await
     }
 
-    /// Like `try_next`. A repeat of the `id` returns the same job, or [`Error::Stale`] once its lease has ended.
-    /// Cancelling such a call hands no job back, because a repeat may have it.
+    /// Like `try_next`. A repeat of the `id` returns the same job, or [`Error::Stale`] once its
+    /// lease has ended. Cancelling such a call hands no job back, because a repeat may have it.
     #[doc(hidden)]
     pub async fn try_next_with_id(&mut self, id: Option<LeaseId>) -> Result<Option<Job<T>>, Error> {
         let Some(id) = id else {
@@ -327,8 +327,8 @@ impl<T: Datum> Worker<T> {
             self.claim.clone(),
             self.verdicts.clone(),
         );
-        // Never prefetch an item's last attempt. The servers ensure that for repeats, but here the
-        // first attempt is the last.
+        // Never prefetch an item's last attempt. The servers ensure that for redeliveries, but with
+        // this limit the first attempt is already the last.
         if request.max_deliveries == 1 {
             request.count = 1;
         }
@@ -392,7 +392,8 @@ async fn claim<T: Datum>(
     for mut lease in leases {
         match records
             .next_if(|record| record.offset == lease.offset)
-            // A reply that was overtaken may have brought an older list of types.
+            // Skip a record of an unknown type. A delayed reply may have brought an older list of
+            // types.
             .filter(|record| types.schemas.knows(record.schema))
             .map(|record| decoder.decode(&record))
         {

@@ -5,7 +5,7 @@ use {
         engine::{Answered, EncodedCall, Failure},
         pool::Pool,
         record::{Pending, Slot},
-        stream::Distrust,
+        stream::TicketWatch,
     },
     crate::functions::{
         handler::server,
@@ -72,14 +72,15 @@ impl Pool {
         let pending = Pending::new(slot, encoded_call.deadline);
         let mut ended = loop {
             let asked = self.ask(to, slot, encoded_call, repeat, is_sent);
-            // A handler that loses its grant already has the request, so only a ticket rule is worth a watch for each call.
+            // Watch the handler during the call only if there is a ticket rule. A lost grant is not
+            // worth the cost, because the handler already has the request.
             let has_rule = !self.settings.config.handler_auth.is_empty();
-            let ended = match has_rule.then(|| self.distrusted(to)).flatten() {
+            let ended = match has_rule.then(|| self.watch_tickets(to)).flatten() {
                 None => asked.await,
-                Some(distrusted) => tokio::select! {
+                Some(ticket_watch) => tokio::select! {
                     biased;
                     ended = asked => ended,
-                    () = distrusted => Ended::Unknown(ticket_lost()),
+                    () = ticket_watch => Ended::Unknown(ticket_lost()),
                 },
             };
             match ended {
@@ -108,7 +109,8 @@ impl Pool {
                     slot.record.full();
                 }
                 pending.refused();
-                // The next handler would not know the key, and execute the request.
+                // Do not fail over. The next handler would not know the key, and would execute the
+                // request.
                 if *reason == KeyReused::REASON {
                     return Ended::Settled(Err(Failure::Rejected(*reason)));
                 }
@@ -124,7 +126,7 @@ impl Pool {
 
     /// If handlers need tickets, returns a future that resolves when this one's become invalid. The
     /// caller's predicates are left out, because they only choose a handler for new calls.
-    fn distrusted(&self, handler: &CandidateInfo) -> Option<BoxFuture<'static, ()>> {
+    fn watch_tickets(&self, handler: &CandidateInfo) -> Option<BoxFuture<'static, ()>> {
         let settings = &self.settings;
         if !settings.policy.needs_tickets() {
             return None;
@@ -132,11 +134,11 @@ impl Pool {
         let discovery = settings.functions.0.discovery.clone();
         let policy = settings.policy.clone();
         let entry = handler.peer.clone();
-        let distrusted = async move {
+        let ticket_watch = async move {
             let admits = |handler: &PeerInfo| Some(policy.known_by_tickets(handler)?.is_ok());
             discovery.admission_lost(&policy, entry, admits).await;
         };
-        Some(distrusted.boxed())
+        Some(ticket_watch.boxed())
     }
 
     async fn ask(
@@ -177,7 +179,7 @@ impl Pool {
             trace: encoded_call.trace,
             trace_state: encoded_call.trace_state.as_deref().map(str::to_owned),
             many: encoded_call.many,
-            guest: settings.functions.guest().map(|it| it.proof.clone()),
+            guest: settings.functions.guest().map(|guest| guest.proof.clone()),
         };
         let (greeting, body) = match ask.encode(&request) {
             Ok(encoded) => encoded,
@@ -191,8 +193,8 @@ impl Pool {
             is_sent,
         };
         settings.functions.0.meter.attempts.increment(1);
-        let answering = match slot.record.line() {
-            Some(line) => match links.ask_again(line, &request).await {
+        let answering = match slot.record.take_idle_stream() {
+            Some(substream) => match links.ask_again(substream, &request).await {
                 // The handler closed the pooled sub-stream, so open a new one below. A handler that
                 // stops does so with a refusal, and the node may have a new handler by now.
                 Err(Unanswered::NotSent(_) | Unanswered::Refused(FunctionNotFound::REASON)) => None,
@@ -264,9 +266,11 @@ impl Pool {
             let frames = Frames::new(rest, max);
             // A task watches the handler, because the program may read only now and then.
             let tasks = self.settings.functions.0.links.tasks();
-            let distrusted = self.distrusted(to).map(|lost| Distrust::watch(tasks, lost));
+            let ticket_watch = self
+                .watch_tickets(to)
+                .map(|lost| TicketWatch::watch(tasks, lost));
             return Ended::Settled(Ok(Answered::Many {
-                distrusted,
+                ticket_watch,
                 readings,
                 frames,
                 link,
@@ -287,9 +291,9 @@ impl Pool {
 
 impl Pool {
     /// Keeps a sub-stream for the next call.
-    fn keep(&self, slot: &Slot, line: RequestStream) {
-        let is_current = self.settings.functions.0.links.is_current(&line);
-        if is_current && slot.record.keep(line) {
+    fn keep(&self, slot: &Slot, substream: RequestStream) {
+        let is_current = self.settings.functions.0.links.is_current(&substream);
+        if is_current && slot.record.keep(substream) {
             self.kept.notify_one();
         }
     }

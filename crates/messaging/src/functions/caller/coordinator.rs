@@ -30,7 +30,8 @@ pub(super) async fn run(pool: Arc<Pool>) {
 
 /// Drops pooled sub-streams that have gone unused, since they keep their connections open.
 async fn release_idle(pool: &Pool) -> Infallible {
-    /// A caller that outlives its network would otherwise keep the node's socket bound.
+    /// Releases all idle sub-streams on drop. A caller that outlives its network would otherwise
+    /// keep the node's socket bound.
     struct ReleaseAll<'p>(&'p Pool);
 
     impl Drop for ReleaseAll<'_> {
@@ -121,7 +122,7 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         );
     }
     measuring.set(&unmeasured);
-    // A denial is checked again every few seconds, and stands meanwhile.
+    // A denial is checked again every few seconds. Keep the earlier one while that is pending.
     if ungranted.is_some() || !is_deciding {
         *pool.ungranted.lock() = ungranted;
     }

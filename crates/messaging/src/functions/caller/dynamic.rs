@@ -89,9 +89,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         };
         let described = match self.pool.settings.functions.guest() {
             Some(_) => Named::from_versioned(&reply, reply.len()),
-            None => {
-                Description::from_versioned(&reply, reply.len()).map(|it| Named(it, String::new()))
-            }
+            None => Description::from_versioned(&reply, reply.len())
+                .map(|description| Named(description, String::new())),
         };
         let Named(description, name) =
             described.map_err(|error| CallError::Decode(error.into()))?;
@@ -110,7 +109,8 @@ impl<E> CallError<E> {
 }
 
 impl Pool {
-    /// Returns the form of this caller's types that a handler needs. Asks the handler before the first call.
+    /// Returns the form of this caller's types that a handler needs. Asks the handler before the
+    /// first call.
     pub(super) async fn form_for(
         &self,
         to: &CandidateInfo,
@@ -127,7 +127,8 @@ impl Pool {
             &self.settings.types,
             Description::from_versioned(&reply, reply.len()).ok(),
         );
-        let nested = theirs.and_then(|it| ours.nested_for(Peer::Handler, &it.types));
+        let nested =
+            theirs.and_then(|description| ours.nested_for(Peer::Handler, &description.types));
         let form = Arc::new(nested.unwrap_or_else(|| ours.clone()));
         slot.record.set_form(Some(Arc::clone(&form)));
         Ok(form)
@@ -138,7 +139,7 @@ impl Pool {
     pub(super) async fn ask_shapes(&self, to: &CandidateInfo) -> Ended {
         let functions = &self.settings.functions;
         let links = &functions.0.links;
-        let guest = functions.guest().map(|it| &it.proof);
+        let guest = functions.guest().map(|guest| &guest.proof);
         let reply = if *to.peer.id() == links.local_id() {
             let reply =
                 description::describe(functions, links.local_id(), guest, &self.settings.id);
@@ -147,9 +148,12 @@ impl Pool {
             let request = Request {
                 protocol: Protocol::Function,
                 resource: DESCRIBE,
-                greeting: [&self.settings.id.as_bytes()[..], guest.map_or(&[], |it| it)]
-                    .concat()
-                    .into(),
+                greeting: [
+                    &self.settings.id.as_bytes()[..],
+                    guest.map_or(&[], |proof| proof),
+                ]
+                .concat()
+                .into(),
                 body: Bytes::new(),
                 // Nothing is executed, so it does not matter whether the request has arrived.
                 is_sent: &AtomicBool::new(false),

@@ -1,8 +1,9 @@
 //! Retries, failover and hedging.
 //!
 //! A request known not to have run goes to the next handler immediately. Otherwise it is resent
-//! only if the function is idempotent, in which case attempts may overlap. A request that repeats
-//! a keyed one says so, and only a handler that would know the key accepts it.
+//! only if the function is idempotent, in which case attempts may overlap. A repeat of a request
+//! with an idempotency key is marked as such. A handler accepts it only if it would remember the
+//! key, had the first request run.
 
 use {
     super::{
@@ -10,7 +11,7 @@ use {
         pool::{Choice, Pool, Tried},
         prefer::Preference,
         record::{Pending, Slot},
-        stream::Distrust,
+        stream::TicketWatch,
     },
     crate::functions::{status::CandidateInfo, trace::TraceContext, types::Readings, wire::Frames},
     bytes::Bytes,
@@ -44,14 +45,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// retried, because the handler may not have received this node's new ticket yet.
 const TICKET_PROPAGATION: Duration = Duration::from_secs(2);
 const MAX_ATTEMPTS: usize = 3;
-/// A handler that refused a call is retried only if the time left is at least `MARGIN`
+/// A handler that refused a call is retried only if the time left is at least `RETRY_TIME_FACTOR`
 /// times the duration of the refused attempt. Otherwise the retry might time out, which
 /// would turn a definite refusal into an unknown outcome.
-const MARGIN: u32 = 4;
-/// The time that must be left for a retry (see [`MARGIN`]) is clamped to the range from
-/// `timeout / LAST_PART_MIN` to `timeout / LAST_PART_MAX`.
-const LAST_PART_MIN: u32 = 16;
-const LAST_PART_MAX: u32 = 4;
+const RETRY_TIME_FACTOR: u32 = 4;
+/// The time that must be left for a retry (see [`RETRY_TIME_FACTOR`]) is clamped to the range from
+/// `timeout / MIN_RESERVE_DIVISOR` to `timeout / MAX_RESERVE_DIVISOR`.
+const MIN_RESERVE_DIVISOR: u32 = 16;
+const MAX_RESERVE_DIVISOR: u32 = 4;
 
 pub(super) struct EncodedCall {
     pub(super) request: Bytes,
@@ -73,7 +74,7 @@ pub(super) enum Answered {
         readings: Readings,
         frames: Frames,
         link: Option<LinkUse>,
-        distrusted: Option<Distrust>,
+        ticket_watch: Option<TicketWatch>,
         slot: Slot,
         /// Set when the attempt returns, and settled by the first frame.
         pending: Option<Pending>,
@@ -109,7 +110,8 @@ impl Failure {
         }
     }
 
-    /// Returns whether no handler was reached that could have told the outcome of a keyed request.
+    /// Returns whether the call failed without learning the outcome of an earlier request with the
+    /// same idempotency key, because it reached no handler that could report it.
     fn leaves_key_unchecked(&self) -> bool {
         match self {
             Self::Unavailable | Self::DifferentTickets(_) | Self::Transport(_) => true,
@@ -179,7 +181,8 @@ impl Progress {
         }
         let all = deadline.saturating_duration_since(self.begun);
         let left = deadline.saturating_duration_since(Instant::now());
-        left < (self.refused_in * MARGIN).clamp(all / LAST_PART_MIN, all / LAST_PART_MAX)
+        left < (self.refused_in * RETRY_TIME_FACTOR)
+            .clamp(all / MIN_RESERVE_DIVISOR, all / MAX_RESERVE_DIVISOR)
     }
 }
 
@@ -215,7 +218,7 @@ impl Pool {
         })
     }
 
-    /// Says why no handler was found.
+    /// Returns the failure that best explains why no handler was found.
     fn unavailable(&self) -> Failure {
         let ungranted = self.ungranted.lock().clone().map(Failure::NotGranted);
         ungranted
@@ -223,7 +226,8 @@ impl Pool {
             .unwrap_or(Failure::Unavailable)
     }
 
-    /// Names the grant for whose lack a handler has refused this caller.
+    /// If a handler refused this caller for lack of a grant, returns a failure that names the
+    /// grant.
     fn explained(&self, failure: Failure) -> Failure {
         let Failure::Rejected(reason) = failure else {
             return failure;

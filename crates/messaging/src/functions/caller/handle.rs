@@ -121,7 +121,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
 
     /// Calls the handler on `peer`, without waiting for it to appear. A refusal is not retried.
     ///
-    /// The library's own calls go through here. They inherit no deadline, because a handler may outlive its own.
+    /// The library's own calls go through here. They inherit no deadline, because a handler may
+    /// outlive its own.
     #[doc(hidden)]
     pub async fn call_peer(&self, peer: &PeerId, req: Req) -> Result<Res, CallError<E>> {
         let encoded_call = self.request(req).independent().encode(false)?;
@@ -236,8 +237,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         self
     }
 
-    /// Like [`trace`](Self::trace), with the W3C `tracestate`. The members beyond 512 bytes are left
-    /// out.
+    /// Like [`trace`](Self::trace), with the W3C `tracestate`. The members beyond 512 bytes are
+    /// left out.
     pub fn trace_with_state(mut self, trace: TraceContext, state: &str) -> Self {
         self.inherited.trace_state = fitted_state(state).map(|state| (trace.trace_id(), state));
         self.trace(trace)
@@ -329,10 +330,17 @@ fn decode_stream<Res: Datum, E: Datum>(answered: Answered, timeout: Duration) ->
             readings,
             frames,
             link,
-            distrusted,
+            ticket_watch,
             slot,
             pending,
-        } => Answers::new(frames, readings, (link, slot), distrusted, pending, timeout),
+        } => Answers::new(
+            frames,
+            readings,
+            (link, slot),
+            ticket_watch,
+            pending,
+            timeout,
+        ),
         Answered::One(..) => unreachable!("the call requested a stream"),
     }
 }

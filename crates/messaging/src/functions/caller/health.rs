@@ -69,9 +69,10 @@ impl Health {
 
     /// Records that the caller stopped waiting for an answer.
     ///
-    /// A program that drops a call before its `deadline` may be applying a timeout of its own, so
-    /// that counts too if an answer was due. Concurrent calls count separately, because five
-    /// timeouts one after another take minutes. Nothing counts if the handler answered meanwhile.
+    /// A program that drops a call before its `deadline` may be applying its own timeout, so the
+    /// drop counts as a failure if the answer was overdue. Concurrent calls count separately,
+    /// because five consecutive timeouts would take minutes. The call does not count if the handler
+    /// has answered another one since it began.
     pub(super) fn abandoned(&mut self, begun: Instant, deadline: Instant, now: Instant) {
         let due = begun + self.latency.unwrap_or_default().max(MIN_WAIT);
         if now >= due.min(deadline) && begun >= self.answered_at {

@@ -18,7 +18,7 @@ use {
 };
 
 /// The pause before each round of inquiries. Most callers find a handler within it.
-const DELAY: Duration = Duration::from_millis(100);
+const INQUIRY_DELAY: Duration = Duration::from_millis(100);
 /// Maximum number of peers in the catalog that a caller asks, so that a missing handler does not
 /// make its callers connect to a whole large network.
 const MAX_ASKED: usize = 64;
@@ -51,7 +51,7 @@ pub(super) async fn watch(pool: &Pool) {
         *pool.mismatch.lock() = text.map(|(_, text)| text);
     };
     loop {
-        tokio::time::sleep(DELAY).await;
+        tokio::time::sleep(INQUIRY_DELAY).await;
         if !candidates.borrow_and_update().is_empty() {
             *pool.mismatch.lock() = None;
             // The channel cannot close, because `pool` owns the sender.
@@ -119,8 +119,8 @@ async fn inquire<'p>(
 }
 
 impl Survey {
-    /// Forgets what has left the catalog, and returns the peers to ask next. `base` is the
-    /// function's id without validators.
+    /// Forgets the peers and functions that have left the catalog, and returns the peers to ask
+    /// next. `base` is the function's id without validators.
     fn plan<'c>(&mut self, catalog: &'c Catalog, base: FunctionId) -> Vec<&'c PeerEntry> {
         let advertised: HashSet<_> = catalog.peers().flat_map(PeerEntry::functions).collect();
         self.known.retain(|id, _| advertised.contains(id));

@@ -56,9 +56,10 @@ pub(super) struct Pool {
     pub(super) candidates: watch::Sender<Arc<CandidatesMap>>,
     pub(super) online: watch::Sender<bool>,
     conditions: HandlerConditions,
-    /// While there are no candidates: how a handler's ticket requirements differ, if one's do.
+    /// How a handler's ticket requirements differ from this caller's. Set only while there are no
+    /// candidates.
     pub(super) mismatch: Mutex<Option<String>>,
-    /// Why a handler is no candidate, if one lacks a grant.
+    /// The explanation, if a handler is not a candidate because it lacks a grant.
     pub(super) ungranted: Mutex<Option<String>>,
     pub(super) budget: Budget,
     pub(super) latencies: Latencies,
@@ -66,7 +67,7 @@ pub(super) struct Pool {
     pub(super) slot_freed: Arc<Notify>,
     /// Notified when a handler's pool of idle sub-streams goes from empty to non-empty.
     pub(super) kept: Notify,
-    turns: AtomicU64,
+    choice_count: AtomicU64,
     offline: Lasting,
     /// The calls that failed because no handler accepted them.
     pub(super) unserved: AtomicU64,
@@ -144,7 +145,7 @@ impl Pool {
             latencies: Latencies::new(),
             slot_freed: Arc::new(Notify::new()),
             kept: Notify::new(),
-            turns: AtomicU64::new(0),
+            choice_count: AtomicU64::new(0),
         }
     }
 
@@ -155,7 +156,8 @@ impl Pool {
             .send_if_modified(|online| std::mem::replace(online, met) != met);
     }
 
-    /// Returns the key under which this node remembers a call's handler, unless the call may run twice.
+    /// Returns the key under which this node remembers a call's handler. Returns `None` if the call
+    /// has no idempotency key, or may run twice.
     pub(super) fn route_key(&self, call: &EncodedCall) -> Option<Digest> {
         let key = call.key.filter(|_| !self.settings.config.idempotent)?;
         let key = key.derive(self.settings.id.as_bytes());
@@ -175,9 +177,11 @@ impl Pool {
     /// Chooses a handler for a call, and reserves capacity for the call on that handler.
     pub(super) fn choose(&self, call: &EncodedCall, tried: &Tried) -> Choice {
         let preference = &call.preference;
-        // Another gateway may have sent this request to the sticky handler already.
+        // Stay with the sticky handler even if it is failing, because another gateway may already
+        // have sent it this request.
         let is_pinned = call.key.is_some() && matches!(preference, Preference::Sticky(_));
-        // The other handlers refuse a repeat, unless they share their keys.
+        // Prefer the handler that has the key. The others refuse a repeat unless they share their
+        // keys.
         let handler_of_key = self.handler_of_key(call);
         let candidates = Arc::clone(&self.candidates.borrow());
         let now = Instant::now();
@@ -193,7 +197,7 @@ impl Pool {
                 }
                 _ => {}
             }
-            let (is_broken, turn) = match candidate.record.standing(now) {
+            let (is_broken, choice_number) = match candidate.record.standing(now) {
                 Ok(standing) => standing,
                 Err(FullUntil(until)) => {
                     wait(until);
@@ -208,15 +212,15 @@ impl Pool {
                 preference.rank(candidate)
             };
             let lacks_key = handler_of_key != Some(*peer);
-            let rank = (is_broken && !is_pinned, lacks_key, rank, turn);
+            let rank = (is_broken && !is_pinned, lacks_key, rank, choice_number);
             if best.as_ref().is_none_or(|(best, _)| rank < *best) {
                 best = Some((rank, candidate));
             }
         }
         match (best, later) {
             (Some((_, best)), _) => {
-                let turn = self.turns.fetch_add(1, Ordering::Relaxed) + 1;
-                let slot = best.record.take(now, turn, &self.slot_freed);
+                let choice_number = self.choice_count.fetch_add(1, Ordering::Relaxed) + 1;
+                let slot = best.record.take(now, choice_number, &self.slot_freed);
                 Choice::Handler(best.clone(), slot)
             }
             (None, Some(until)) => Choice::Later(until),

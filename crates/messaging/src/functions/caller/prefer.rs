@@ -41,8 +41,8 @@ pub enum Preference {
     #[doc(hidden)]
     Ranked(Ranked),
     /// The handlers with the nearest [location](mosaik_peers::discovery::Location), and among them as for
-    /// `LowestRtt`. Calls go farther only while these are full or failing, so a slow call is hedged only
-    /// with [`hedge_at`](super::Builder::hedge_at).
+    /// `LowestRtt`. Calls go farther only while these are full or failing, so a slow call is hedged
+    /// only with [`hedge_at`](super::Builder::hedge_at).
     Nearest,
 }
 
@@ -78,11 +78,11 @@ impl Preference {
 
     /// Returns a candidate's rank. Lower is better.
     pub(super) fn rank(&self, candidate: &CandidateInfo) -> (u64, Duration) {
-        let far = candidate.rtt().unwrap_or(Duration::MAX);
+        let round_trip = candidate.rtt().unwrap_or(Duration::MAX);
         let spill = || (candidate.open_calls() / SPILL_THRESHOLD) as u64;
         match self {
-            Self::LowestRtt => (spill(), far),
-            Self::Nearest => (u64::from(candidate.distance) << 32 | spill(), far),
+            Self::LowestRtt => (spill(), round_trip),
+            Self::Nearest => (u64::from(candidate.distance) << 32 | spill(), round_trip),
             Self::LeastLoaded => (candidate.load() as u64, Duration::ZERO),
             Self::RoundRobin => (0, Duration::ZERO),
             Self::Sticky(key) => (weight(key, candidate), Duration::ZERO),

@@ -13,8 +13,8 @@ use {
 
 const LOAD_TTL: Duration = Duration::from_secs(2);
 /// Initial and maximum delay before retrying a handler that is at capacity.
-const FULL_MIN: Duration = Duration::from_millis(10);
-const FULL_MAX: Duration = Duration::from_millis(500);
+const FULL_DELAY_MIN: Duration = Duration::from_millis(10);
+const FULL_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// Maximum number of idle sub-streams pooled per handler.
 const MAX_IDLE_STREAMS: usize = 128;
@@ -39,7 +39,7 @@ struct State {
     health: Health,
     /// The sequence number of the caller's most recent choice of this handler. Among equally
     /// ranked handlers, the one chosen least recently goes first.
-    turn: u64,
+    choice_number: u64,
     /// Whether requests must include the caller's type descriptions.
     needs_types: bool,
     /// The caller's types in the form that this handler needs. Set only if they have several forms.
@@ -75,10 +75,10 @@ impl Record {
             window: None,
             answered: 0,
             next_probe: now,
-            pause: Backoff::new(FULL_MIN, FULL_MAX),
+            pause: Backoff::new(FULL_DELAY_MIN, FULL_DELAY_MAX),
             others: None,
             health: Health::new(now),
-            turn: 0,
+            choice_number: 0,
             needs_types: false,
             form: None,
             idle_streams: Vec::new(),
@@ -106,13 +106,13 @@ impl Record {
         if is_full && now < state.next_probe {
             return Err(FullUntil(state.next_probe));
         }
-        Ok((state.health.is_broken(now), state.turn))
+        Ok((state.health.is_broken(now), state.choice_number))
     }
 
     pub(super) fn take(
         self: &Arc<Self>,
         now: Instant,
-        turn: u64,
+        choice_number: u64,
         slot_freed: &Arc<Notify>,
     ) -> Slot {
         let mut state = self.0.lock();
@@ -122,7 +122,7 @@ impl Record {
             state.next_probe = now + state.pause.delay();
         }
         state.open += 1;
-        state.turn = turn;
+        state.choice_number = choice_number;
         state.health.chosen(now);
         drop(state);
         Slot {
@@ -160,17 +160,17 @@ impl Record {
         }
     }
 
-    pub(super) fn line(&self) -> Option<RequestStream> {
+    pub(super) fn take_idle_stream(&self) -> Option<RequestStream> {
         let mut state = self.0.lock();
-        state.idle_streams.pop().map(|(_, line)| line)
+        state.idle_streams.pop().map(|(_, substream)| substream)
     }
 
     /// Pools a sub-stream. Returns `true` if the pool was empty.
-    pub(super) fn keep(&self, line: RequestStream) -> bool {
+    pub(super) fn keep(&self, substream: RequestStream) -> bool {
         let mut state = self.0.lock();
         let count = state.idle_streams.len();
         if count < MAX_IDLE_STREAMS {
-            state.idle_streams.push((Instant::now(), line));
+            state.idle_streams.push((Instant::now(), substream));
         }
         count == 0
     }
@@ -182,7 +182,7 @@ impl Record {
         let count = state
             .idle_streams
             .iter()
-            .take_while(|line| old(line))
+            .take_while(|substream| old(substream))
             .count();
         let gone: Vec<_> = state.idle_streams.drain(..count).collect();
         let has_more = !state.idle_streams.is_empty();
@@ -300,7 +300,7 @@ mod tests {
             Some(0),
             "other callers fill the handler"
         );
-        tokio::time::sleep(FULL_MAX * 2).await;
+        tokio::time::sleep(FULL_DELAY_MAX * 2).await;
         let slot = take();
         record.answered(1);
         drop(slot);
@@ -312,7 +312,8 @@ mod tests {
     async fn reported_load_includes_other_callers_until_it_expires() {
         let record = Record::new();
         let slot_freed = Arc::new(Notify::new());
-        let slots = [0, 1].map(|turn| record.take(Instant::now(), turn, &slot_freed));
+        let slots =
+            [0, 1].map(|choice_number| record.take(Instant::now(), choice_number, &slot_freed));
         record.answered(7);
         assert_eq!((record.open(), record.load()), (2, 8));
         drop(slots);

@@ -1,8 +1,8 @@
 //! [`KeyRoutes`]: remembers which handler got the request with an idempotency key.
 //!
-//! The key's hash alone would move keys whenever a handler joins, leaves or is full. Whether
-//! another handler may answer a repeat is that handler's decision, because only it knows whether
-//! it shares its keys.
+//! Routing by the key's hash alone would move keys whenever a handler joins, leaves or is full. If
+//! a repeat reaches another handler, that handler decides whether to answer, because only it knows
+//! whether it shares its keys.
 
 use {
     crate::functions::wire::{KEY_RETENTION, Repeat},
@@ -17,9 +17,9 @@ use {
 /// The most keys that one node's callers remember. A hash table of 2^20 slots holds this many.
 const MAX_KEYS: usize = 900_000;
 /// How many times expired keys are removed within [`KEY_RETENTION`].
-const SWEEPS: u32 = 12;
+const SWEEPS_PER_RETENTION: u32 = 12;
 
-/// The routes of all callers of one node, because handlers tell keys apart by node.
+/// The handler of each key. All callers of a node share this, because handlers scope keys by node.
 #[derive(Default)]
 pub(in crate::functions) struct KeyRoutes(Mutex<State>);
 
@@ -43,7 +43,8 @@ impl Route {
     }
 }
 
-/// An attempt with a key. Unless it may have been executed, dropping it leaves no route.
+/// An attempt with a key. Dropping it keeps the route only if a request may have been executed, or
+/// another attempt is running.
 pub(super) struct KeyedAttempt<'r> {
     routes: &'r KeyRoutes,
     key: Digest,
@@ -59,8 +60,9 @@ impl KeyRoutes {
         route.is_current(Instant::now()).then_some(route.handler)
     }
 
-    /// Begins an attempt at `handler`, which becomes the route of a new key. The attempt counts as
-    /// executed if `is_sent` is set when it is dropped. Returns `None` if there is no room for the key.
+    /// Begins an attempt at `handler`. A new key is routed to that handler from now on. The attempt
+    /// counts as executed if `is_sent` is set when it is dropped. Returns `None` if the key is new
+    /// and the table is full.
     pub(super) fn begin<'r>(
         &'r self,
         key: Digest,
@@ -104,7 +106,7 @@ impl State {
     fn sweep(&mut self, now: Instant) {
         if self
             .swept
-            .is_none_or(|at| now >= at + KEY_RETENTION / SWEEPS)
+            .is_none_or(|at| now >= at + KEY_RETENTION / SWEEPS_PER_RETENTION)
         {
             self.swept = Some(now);
             self.routes.retain(|_, route| route.is_current(now));

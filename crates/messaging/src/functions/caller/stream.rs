@@ -49,17 +49,17 @@ struct Reading {
     timeout: Duration,
     /// Present until the first frame arrives, because a hung handler still accepts the call.
     pending: Option<Pending>,
-    distrusted: Option<Distrust>,
+    ticket_watch: Option<TicketWatch>,
     _held: Held,
 }
 
-/// Tells when the handler of a streaming call has lost its ticket.
-pub(super) struct Distrust {
+/// Signals when the handler of a streaming call has lost its ticket.
+pub(super) struct TicketWatch {
     token: CancellationToken,
     _watcher: AbortOnDropHandle<()>,
 }
 
-impl Distrust {
+impl TicketWatch {
     pub(super) fn watch(tasks: &Tasks, lost: impl Future<Output = ()> + Send + 'static) -> Self {
         let token = CancellationToken::new();
         let report = token.clone();
@@ -83,7 +83,7 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
         frames: Frames,
         readings: Readings,
         held: Held,
-        distrusted: Option<Distrust>,
+        ticket_watch: Option<TicketWatch>,
         pending: Option<Pending>,
         timeout: Duration,
     ) -> Self {
@@ -92,7 +92,7 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
             readings,
             timeout,
             pending,
-            distrusted,
+            ticket_watch,
             _held: held,
         };
         let answers = futures::stream::unfold(Some(reading), |reading| async {
@@ -112,11 +112,11 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
 impl Reading {
     async fn next<Res: Datum, E: Datum>(&mut self) -> Option<Result<Res, CallError<E>>> {
         let frame = tokio::time::timeout(self.timeout, self.frames.next());
-        let frame = match &self.distrusted {
+        let frame = match &self.ticket_watch {
             None => frame.await,
-            Some(distrusted) => tokio::select! {
+            Some(ticket_watch) => tokio::select! {
                 biased;
-                () = distrusted.token.cancelled() => {
+                () = ticket_watch.token.cancelled() => {
                     return Some(Err(CallError::Unknown(ticket_lost().into())));
                 }
                 frame = frame => frame,

@@ -23,7 +23,8 @@ const MAX_BYTES: usize = 256 << 20;
 /// The approximate memory of a request, without its response.
 const REQUEST_BYTES: usize = 320;
 
-/// The hash of a caller and its idempotency key, so that the keys of different callers cannot collide.
+/// The hash of a caller and its idempotency key, so that the keys of different callers cannot
+/// collide.
 type Key = Digest;
 
 /// One handler's cached outcomes. The oldest is evicted first.
@@ -52,7 +53,7 @@ enum State {
     Answered(Outcome),
 }
 
-pub(super) enum Known {
+pub(super) enum KeyLookup {
     /// The request is new and should be executed.
     New(Claim),
     /// The request is a duplicate. The receiver yields the original's outcome, if it produces one.
@@ -61,7 +62,7 @@ pub(super) enum Known {
     Answered(Outcome),
     /// The idempotency key was already used for a different request.
     Reused,
-    /// The cache has no room for a new key.
+    /// The cache is too full to take a new key.
     Full,
 }
 
@@ -83,33 +84,34 @@ impl Default for OutcomeCache {
 
 impl OutcomeCache {
     /// Looks up a request by its key, and claims the key if it is new.
-    pub(super) fn claim(self: &Arc<Self>, peer: Digest, key: Digest, request: &[u8]) -> Known {
+    pub(super) fn claim(self: &Arc<Self>, peer: Digest, key: Digest, request: &[u8]) -> KeyLookup {
         let key = key.derive(peer.as_bytes());
         let digest = Digest::hash(request);
         let mut entries = self.entries.lock();
         if let Some(known) = entries.requests.get(&key) {
             return match &known.state {
-                _ if known.digest != digest => Known::Reused,
-                State::Running(outcome) => Known::Running(outcome.clone()),
-                State::Answered(outcome) => Known::Answered(outcome.clone()),
+                _ if known.digest != digest => KeyLookup::Reused,
+                State::Running(outcome) => KeyLookup::Running(outcome.clone()),
+                State::Answered(outcome) => KeyLookup::Answered(outcome.clone()),
             };
         }
         entries.evict();
         if entries.bytes + entries.requests.len() * REQUEST_BYTES >= MAX_BYTES {
-            return Known::Full;
+            return KeyLookup::Full;
         }
         let (outcome, receiver) = watch::channel(None);
         let state = State::Running(receiver);
         entries.requests.insert(key, Request { digest, state });
         drop(entries);
-        Known::New(Claim {
+        KeyLookup::New(Claim {
             answers: Arc::clone(self),
             key,
             outcome,
         })
     }
 
-    /// Returns whether the cache would have the first request of `repeat`, had that been executed.
+    /// Returns whether the cache would still have the original request of `repeat`, if that had
+    /// been executed.
     pub(super) fn covers(&self, repeat: Repeat) -> bool {
         let Repeat::SameNode { ago_us } = repeat else {
             return false;
@@ -170,7 +172,7 @@ mod tests {
 
     fn claim(answers: &Arc<OutcomeCache>, key: u64) -> Claim {
         match answers.claim(peer(1), Digest::from_u64(key), b"request") {
-            Known::New(claim) => claim,
+            KeyLookup::New(claim) => claim,
             _ => panic!("{key} is new"),
         }
     }
@@ -180,7 +182,7 @@ mod tests {
         let answers = Arc::default();
         let key = Digest::from_u64(1);
         let first = claim(&answers, 1);
-        let Known::Running(outcome) = answers.claim(peer(1), key, b"request") else {
+        let KeyLookup::Running(outcome) = answers.claim(peer(1), key, b"request") else {
             panic!("the request is in flight");
         };
         assert!(outcome.borrow().is_none());
@@ -188,9 +190,9 @@ mod tests {
         let done = outcome.borrow().clone();
         assert!(matches!(done, Some(Outcome::Answer(answer)) if answer == "done"));
         let other = answers.claim(peer(1), key, b"other");
-        assert!(matches!(other, Known::Reused));
+        assert!(matches!(other, KeyLookup::Reused));
         let other = answers.claim(peer(2), key, b"request");
-        assert!(matches!(other, Known::New(_)));
+        assert!(matches!(other, KeyLookup::New(_)));
         drop(claim(&answers, 3));
         drop(claim(&answers, 3));
     }
@@ -206,13 +208,13 @@ mod tests {
             claim(&answers, key).settle(Outcome::Answer(answer.clone()));
         }
         tokio::time::advance(KEY_RETENTION / 2).await;
-        assert!(matches!(known(last + 1), Known::Full));
-        assert!(matches!(known(1), Known::Answered(_)));
+        assert!(matches!(known(last + 1), KeyLookup::Full));
+        assert!(matches!(known(1), KeyLookup::Answered(_)));
         tokio::time::advance(KEY_RETENTION / 2).await;
-        assert!(matches!(known(last + 1), Known::New(_)));
-        assert!(matches!(known(last - 4), Known::New(_)));
-        assert!(matches!(known(last - 3), Known::Answered(_)));
-        assert!(matches!(known(0), Known::Running(_)));
+        assert!(matches!(known(last + 1), KeyLookup::New(_)));
+        assert!(matches!(known(last - 4), KeyLookup::New(_)));
+        assert!(matches!(known(last - 3), KeyLookup::Answered(_)));
+        assert!(matches!(known(0), KeyLookup::Running(_)));
         drop(running);
         let entries = answers.entries.lock();
         assert_eq!((entries.answered.len(), entries.bytes), (4, KEPT_BYTES));

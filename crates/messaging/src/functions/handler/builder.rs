@@ -185,8 +185,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
 
     /// Starts serving calls with `f`, and advertises the handler.
     ///
-    /// If the function panics, its caller gets [`CallError::Rejected`] with `HandlerFailure`, and other
-    /// calls are not affected.
+    /// If the function panics, its caller gets [`CallError::Rejected`] with `HandlerFailure`, and
+    /// other calls are not affected.
     ///
     /// [`CallError::Rejected`]: crate::functions::CallError::Rejected
     pub fn serve<F, Fut>(self, f: F) -> Result<Handler<Req, Res, E>, BuilderError>

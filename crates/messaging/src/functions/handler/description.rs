@@ -53,7 +53,7 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
     let Some((function, _)) = incoming.greeting.split_first_chunk() else {
         return incoming.refuse(ProtocolViolation).await;
     };
-    let guest = Some(incoming.greeting.slice(function.len()..)).filter(|it| !it.is_empty());
+    let guest = Some(incoming.greeting.slice(function.len()..)).filter(|proof| !proof.is_empty());
     let function = FunctionId::from_bytes(*function);
     match describe(&functions, incoming.peer, guest.as_ref(), &function).await {
         // The reply is complete, so the sub-stream has no further use.

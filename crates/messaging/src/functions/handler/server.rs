@@ -11,7 +11,7 @@ mod running;
 pub(super) use admission::{Caller, allow};
 use {
     super::{
-        answers::{Claim, Known},
+        answers::{Claim, KeyLookup},
         keys::{Claiming, SharedClaim},
         quota::QuotaPermit,
         run::{Outcome, Work},
@@ -128,7 +128,8 @@ async fn serve(
             return;
         };
         match admit(functions, &mut caller, &greeting).await {
-            // A new handler may have taken the id over, and it does not track this sub-stream.
+            // Refuse the call. A new handler with the same id may have admitted it, but that
+            // handler does not track this sub-stream.
             Ok(_) if shutdown.has_begun() => break (begun, FunctionNotFound::REASON),
             Ok(admitted) => (call, open) = admitted,
             Err(reason) => break (begun, reason),
@@ -139,7 +140,8 @@ async fn serve(
 }
 
 /// Ends a sub-stream of a handler that is shutting down, and waits until the caller has received
-/// the last answer. A request that crosses with this is refused, so the caller retries it elsewhere.
+/// the last answer. A request that is already in transit is refused, so the caller retries it
+/// elsewhere.
 async fn finish(begun: Begun, shutdown: &Shutdown) {
     let timeout = async {
         shutdown.ended.cancelled().await;
@@ -280,12 +282,14 @@ async fn begin(
                 .repeat
                 .is_some_and(|repeat| !serving.answers.covers(repeat));
         match serving.answers.claim(caller, *key, request) {
-            Known::New(_) | Known::Full if may_have_run => return refuse(KeyUnknown::REASON),
-            Known::New(claim) => claims.own = Some(claim),
-            Known::Running(outcome) => return Err(Skip::Repeat(outcome)),
-            Known::Answered(outcome) => return Err(Skip::Answer(outcome)),
-            Known::Reused => return refuse(KeyReused::REASON),
-            Known::Full => return refuse(TooManyKeys::REASON),
+            KeyLookup::New(_) | KeyLookup::Full if may_have_run => {
+                return refuse(KeyUnknown::REASON);
+            }
+            KeyLookup::New(claim) => claims.own = Some(claim),
+            KeyLookup::Running(outcome) => return Err(Skip::Repeat(outcome)),
+            KeyLookup::Answered(outcome) => return Err(Skip::Answer(outcome)),
+            KeyLookup::Reused => return refuse(KeyReused::REASON),
+            KeyLookup::Full => return refuse(TooManyKeys::REASON),
         }
     }
     // Do not start a call that the caller no longer waits for.

@@ -34,7 +34,7 @@ pub(super) struct OpenCall {
 }
 
 impl Shutdown {
-    /// Returns the state for a new handler, which begins and ends with the node's at the latest.
+    /// Returns the state for a new handler. Its shutdown begins and ends no later than the node's.
     pub(super) fn child(&self) -> Self {
         Self {
             begun: self.begun.child_token(),

@@ -11,7 +11,8 @@ use {
     tokio::time::Instant,
 };
 
-/// A call that is cancelled sooner was probably not waited for, as with hedging.
+/// A call that is cancelled sooner does not count as abandoned. Its caller probably no longer
+/// needed it, as with hedging.
 const MIN_ABANDONED_AGE: Duration = Duration::from_secs(1);
 /// A caller cancels at its own deadline, which is a little earlier than the handler's.
 const DEADLINE_SLACK: Duration = Duration::from_millis(50);
@@ -27,7 +28,8 @@ struct State {
     /// Calls by [`bucket`].
     latency: Vec<u64>,
     longest: Duration,
-    /// The calls in a row whose callers gave up, and when and after how long the last one did.
+    /// The number of consecutive calls whose callers gave up, when the last one ended, and how long
+    /// it had run.
     abandoned: Option<(u64, Instant, Duration)>,
 }
 

@@ -111,15 +111,16 @@ impl<'s, D: Datum> Builder<'s, D> {
         self
     }
 
-    /// Shares the stream with the other consumers of this name: a producer gives each item to one of those
-    /// whose criteria select it. Default: this consumer gets every item.
+    /// Shares the stream with the other consumers of this name: a producer gives each item to one
+    /// of those whose criteria select it. Default: this consumer gets every item.
     ///
-    /// A consumer holds at most four items of a producer that its program has not taken, and they go to
-    /// another if it leaves. An item is lost if the program dies after taking it, and repeated if the producer
-    /// does not learn that it was taken. Topics have acknowledgements.
+    /// A consumer holds at most four items of a producer that its program has not taken, and they
+    /// go to another if it leaves. An item is lost if the program dies after taking it, and
+    /// repeated if the producer does not learn that it was taken. Topics have
+    /// acknowledgements.
     ///
-    /// For [`disconnect_lagging`](crate::streams::producer::Builder::disconnect_lagging), the name counts
-    /// as one consumer.
+    /// For [`disconnect_lagging`](crate::streams::producer::Builder::disconnect_lagging), the name
+    /// counts as one consumer.
     pub fn share(mut self, name: impl Into<UniqueId>) -> Self {
         self.share = Some(name.into());
         self
@@ -183,12 +184,14 @@ impl<'s, D: Datum> Builder<'s, D> {
         self.require(move |peer| pred(peer))
     }
 
-    /// Subscribes to the `count` producers for which `rank` returns the lowest numbers, instead of to all.
+    /// Subscribes to the `count` producers for which `rank` returns the lowest numbers, instead of
+    /// to all.
     ///
     /// The next best producer substitutes for one that ends, is unreachable or refuses this
     /// consumer. Ranks are recomputed when a discovery entry or round-trip time changes, and ties
     /// favour connected producers. Round RTTs to coarse steps, or jitter will cause frequent
-    /// switching. The items that a producer sends while it is not chosen are no [gap](Consumer::take_gap).
+    /// switching. The items that a producer sends while it is not chosen are no
+    /// [gap](Consumer::take_gap).
     ///
     /// ```no_run
     /// # async fn example(network: &mosaik::Network) {
@@ -213,8 +216,9 @@ impl<'s, D: Datum> Builder<'s, D> {
         self
     }
 
-    /// Subscribes to the `count` nearest producers: by [location](mosaik_peers::discovery::Location), and then by
-    /// round-trip time. As with [`prefer`](Self::prefer), others substitute for them until they return.
+    /// Subscribes to the `count` nearest producers: by [location](mosaik_peers::discovery::Location), and
+    /// then by round-trip time. As with [`prefer`](Self::prefer), others substitute for them until
+    /// they return.
     ///
     /// Among equally near locations, the consumer switches only to more than halve its round trip.
     pub fn prefer_nearest(mut self, count: usize) -> Self {
@@ -254,7 +258,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     /// later.
     pub fn build(self) -> Consumer<D> {
         let limits = self.streams.0.links.limits();
-        // With room for one item, an item that leaves the queue has reached the program.
+        // With a capacity of one item, an item that leaves the queue has reached the program.
         let items = if self.share.is_some() {
             1
         } else {

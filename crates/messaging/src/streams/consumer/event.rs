@@ -53,9 +53,8 @@ pub enum ConsumerEvent {
     Missed {
         /// The producer.
         producer: PeerId,
-        /// The number of lost items, or 0 if it is unknown. It is unknown if the producer has
-        /// gone without telling it, and for a filtered subscription that ended more than two
-        /// minutes ago.
+        /// The number of lost items, or 0 if it is unknown. It is unknown if the producer has gone
+        /// without reporting it, or if a filtered subscription ended more than two minutes ago.
         count: u64,
     },
     /// Events were lost because the program did not take them in time.

@@ -175,7 +175,8 @@ impl<D: Datum> Consumer<D> {
         self.shared.sources.all()
     }
 
-    /// The next item, if one is available now. Fails with `Disconnected` where `recv` returns `None`.
+    /// The next item, if one is available now. Fails with `Disconnected` where `recv` returns
+    /// `None`.
     pub fn try_recv(&mut self) -> Result<D, TryRecvError> {
         let taken = self.taken.get_mut();
         if taken.is_empty() {

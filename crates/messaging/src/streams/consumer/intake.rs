@@ -28,7 +28,7 @@ pub(super) trait AnyQueue: Send + Sync {
 
 /// Takes one producer's items from its sub-stream to its lane, a batch at a time.
 pub(super) trait Intake: Send {
-    /// Decodes as many fetched items into the batch as the lane has room for.
+    /// Decodes as many fetched items into the batch as the lane can take.
     fn parse(&mut self, reader: &mut Reader) -> Result<Read, ReaderError>;
 
     fn batch_len(&self) -> usize;

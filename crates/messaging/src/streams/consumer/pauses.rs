@@ -9,14 +9,14 @@ use {
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A longer time between two checks counts as a pause. Peers tolerate a shorter silence.
+/// A longer time between two checks counts as a pause. Peers tolerate any shorter pause.
 const PAUSE_MIN: Duration = Duration::from_millis(2_500);
 /// A connection that is still open this long after a pause has survived it.
 const SURVIVAL_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct Pauses {
     checked: Instant,
-    /// The monotonic clock stands still while the whole machine sleeps.
+    /// Also checked, because the monotonic clock stands still while the whole machine sleeps.
     checked_by_wall_clock: SystemTime,
     /// When the latest pause ended, unless the connection has survived it.
     woke: Option<Instant>,

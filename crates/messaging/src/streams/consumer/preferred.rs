@@ -14,7 +14,8 @@ use {
 /// How long to wait for a preferred producer before also trying the next best.
 const FAILOVER_DELAY: Duration = Duration::from_secs(2);
 
-/// A rival must be nearer than half the round trip of a chosen producer, by this much.
+/// To replace a chosen producer, another one's round-trip time must be this much below half of the
+/// chosen one's.
 const SWITCH_MARGIN: Duration = Duration::from_millis(5);
 
 type Rank = Arc<dyn Fn(&PeerInfo) -> u64 + Send + Sync>;

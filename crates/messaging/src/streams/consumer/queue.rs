@@ -4,7 +4,7 @@
 //! fast producer cannot starve the others. The lanes and the receiver's buffer together exceed the
 //! consumer's limits by at most one oversized item. A producer that reconnects reuses its non-empty
 //! lane, which keeps its items in order and within the quota. A worker decodes only as many items
-//! as its lane has room for (at least one), so a blocked worker holds little memory.
+//! as its lane can take (at least one), so a blocked worker holds little memory.
 //!
 //! A gap comes after all queued items. No lane accepts more until the application has taken it.
 
@@ -30,7 +30,7 @@ pub(super) struct Queue<D>(Mutex<State<D>>);
 struct State<D> {
     lanes: Vec<Lane<D>>,
     /// The index of the lane to read first in the next round-robin pass.
-    turn: usize,
+    first_lane: usize,
     next_id: LaneId,
     receiver: Option<Waker>,
     closed: bool,
@@ -44,8 +44,8 @@ struct State<D> {
     backlog: Backlog,
 }
 
-/// How far the application is behind, for inspection. It costs one reading of the clock for each
-/// time that the receiver empties the queue, not one for each item.
+/// How far the application is behind, for inspection. The clock is read once each time that the
+/// receiver empties the queue, not once per item.
 #[derive(Default)]
 struct Backlog {
     /// The number of items that the receiver has moved into its buffer.
@@ -165,7 +165,7 @@ impl<D> Queue<D> {
     pub(super) fn new(max_items: usize, max_bytes: usize) -> Self {
         Self(Mutex::new(State {
             lanes: Vec::new(),
-            turn: 0,
+            first_lane: 0,
             next_id: 0,
             receiver: None,
             closed: false,
@@ -198,8 +198,8 @@ impl<D> Queue<D> {
         }
     }
 
-    /// Drains all lanes round-robin into `taken`. Yields `None` if the queue is empty, and closed or
-    /// at a gap.
+    /// Drains all lanes round-robin into `taken`. Yields `None` if the queue is empty, and closed
+    /// or at a gap.
     pub(super) fn poll_take(
         &self,
         taken: &mut VecDeque<D>,
@@ -310,7 +310,7 @@ impl<D> State<D> {
     fn take(&mut self, taken: &mut VecDeque<D>, workers: &mut Vec<Waker>) {
         let lanes = self.lanes.len();
         for i in 0..lanes {
-            let lane = &mut self.lanes[(self.turn + i) % lanes];
+            let lane = &mut self.lanes[(self.first_lane + i) % lanes];
             if taken.is_empty() {
                 std::mem::swap(taken, &mut lane.items);
             } else {
@@ -322,7 +322,7 @@ impl<D> State<D> {
         self.held = Amount::default();
         self.has_oversized = false;
         self.lanes.retain(|lane| lane.workers > 0);
-        self.turn = self.turn.wrapping_add(1);
+        self.first_lane = self.first_lane.wrapping_add(1);
     }
 
     fn position(&self, id: LaneId) -> Option<usize> {

@@ -186,21 +186,22 @@ impl Sources {
     }
 
     /// Returns whether at least one producer is known and all have finished.
-    fn are_over(&self) -> bool {
+    fn have_all_finished(&self) -> bool {
         let known = self.known.lock();
         let mut states = known.values().map(|one| one.source.state);
         let waits = |state| matches!(state, SourceState::Expected | SourceState::Connected);
         !states.clone().any(waits) && states.any(|state| state != SourceState::Refused)
     }
 
-    /// Resolves once [`Self::are_over`] has held for [`END_GRACE`].
+    /// Resolves once [`Self::have_all_finished`] has held for [`END_GRACE`].
     pub(super) async fn over(&self) {
         let mut updates = self.updates.subscribe();
         loop {
-            // Not from now, or a caller with a shorter timeout would never see the end.
+            // Count the grace period from the last update. If it counted from now, a caller with a
+            // shorter timeout would never see the end.
             let end = *updates.borrow_and_update() + END_GRACE;
             let finished = async {
-                if !self.are_over() {
+                if !self.have_all_finished() {
                     core::future::pending::<()>().await;
                 }
                 time::sleep_until(end).await;

@@ -10,7 +10,7 @@ use {
 /// Retry interval for a producer at capacity, short so that a free slot is taken quickly.
 const NO_CAPACITY_DELAY: Duration = Duration::from_secs(1);
 /// Minimum retry delay after the backoff policy has stopped returning delays.
-const EXHAUSTED_MIN: Duration = Duration::from_secs(1);
+const EXHAUSTED_DELAY_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct RetryDelays {
     backoff: Box<dyn Backoff + Send + Sync>,
@@ -21,7 +21,7 @@ impl RetryDelays {
     pub(super) fn new(backoff: &BackoffFactory) -> Self {
         Self {
             backoff: backoff(),
-            longest: EXHAUSTED_MIN,
+            longest: EXHAUSTED_DELAY_MIN,
         }
     }
 
@@ -83,7 +83,7 @@ mod tests {
             max_elapsed_time: Some(Duration::ZERO),
             ..ExponentialBackoff::default()
         };
-        assert_eq!(waits(never).next(false), EXHAUSTED_MIN);
+        assert_eq!(waits(never).next(false), EXHAUSTED_DELAY_MIN);
     }
 
     #[test]

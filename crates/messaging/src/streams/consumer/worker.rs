@@ -52,8 +52,8 @@ use {
 /// The error text for when the producer's node allows no more subscriptions from this node.
 const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more subscriptions of this \
      node (Limits::substreams_per_peer)";
-/// The refusals with which a producer objects to this consumer in particular.
-const OBJECTIONS: [Reason; 5] = [
+/// The refusals that concern this consumer in particular, rather than the producer's state.
+const CONSUMER_REFUSALS: [Reason; 5] = [
     NotAllowed::REASON,
     close::functions::NotGranted::REASON,
     close::functions::Unconfirmed::REASON,
@@ -111,7 +111,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
     };
     let mut reconnecting_since: Option<Instant> = None;
     // Whether a type mismatch has already been reported.
-    let mut differs = false;
+    let mut has_reported_mismatch = false;
     let mut has_everything = false;
     let mut was_away = false;
     let mut grants = shared
@@ -135,17 +135,17 @@ pub(super) async fn run(shared: Arc<Shared>, mut targets: watch::Receiver<Target
         }
         let since = Instant::now();
         let mut attempt = Attempt::new(&shared, target, targets.clone());
-        attempt.differs = differs;
+        attempt.has_reported_mismatch = has_reported_mismatch;
         attempt.has_everything = has_everything;
         attempt.was_away = was_away;
         let ended = attempt.subscribe(reconnecting_since).await;
-        differs = ended == Ended::Refused(Some(DifferentType::REASON));
+        has_reported_mismatch = ended == Ended::Refused(Some(DifferentType::REASON));
         if matches!(ended, Ended::Connected(_)) && since.elapsed() >= STABLE_AFTER {
             waits.reset();
         }
         reconnecting_since = attempt.record(ended, reconnecting_since);
         if reconnecting_since.is_none() {
-            attempt.cannot_resume();
+            attempt.report_gap_if_away();
         }
         was_away = attempt.was_away;
         has_everything = match ended {
@@ -205,14 +205,15 @@ struct Attempt<'s> {
     stats: Arc<Stats>,
     connected: bool,
     /// Whether the previous attempt reported a type mismatch.
-    differs: bool,
+    has_reported_mismatch: bool,
     /// Whether this attempt only follows up on [`Ended::Unconfirmed`].
     has_everything: bool,
     /// Whether a lossless subscription broke while this process was suspended, and has not resumed.
     was_away: bool,
     /// Whether the producer is lossless.
     is_lossless: bool,
-    /// Whether the consumer has just switched to this producer, whose earlier items it did not want.
+    /// Whether the consumer has just switched to this producer, whose earlier items it did not
+    /// want.
     has_switched: bool,
     started: Instant,
     /// The event to emit once this attempt is no longer listed in `Consumer::producers`.
@@ -244,7 +245,7 @@ impl<'s> Attempt<'s> {
             state,
             stats,
             connected: false,
-            differs: false,
+            has_reported_mismatch: false,
             has_everything: false,
             was_away: false,
             is_lossless: false,
@@ -281,7 +282,7 @@ impl<'s> Attempt<'s> {
         self.warn_of_unknown_field(&reply.shape);
         let mut subscribed = reply.subscribed;
         if let Some(age) = reply.age {
-            let since = self.since(age);
+            let since = self.choose_start(age);
             if since == Since::First {
                 subscribed.start = 0;
             }
@@ -331,7 +332,8 @@ impl<'s> Attempt<'s> {
             }
         } else {
             reader.stop(VarInt::from_u32(reason.code));
-            // The items of a consumer that shares the stream go to the others meanwhile.
+            // A consumer that shares the stream misses nothing while it is away, because its items
+            // go to the other consumers.
             self.was_away = self.is_lossless && self.shared.share.is_none() && pauses.check();
         }
         drop(offset);
@@ -343,9 +345,10 @@ impl<'s> Attempt<'s> {
     /// Records how the attempt ended. If the worker should keep reconnecting, returns the time from
     /// which `RECONNECT_WINDOW` is measured.
     fn record(&self, ended: Ended, reconnecting_since: Option<Instant>) -> Option<Instant> {
-        // This worker asks again after the end of a stream, in case the node has a new producer. A node
-        // that is shutting down may give any answer or none, which does not change what has arrived.
-        if matches!(ended, Ended::Refused(why) if why.is_none_or(|it| !OBJECTIONS.contains(&it)))
+        // After a stream has ended, this worker subscribes again in case the node has a new
+        // producer. A node that is shutting down may refuse for any reason or not answer. The
+        // stream has still arrived in full, so keep the state `Ended`.
+        if matches!(ended, Ended::Refused(why) if why.is_none_or(|reason| !CONSUMER_REFUSALS.contains(&reason)))
             && self.shared.sources.state(&self.producer) == Some(SourceState::Ended)
         {
             return None;
@@ -390,11 +393,11 @@ impl<'s> Attempt<'s> {
 
     /// Decides where the subscription starts: at the producer's first item if this consumer is at
     /// least as old as the producer (`age`), or else at its next item.
-    fn since(&self, age: Duration) -> Since {
+    fn choose_start(&self, age: Duration) -> Since {
         let mut own_age = self.shared.since.elapsed();
         // The producer measured `age` earlier in the handshake, so this consumer can seem to be the
         // older one when it is not. A consumer that asks for history expects to have joined late,
-        // so resolve the doubt that way by subtracting the handshake time from its age.
+        // so favour that outcome by subtracting the handshake time from its age.
         if self.shared.config.criteria.history() > 0 {
             own_age = own_age.saturating_sub(self.started.elapsed());
         }
@@ -411,17 +414,18 @@ impl<'s> Attempt<'s> {
     ) -> Result<mosaik_peers::transport::links::Opened, LinkError> {
         let mut nested = None;
         loop {
-            let opened = self.greet(resume, nested.clone()).await?;
-            // A producer whose type nests unions has refused the flat form.
+            let opened = self.send_handshake(resume, nested.clone()).await?;
+            // If the producer's type nests unions, it has refused the flat form. Retry once with
+            // the nested form.
             let reply = Reply::from_versioned(&opened.reply, opened.reply.len()).ok();
-            match reply.and_then(|it| self.shared.wanted.nested_for(&it.shape)) {
+            match reply.and_then(|reply| self.shared.wanted.nested_for(&reply.shape)) {
                 form @ Some(_) if nested.is_none() => nested = form,
                 _ => return Ok(opened),
             }
         }
     }
 
-    async fn greet(
+    async fn send_handshake(
         &self,
         resume: Option<Resume>,
         nested: Option<Arc<Shape>>,
@@ -465,7 +469,7 @@ impl<'s> Attempt<'s> {
             Cause::OurType,
             &mismatch.to_string(),
         );
-        if !self.differs {
+        if !self.has_reported_mismatch {
             let producer = self.producer.fmt_short();
             let stream = self.shared.subject.label();
             warn!(%producer, %stream, "this consumer's type cannot read the producer's: {mismatch}");
@@ -508,7 +512,7 @@ impl<'s> Attempt<'s> {
         // A new session id means that the producer has restarted, so treat it as a new producer.
         let is_new = resume.is_none_or(|last| last.subscribed.session != subscribed.session);
         if is_new {
-            self.cannot_resume();
+            self.report_gap_if_away();
         }
         self.was_away = false;
         self.shared
@@ -630,7 +634,7 @@ impl<'s> Attempt<'s> {
                 .await
                 .is_ok()
             {
-                reporter.got(bytes);
+                reporter.add_received_bytes(bytes);
                 return;
             }
             // The queue is still full. If the application is still taking items, send a report, so
@@ -650,7 +654,8 @@ impl<'s> Attempt<'s> {
         }
     }
 
-    /// A misspelled field is null in every item, so the stream would merely look quiet.
+    /// Warns if the criteria test a field that the producer's items lack. A misspelled field is
+    /// null in every item, so the stream would otherwise just look quiet.
     fn warn_of_unknown_field(&self, offered: &[u8]) {
         let config = &self.shared.config;
         if !config.criteria.wants_everything()
@@ -665,7 +670,7 @@ impl<'s> Attempt<'s> {
     }
 
     /// Returns the close reason for an attempt that the consumer cancelled.
-    fn dropped(&self) -> ApplicationClose {
+    fn cancel_reason(&self) -> ApplicationClose {
         match &self.admission.borrow().unwanted {
             Some(Unwanted::Denied(why)) => not_allowed(why),
             Some(Unwanted::Other) => NotAllowed.into(),
@@ -674,8 +679,9 @@ impl<'s> Attempt<'s> {
         }
     }
 
-    /// Reports a gap if this process was away, because its producer can no longer do so.
-    fn cannot_resume(&mut self) {
+    /// Reports a gap if this process was suspended and the subscription cannot be resumed. The
+    /// producer can no longer report that gap itself.
+    fn report_gap_if_away(&mut self) {
         if std::mem::take(&mut self.was_away) {
             self.missed(0, true);
         }
@@ -736,7 +742,10 @@ impl Drop for Attempt<'_> {
         }
         self.shared.update_online();
         let outcome = self.outcome.take();
-        let dropped = || self.connected.then(|| self.disconnected(self.dropped()));
+        let dropped = || {
+            self.connected
+                .then(|| self.disconnected(self.cancel_reason()))
+        };
         if let Some(outcome) = outcome.or_else(dropped) {
             self.shared.emit(outcome);
         }

@@ -309,7 +309,9 @@ mod tests {
 
             let refusal = subscribe(resume).err();
             assert_eq!(refusal, Some(StreamNotFound::REASON), "case {case}");
-            let delivered = producer.outcome().map(|it| (it.consumers, it.left));
+            let delivered = producer
+                .outcome()
+                .map(|delivered| (delivered.consumers, delivered.left));
             assert_eq!(delivered, Ok((1, 0)), "case {case}");
         }
     }

@@ -62,14 +62,14 @@ pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Record {
+struct LagRecord {
     activity: u64,
-    stuck: u32,
-    behind: u32,
+    stalled_checks: u32,
+    lagging_checks: u32,
 }
 
 #[derive(Default)]
-struct LagDetector(HashMap<SubscriptionId, Record>);
+struct LagDetector(HashMap<SubscriptionId, LagRecord>);
 
 impl LagDetector {
     /// Checks a full queue and returns the subscriptions to disconnect.
@@ -88,21 +88,23 @@ impl LagDetector {
             let known = self.0.get(&one.id);
             let mut record = known.copied().unwrap_or_default();
             let moved = known.is_none_or(|known| known.activity != one.activity);
-            record.stuck = if holds_up && !moved {
-                record.stuck + 1
+            record.stalled_checks = if holds_up && !moved {
+                record.stalled_checks + 1
             } else {
                 0
             };
             // A large item takes a long time to send. So do not count a consumer as lagging if more
             // than half of its backlog, measured in bytes, has already been written.
-            let has_half = one.part_bytes > one.lag_bytes / 2;
-            record.behind = if holds_up && someone_keeps_up && !has_half {
-                record.behind + 1
+            let is_half_written = one.part_bytes > one.lag_bytes / 2;
+            record.lagging_checks = if holds_up && someone_keeps_up && !is_half_written {
+                record.lagging_checks + 1
             } else {
                 0
             };
             record.activity = one.activity;
-            if record.stuck >= MAX_STALLED_CHECKS || record.behind >= MAX_LAGGING_CHECKS {
+            if record.stalled_checks >= MAX_STALLED_CHECKS
+                || record.lagging_checks >= MAX_LAGGING_CHECKS
+            {
                 slow.push(one.id);
             } else {
                 records.insert(one.id, record);

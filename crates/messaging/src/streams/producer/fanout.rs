@@ -70,7 +70,8 @@ struct Subscription {
     own_bytes: usize,
     /// Whether the subscription has a filter. If so, it reads from `own`, not the shared queue.
     is_filtered: bool,
-    /// Whether the consumer shares its items with others, so that only its pool can hold senders up.
+    /// Whether the consumer shares its items with others. If so, its pool's queue can block
+    /// senders, but its own queue cannot.
     is_worker: bool,
     /// How many items had been pushed to the shared queue when this subscription began.
     joined: u64,
@@ -111,14 +112,14 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    const fn has_room(self, items: usize, bytes: usize) -> bool {
+    const fn accepts_more(self, items: usize, bytes: usize) -> bool {
         items == 0 || (items < self.items && bytes < self.bytes)
     }
 
     /// Returns how many bytes a consumer may leave unconfirmed. A single large item may exceed
     /// this limit.
     fn unconfirmed_bytes(self) -> usize {
-        // On a long path, one lost confirmation would stall a smaller window for a round trip.
+        // With a long round trip, one lost confirmation would stall a smaller window for that long.
         self.bytes.saturating_mul(2).max(UNCONFIRMED_BYTES_MIN)
     }
 }
@@ -202,22 +203,22 @@ impl Fanout {
         !self.has_full_pool
             && self
                 .capacity
-                .has_room(shared, self.ring_bytes + self.open.len())
+                .accepts_more(shared, self.ring_bytes + self.open.len())
             && (self.filtered == 0
                 || self.subscriptions.values().all(|one| {
-                    one.is_worker || self.capacity.has_room(one.own.len(), one.own_bytes)
+                    one.is_worker || self.capacity.accepts_more(one.own.len(), one.own_bytes)
                 }))
     }
 
     /// Returns how many readers need a new chunk: one per unfiltered subscription, and one more
     /// while items are kept for consumers that have yet to subscribe.
-    fn followers(&self) -> usize {
+    fn reader_count(&self) -> usize {
         self.unfiltered + usize::from(self.holds_first)
     }
 
     /// Queues a frame for all unfiltered subscriptions. Large frames are shared instead of copied.
     pub(super) fn push(&mut self, frame: &mut FrameSource<'_>, wake: &mut Vec<Waker>) {
-        if self.followers() == 0 {
+        if self.reader_count() == 0 {
             // Nobody needs the item, but advance the offset anyway, so that a consumer that
             // reconnects can learn how many items it missed.
             self.head += 1;
@@ -301,7 +302,7 @@ impl Fanout {
             payload,
             first: self.head,
             items,
-            pending: self.followers(),
+            pending: self.reader_count(),
         });
     }
 
@@ -348,9 +349,9 @@ impl Fanout {
         (id, writer_state)
     }
 
-    /// Notes the number and size of the items in each queue of workers.
+    /// Records whether any pool of workers is full, given the number and size of each pool's items.
     pub(super) fn set_pools(&mut self, mut pools: impl Iterator<Item = (usize, usize)>) {
-        self.has_full_pool = pools.any(|(items, bytes)| !self.capacity.has_room(items, bytes));
+        self.has_full_pool = pools.any(|(items, bytes)| !self.capacity.accepts_more(items, bytes));
     }
 
     /// Removes a subscription; returns how many items were ever offered to it.
@@ -363,13 +364,13 @@ impl Fanout {
             self.filtered -= 1;
         } else {
             self.unfiltered -= 1;
-            self.pass(subscription.cursor, self.head);
+            self.release_range(subscription.cursor, self.head);
         }
         Some(offered)
     }
 
     /// Records that one reader is done with items `from..to`, and frees chunks that nobody needs.
-    fn pass(&mut self, from: u64, to: u64) {
+    fn release_range(&mut self, from: u64, to: u64) {
         let at = self.ring.partition_point(|chunk| chunk.first < from);
         for chunk in self
             .ring
@@ -488,7 +489,7 @@ impl Fanout {
                 }
             }
             subscription.cursor = batch.upto;
-            self.pass(from, batch.upto);
+            self.release_range(from, batch.upto);
         }
     }
 
@@ -505,7 +506,8 @@ impl Fanout {
         }
     }
 
-    /// Ends a subscription and wakes its writer, which reads `reason` from [`Fanout::disconnect_reason`].
+    /// Ends a subscription and wakes its writer, which reads `reason` from
+    /// [`Fanout::disconnect_reason`].
     pub(super) fn disconnect(&mut self, id: SubscriptionId, reason: Reason, wake: &mut Vec<Waker>) {
         if let Some(subscription) = self.subscriptions.get_mut(&id) {
             subscription.disconnect.get_or_insert(reason);

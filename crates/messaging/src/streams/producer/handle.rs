@@ -49,8 +49,8 @@ use {
 /// they got everything.
 ///
 /// As a [`Sink`]: `send` waits while the producer is offline or its buffer is full, and resolves
-/// when the buffer has accepted the item. `flush` does nothing more. `close` waits until the remaining
-/// consumers have confirmed everything that was accepted. It fails with [`Error::Closed`]
+/// when the buffer has accepted the item. `flush` does nothing more. `close` waits until the
+/// remaining consumers have confirmed everything that was accepted. It fails with [`Error::Closed`]
 /// if a consumer is missing items. With `disconnect_lagging(true)`, loss is expected, and only
 /// [`Producer::finish`] reports it.
 ///
@@ -340,7 +340,7 @@ impl<D: Datum> Sink<D> for Producer<D> {
         self.closing = None;
         let config = self.config();
         if !is_delivered && !config.disconnect_lagging {
-            // The error cannot say why.
+            // Log the cause, because the error cannot carry it.
             warn!(stream = %self.core.shared.subject.label(), "closed, but a consumer is missing items");
             return Poll::Ready(Err(Error::Closed(None)));
         }

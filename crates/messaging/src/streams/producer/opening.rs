@@ -14,7 +14,7 @@ const DISCOVERY_DELAY: Duration = Duration::from_millis(200);
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a new producer keeps its first items after it has stopped waiting for the known
 /// consumers, in case it discovers another. A full buffer releases the items earlier.
-const LINGER: Duration = Duration::from_secs(2);
+const FIRST_ITEMS_GRACE: Duration = Duration::from_secs(2);
 
 /// Counts subscription attempts per peer. Each consumer on a peer subscribes separately, so
 /// the count can be compared with the number of consumers that the peer advertises.
@@ -62,7 +62,7 @@ pub(super) async fn run(streams: &Streams, shared: &Shared) {
     shared.allow_first_release();
     tokio::select! {
         () = shared.closed() => {}
-        () = tokio::time::sleep(LINGER) => {}
+        () = tokio::time::sleep(FIRST_ITEMS_GRACE) => {}
     }
 }
 

@@ -1,12 +1,14 @@
-//! Decides how long a lossless producer keeps the place of a consumer that is away.
+//! Decides how long a lossless producer waits for a disconnected consumer to resume.
 //!
-//! A place is a disconnected subscription with its unconfirmed items. It fills the producer's
-//! buffer like a consumer that does not read, so the resume window limits how long it may hold up
-//! the program. A producer that is offline cannot send anyway, so that time does not count. With
-//! the default `online_when`, the only consumer can therefore stay away for any length of time.
+//! The producer keeps the disconnected subscription with its unconfirmed items. That subscription
+//! fills the buffer like a consumer that does not read, so the resume window limits how long it may
+//! block the program. Time in which the producer is offline does not count, because it cannot send
+//! anyway. With the default `online_when`, the only consumer can therefore stay away for any length
+//! of time.
 //!
-//! A program that waits for the end of its stream must not wait for a dead consumer forever, so
-//! that time counts, unless the only consumer's process is known to be merely suspended.
+//! Time in which the program waits for the end of its stream does count, so that it never waits
+//! forever for a dead consumer. The exception is an only consumer whose process is known to be
+//! merely suspended.
 
 use {
     super::shared::{STALL_TIMEOUT, Subscription},
@@ -16,17 +18,18 @@ use {
 
 /// The default of [`Builder::with_resume_window`](super::Builder::with_resume_window).
 pub(super) const RESUME_WINDOW: Duration = Duration::from_secs(10);
-/// Maximum number of places that a producer keeps for longer than [`RESUME_WINDOW`].
-pub(super) const MAX_LONG_PLACES: usize = 256;
+/// Maximum number of disconnected consumers for which a producer waits longer than
+/// [`RESUME_WINDOW`].
+pub(super) const MAX_EXTENDED_WAITS: usize = 256;
 /// Time is counted in steps of this length, so that a pause of this process is not held against
 /// the consumer.
-const STEP: Duration = Duration::from_millis(250);
+const TIME_STEP: Duration = Duration::from_millis(250);
 
 /// Resolves when the producer should stop waiting for the consumer of `subscription`.
 pub(super) async fn expired(discovery: &Discovery, subscription: &Subscription) {
     let shared = &subscription.shared;
     let window = shared.config.resume_window;
-    let Ok(_long) = shared.long_places.try_acquire() else {
+    let Ok(_permit) = shared.extended_waits.try_acquire() else {
         return tokio::time::sleep(window.min(RESUME_WINDOW)).await;
     };
     let pid = discovery.pid_of(subscription.peer).await;
@@ -36,7 +39,7 @@ pub(super) async fn expired(discovery: &Discovery, subscription: &Subscription) 
             if away >= window || shutting_down >= STALL_TIMEOUT {
                 return;
             }
-            shutting_down += STEP;
+            shutting_down += TIME_STEP;
         }
         let holds_up = if shared.is_ending() {
             !(shared.has_one_consumer() && pid.is_some_and(is_suspended))
@@ -47,14 +50,15 @@ pub(super) async fn expired(discovery: &Discovery, subscription: &Subscription) 
             if held_up >= window {
                 return;
             }
-            held_up += STEP;
+            held_up += TIME_STEP;
         }
-        away += STEP;
-        tokio::time::sleep(STEP).await;
+        away += TIME_STEP;
+        tokio::time::sleep(TIME_STEP).await;
     }
 }
 
-/// Logs the items that an expired place held. A closed producer does that for every subscription.
+/// Logs the unconfirmed items of a subscription whose resume window has ended. Logs nothing if the
+/// producer is closed, because that already logs the losses of every subscription.
 pub(super) fn warn_lost(subscription: &Subscription) {
     let Subscription {
         shared, id, peer, ..

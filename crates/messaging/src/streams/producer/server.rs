@@ -86,7 +86,7 @@ async fn admit(
         .map(|greeting| (greeting, None))
         .or_else(|_| {
             Share::from_versioned(&incoming.greeting, limits.greeting_bytes)
-                .map(|it| (it.subscribe, Some(it.name)))
+                .map(|share| (share.subscribe, Some(share.name)))
         })
         .map_err(|_| (None, ProtocolViolation::REASON))?;
     let serving: Vec<Registered> = {
@@ -142,7 +142,8 @@ async fn admit(
     if !incoming.is_connected() {
         return Err(refuse(NotAllowed::REASON));
     }
-    // Criteria see flat values, so a path through a nested union would silently select nothing.
+    // Criteria are evaluated on flat values, so a path through a nested union would silently select
+    // nothing. Offer the nested form only if the flat one has every field of the criteria.
     let nested = offered.nested_for(&greeting.shape).filter(|_| {
         offered
             .shape()
@@ -239,14 +240,14 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
         let why = "disconnected because it did not keep up";
         streams.refused(&shared.subject, &subscription.peer, Cause::TooSlow, why);
     }
-    let keeps_place = if is_worker {
+    let awaits_return = if is_worker {
         shared.detach_worker(subscription.id, ended)
     } else {
         ended == Ended::Lost && shared.detach(subscription.id)
     };
     // Go offline only now, so that a successor gets this worker's items before any later ones.
     drop(channel);
-    if keeps_place {
+    if awaits_return {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,
             () = place::expired(&streams.0.discovery, &subscription) => place::warn_lost(&subscription),
@@ -307,7 +308,7 @@ async fn run_subscription(
     }
     match share {
         Some(_) => shared.start_worker(subscription, Since::from_byte(since[0])),
-        None => shared.since(subscription, Since::from_byte(since[0])),
+        None => shared.rewind_if_first(subscription, Since::from_byte(since[0])),
     }
     shared.arrivals.add(subscription.peer);
     let admitted_by = peer.update_version();

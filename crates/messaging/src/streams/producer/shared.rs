@@ -12,7 +12,7 @@ use {
         builder::ProducerConfig,
         fanout::{Capacity, Fanout, FrameSource, SubscriptionId},
         opening::Arrivals,
-        place::MAX_LONG_PLACES,
+        place::MAX_EXTENDED_WAITS,
         stall::Stall,
         tally::{Loss, Tally},
     },
@@ -81,8 +81,8 @@ pub(in crate::streams) struct Shared {
     pub(super) policy: Policy,
     pub(super) session: u64,
     pub(super) state: Mutex<State>,
-    /// Whether the last push left the producer online and with capacity. It saves `poll_capacity` the
-    /// lock, and is written only under that lock.
+    /// Whether the last push left the producer online and with capacity. This lets `poll_capacity`
+    /// skip the lock on `state`. It is written only under that lock.
     has_capacity: AtomicBool,
     pub(super) channels: ChannelsSender,
     pub(super) admissions: Arc<Admissions>,
@@ -97,12 +97,13 @@ pub(in crate::streams) struct Shared {
     /// Set by `Producer::end_early` to mark the stream as incomplete.
     pub(super) ends_early: AtomicBool,
     /// Limits the number of disconnected consumers that are waited for beyond the default time.
-    pub(super) long_places: Semaphore,
+    pub(super) extended_waits: Semaphore,
     /// Has a receiver for each handle that waits in [`Shared::confirmed`].
     flushes: watch::Sender<()>,
     /// Notified when a consumer has confirmed all its items.
     confirmed: Notify,
-    /// Notified when the program begins to wait for consumers, as when a sender finds the queue full.
+    /// Notified when the program begins to wait for consumers, as when a sender finds the queue
+    /// full.
     pub(super) refused: Notify,
     ended: Notify,
     closing: Notify,
@@ -115,7 +116,7 @@ pub(super) struct State {
     pub(super) fanout: Fanout,
     online: bool,
     senders: Vec<Waker>,
-    /// When the program began to wait for consumers, unless a sender has found room since.
+    /// When the program began to wait for consumers. Cleared when a sender finds capacity.
     pub(super) blocked_since: Option<Instant>,
     filtered: Vec<FilteredSubscription>,
     history: History,
@@ -206,7 +207,7 @@ impl Shared {
             was_online: watch::Sender::new(online),
             shutting_down: watch::Sender::new(false),
             ends_early: AtomicBool::new(false),
-            long_places: Semaphore::new(MAX_LONG_PLACES),
+            extended_waits: Semaphore::new(MAX_EXTENDED_WAITS),
             flushes: watch::Sender::new(()),
             confirmed: Notify::new(),
             channels,
@@ -278,7 +279,7 @@ impl Shared {
     pub(super) fn stall(&self) -> Option<Stall> {
         let state = self.state.lock();
         let duration = state.blocked_since?.elapsed();
-        // A closed producer is offline.
+        // A closed producer is offline, so this early return does not apply to it.
         if state.online && state.fanout.has_capacity() && self.flushes.receiver_count() == 0 {
             return None;
         }
@@ -308,7 +309,8 @@ impl Shared {
                     && state.fanout.is_confirmed()
                     && state.pools.queued() == 0
                 {
-                    // The tally lacks the gaps of consumers that are still subscribed.
+                    // Check the open subscriptions too, because the tally has only those that have
+                    // ended.
                     let has_gap = state.infos.values().any(|info| !info.loss.is_nothing());
                     return !has_gap && state.tally.outcome().is_ok();
                 }
@@ -459,12 +461,13 @@ impl State {
         infos.any(|(id, info)| *id == name || info.continues == Some(name))
     }
 
-    /// Checks that a subscription can begin, where `resume` is of this producer's session.
+    /// Checks that a subscription can begin. `resume` must be from this producer's session.
     ///
-    /// [`Shared::serves`] is asked before admission, and the resumed subscription may have ended since.
-    /// Another one would count its consumer twice, and as having missed items.
+    /// [`Shared::serves`] runs before admission, and the subscription to resume may have ended
+    /// since then. A new subscription would count that consumer twice, and as having missed items.
     fn check_open(&self, resume: Option<&Resume>) -> Result<(), Reason> {
-        let is_late = !self.fanout.holds_first() || resume.is_some_and(|it| !self.holds(it));
+        let is_late =
+            !self.fanout.holds_first() || resume.is_some_and(|resume| !self.holds(resume));
         if self.fanout.is_closed() && is_late {
             return Err(StreamNotFound::REASON);
         }

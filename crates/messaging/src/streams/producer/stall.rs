@@ -1,4 +1,4 @@
-//! Names the consumer that holds up a producer.
+//! Logs which consumer is blocking a producer.
 
 use {
     super::shared::{STALL_TIMEOUT, Shared},

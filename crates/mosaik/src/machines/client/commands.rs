@@ -25,10 +25,11 @@ use {
     },
 };
 
-/// The task yields so that the callers of the last batch can join the next, until this many yields in
-/// a row have brought no command.
+/// The task yields so that the callers of the last batch can join the next one. It stops after this
+/// many consecutive yields without a new command.
 const MAX_IDLE_YIELDS: usize = 8;
-/// A batch lasts until its last command's deadline, which is at most this much after its first one's.
+/// The maximum difference between the deadlines of a batch's commands. The batch is retried until
+/// the latest of them.
 const DEADLINE_SPREAD: Duration = Duration::from_millis(250);
 
 /// Encodes a command for a version, which may change while the command waits.
@@ -144,11 +145,13 @@ struct BatchRoute<'a> {
     connection: &'a Connection,
     session: &'a mut Session,
     waiting: &'a mut [Waiting],
-    /// How many of the waiting commands the batch has. A repeat must have the same ones.
+    /// The number of waiting commands that are in the batch. Fixed by the first attempt, because a
+    /// repeat must have the same commands.
     count: Option<usize>,
-    /// How often the machine's data had been replaced when the commands were last sent, if they were.
+    /// How often the machine's data had been replaced when the commands were last sent. `None`
+    /// until they are sent.
     resets: Option<u64>,
-    /// Set if more commands have run than the answer had room for.
+    /// Set if more commands have run than the answer had outcomes.
     rest: Option<Sent>,
 }
 
@@ -176,14 +179,15 @@ impl Route for BatchRoute<'_> {
     type Answer = Vec<Outcome>;
     type Error = Error;
 
-    async fn connect(&mut self, patience: Duration) -> Result<(PeerId, Repeat), Refusal> {
-        let member = self.connection.member(patience).await?;
+    async fn connect(&mut self, attempt_timeout: Duration) -> Result<(PeerId, Repeat), Refusal> {
+        let member = self.connection.member(attempt_timeout).await?;
         Ok((member, Repeat::Idempotently))
     }
 
     async fn send(&mut self, member: PeerId, is_repeat: bool) -> Result<Vec<Outcome>, Refusal> {
         let (connection, types) = (self.connection, self.connection.active()?);
-        // An attempt that has timed out while it confirmed the version has sent no command.
+        // An earlier attempt that timed out while confirming the version sent no command, so this
+        // one is not a repeat.
         let is_repeat = is_repeat && self.resets.is_some();
         let orders = self.encode(&types);
         if !is_repeat && orders.iter().all(Result::is_err) {
@@ -195,7 +199,8 @@ impl Route for BatchRoute<'_> {
                 .collect());
         }
         let (index, resets) = connection.progress();
-        // An index from before a restore cannot show whether the session has been forgotten since.
+        // Do not repeat a batch after a restore. An index from before it cannot show whether the
+        // session has been forgotten since.
         if self.resets.replace(resets) != Some(resets) && is_repeat {
             return Err(Refusal::rejected("the machine has been restored", ""));
         }
@@ -263,7 +268,8 @@ impl Sent {
         Ok(outcomes.collect())
     }
 
-    /// Appends the unsent outcomes to `outcomes`. Only the member that has answered has them.
+    /// Fetches the unsent outcomes and appends them to `outcomes`. Only the member that answered
+    /// the batch has them.
     async fn fetch(
         mut self,
         connection: &Connection,
@@ -285,7 +291,8 @@ impl Sent {
             Ok(Err(refusal)) => Error::from(refusal.uncertain(false)).to_string(),
             Err(_) => "the time is up".to_owned(),
         };
-        // The member may have refused a command, so that not even its running is certain.
+        // The member may have refused a command, so it is not even certain that the command has
+        // run.
         let lost = Error::from(Refusal::unconfirmed(format!(
             "the outcome did not arrive: {cause}"
         )));

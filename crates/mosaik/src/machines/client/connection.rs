@@ -38,19 +38,20 @@ const TIMING: Timing = Timing {
     stagger: Duration::from_millis(50),
     head_start: Duration::from_millis(100),
 };
-/// How long a member has to answer at first. A command that is sent again takes effect once.
-const ATTEMPT: Duration = Duration::from_secs(1);
-/// Longer than any attempt.
+/// The timeout of the first attempt. Retrying is safe, because a repeated command takes effect
+/// once.
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of the underlying call, which is longer than that of any attempt.
 const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 /// How long a client stays with a member that does not lead, before it looks for the leader again.
-const DETOUR: Duration = Duration::from_secs(1);
+const LEADER_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Encodes a request for a version.
 pub(in crate::machines) type Prepare = Box<dyn FnMut(&Types) -> Result<Request, Error> + Send>;
 
 #[derive(Default)]
-struct Known {
+struct ConnectionState {
     /// The member that has completed a handshake, and when.
     member: Option<(PeerId, Instant)>,
     /// The member that failed last, which is asked last.
@@ -65,9 +66,10 @@ struct Known {
 
 pub(in crate::machines) struct Connection {
     pub(super) name: String,
-    /// `None` is for the whole machine.
+    /// The shard to connect to, or `None` for the whole machine.
     pub(super) shard: Option<Shard>,
-    /// The number of shards in the latest reply about any of them, or 0.
+    /// The machine's number of shards as of the latest reply, or 0 if unknown. The connections to
+    /// all its shards share this.
     count: Arc<AtomicU32>,
     pub(super) discovery: Discovery,
     locator: Arc<Locator>,
@@ -79,7 +81,7 @@ pub(in crate::machines) struct Connection {
     /// Whether this node has a role, and so uses only its servers.
     needs_servers: bool,
     is_server: bool,
-    known: Mutex<Known>,
+    known: Mutex<ConnectionState>,
 }
 
 /// Returns the timeouts of a request that a member may hold for `waiting`.
@@ -87,7 +89,7 @@ pub(in crate::machines) fn timeouts(total: Duration, waiting: Duration) -> Timeo
     Timeouts {
         total,
         is_strict: waiting.is_zero(),
-        attempt: Backoff::new(ATTEMPT + waiting, CALL_TIMEOUT / 2),
+        attempt: Backoff::new(FIRST_ATTEMPT_TIMEOUT + waiting, CALL_TIMEOUT / 2),
         retry_delay: RETRY_DELAY,
     }
 }
@@ -156,8 +158,8 @@ impl Connection {
     }
 
     /// Makes one handshake, which shows that a member serves.
-    pub(in crate::machines) async fn greet(&self) -> Result<(), Refusal> {
-        self.member(ATTEMPT).await.map(drop)
+    pub(in crate::machines) async fn check_reachable(&self) -> Result<(), Refusal> {
+        self.member(FIRST_ATTEMPT_TIMEOUT).await.map(drop)
     }
 
     fn other_shards(&self, count: u32) -> Error {
@@ -184,7 +186,7 @@ impl Connection {
         (known.index, known.history.resets + known.lineage.1)
     }
 
-    /// Fails unless this node accepts `member` as one of the machine's.
+    /// Fails unless this node trusts `member` as a member of the machine.
     async fn check(&self, member: PeerId) -> Result<(), Refusal> {
         let untrusted = |why: String| {
             Refusal::unreachable(format!("node {} is not trusted: {why}", member.fmt_short()))
@@ -238,7 +240,8 @@ impl Connection {
         Ok(response)
     }
 
-    /// Checks that a response is from this node's cluster and this handle's data, and notes it.
+    /// Checks that a response comes from this node's cluster and from the data that this handle has
+    /// used, and then updates the connection's state from it.
     fn accept(
         &self,
         member: PeerId,
@@ -263,31 +266,32 @@ impl Connection {
         if let Some(active) = response.versions.last() {
             known.active = Some(active.clone());
         }
-        let is_detour = response
+        let has_other_leader = response
             .leader
             .is_some_and(|leader| leader != node(&member));
-        known
-            .member
-            .take_if(|(chosen, since)| *chosen == member && is_detour && since.elapsed() >= DETOUR);
+        known.member.take_if(|(chosen, since)| {
+            *chosen == member && has_other_leader && since.elapsed() >= LEADER_SEARCH_INTERVAL
+        });
         Ok(())
     }
 
-    /// Returns the chosen member, after handshakes if there is none.
+    /// Returns the chosen member. If there is none, chooses one by making handshakes.
     #[mosaik_macros::precompiled]
-    pub(super) async fn member(&self, patience: Duration) -> Result<PeerId, Refusal> {
+    pub(super) async fn member(&self, attempt_timeout: Duration) -> Result<PeerId, Refusal> {
         wire::check(&self.name, 1)?;
         if self.discovery.tasks().is_cancelled() {
             return Err(Refusal::object(Error::Closed));
         }
         let failed = match &*self.known.lock() {
-            Known {
+            ConnectionState {
                 member: Some((member, _)),
                 ..
             } => return Ok(*member),
             known => known.failed,
         };
         let mut members: Vec<_> = self.caller.candidates().borrow().keys().copied().collect();
-        // A node without a role could have founded a copy of its own beside the servers' machine.
+        // Use only servers if there are any, or if this node needs them. A node without a role
+        // could have founded its own copy beside the servers' machine.
         let local = self.discovery.links().local_id();
         let is_server = |peer: &PeerId| {
             self.locator.advert(peer).is_some() || self.needs_servers && *peer == local
@@ -299,7 +303,7 @@ impl Connection {
         let located = self
             .locator
             .find(TIMING, members, false, |member, all| async move {
-                let hello = timeout(patience, self.ask(member, None, Request::Hello)).await;
+                let hello = timeout(attempt_timeout, self.ask(member, None, Request::Hello)).await;
                 match hello.unwrap_or_else(|_| Err(Refusal::unreachable("no member answers"))) {
                     Ok(hello) => (handshakes::rank_answer(member, hello.leader, &all), None),
                     Err(refusal) => (handshakes::rank_refusal(&refusal), Some(refusal)),
@@ -314,7 +318,7 @@ impl Connection {
             };
             refusals.push(refusal);
         }
-        // Silence says the least.
+        // Report an unreachable member only as a last resort, because that explains the least.
         refusals.sort_by_key(|refusal| refusal.kind == Kind::Unreachable);
         let refusal = foreign.map(Refusal::from).or(refusals.into_iter().next());
         Err(refusal.unwrap_or_else(|| {
@@ -355,7 +359,7 @@ impl Connection {
         Ok(client::request(&mut route, timeouts).await?)
     }
 
-    /// Fails unless `types` is the active version, as of every earlier activation.
+    /// Fails unless `types` is the active version. The check reflects every earlier activation.
     pub(super) async fn confirm(&self, member: PeerId, types: &Types) -> Result<(), Refusal> {
         let response = self.ask(member, Some(types), Request::Version).await;
         let response = response.map_err(|refusal| refusal.uncertain(false))?;
@@ -381,8 +385,8 @@ impl Route for PlainRoute<'_> {
     type Answer = (Types, Answer);
     type Error = Error;
 
-    async fn connect(&mut self, patience: Duration) -> Result<(PeerId, Repeat), Refusal> {
-        Ok((self.connection.member(patience).await?, self.repeat))
+    async fn connect(&mut self, attempt_timeout: Duration) -> Result<(PeerId, Repeat), Refusal> {
+        Ok((self.connection.member(attempt_timeout).await?, self.repeat))
     }
 
     async fn send(&mut self, member: PeerId, _: bool) -> Result<(Types, Answer), Refusal> {

@@ -1,7 +1,7 @@
 //! [`Client`]: uses a machine without a replica.
 //!
-//! The `connection` chooses a member, and has the route of requests that are harmless to repeat.
-//! `commands` has the route of batches, and `outputs` the reader.
+//! `connection` chooses a member and sends the requests that are harmless to repeat. `commands`
+//! sends batches of commands, and `outputs` has the reader.
 
 mod commands;
 mod connection;
@@ -49,15 +49,18 @@ pub type ClientOf<M> = Client<
     <M as Machine>::Answer,
 >;
 
-/// Executes commands `C` with outcomes `O`, and queries `Q` with answers `A`, on a machine's members.
+/// Executes commands `C` with outcomes `O`, and queries `Q` with answers `A`, on a machine's
+/// members.
 ///
 /// A client needs only these four types, and converts them to and from the active version's by the
 /// names of fields and variants. With the default, [`Value`], it uses any machine.
 ///
-/// Clones share one queue. Commands are applied in the order in which they were sent, and at most once
-/// each, although the client repeats them through other members. Concurrent commands share commits.
+/// Clones share one queue. Commands are applied in the order in which they were sent, and at most
+/// once each, although the client repeats them through other members. Concurrent commands share
+/// commits.
 ///
-/// The [module](super) has an example. If the machine has shards, execute and query through [`shard`](Self::shard).
+/// The [module](super) has an example. If the machine has shards, execute and query through
+/// [`shard`](Self::shard).
 ///
 /// # Cancel safety
 /// `query` and `types` are cancel safe. A command that has been sent, and an activation, may take
@@ -123,8 +126,8 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
 
     /// Returns the client of the shard that owns `key`. A machine without shards has one.
     ///
-    /// Only the first call waits, for a member to tell the number of shards. All clients that this one
-    /// returns for a shard share one queue.
+    /// Only the first call waits, for a member to tell the number of shards. All clients that this
+    /// one returns for a shard share one queue.
     pub async fn shard(&self, key: &str) -> Result<Self, Error> {
         let count = self.connection.count(self.timeout).await?;
         Ok(self.at(Shard::of(key, count)))
@@ -173,16 +176,16 @@ impl<C, O, Q, A> Client<C, O, Q, A> {
     /// **This cannot be undone**, and builds that lack the version stop from then on.
     ///
     /// # Errors
-    /// Fails with [`Error::VotersLackVersion`] at the timeout, or up to 2 s later. Nothing has changed
-    /// then, and nothing is activated later. Shards are activated separately, so after an error some
-    /// may have the version. Repeat the call then.
+    /// Fails with [`Error::VotersLackVersion`] at the timeout, or up to 2 s later. Nothing has
+    /// changed then, and nothing is activated later. Shards are activated separately, so after an
+    /// error some may have the version. Repeat the call then.
     pub async fn activate(&self, version: u32) -> Result<(), Error> {
         activate_all(&self.connections().await?, version, self.timeout).await
     }
 
     /// Lets shards apply each other's commands again, after one has gone back to an earlier state.
-    /// Returns the number of pairs of shards that had stopped. With credentials, this needs the right
-    /// `manage`.
+    /// Returns the number of pairs of shards that had stopped. With credentials, this needs the
+    /// right `manage`.
     ///
     /// **The commands that took effect on only one side stay that way.**
     pub async fn accept_loss(&self) -> Result<u32, Error> {
@@ -269,8 +272,8 @@ impl_debug! { [O] Execute<O> { .. } }
 
 impl<O: Datum> Execute<O> {
     /// Sets an id, which makes the command safe to repeat from any process, as after
-    /// [`Error::Unknown`]. A repeat is not applied, and gets the first outcome. Another command with the
-    /// same id fails with [`Error::IdInUse`].
+    /// [`Error::Unknown`]. A repeat is not applied, and gets the first outcome. Another command
+    /// with the same id fails with [`Error::IdInUse`].
     ///
     /// The machine remembers an id for two minutes, and after that while it is among the last
     /// 100,000, with up to 16 MiB of outcomes. With credentials, each service
@@ -283,7 +286,8 @@ impl<O: Datum> Execute<O> {
         self
     }
 
-    /// Sends the command now, so that a program can send many in order before it awaits their outcomes.
+    /// Sends the command now, so that a program can send many in order before it awaits their
+    /// outcomes.
     pub fn send(self) -> impl Future<Output = Result<O, Error>> + Send + 'static {
         let submitted = self.queue.submit(self.encode, self.id, self.timeout);
         async move {
@@ -334,7 +338,8 @@ impl Connection {
                 Err(why @ Error::VotersLackVersion { .. }) if Instant::now() < deadline => {
                     lacking = Some(why);
                 }
-                // A last attempt that the deadline has cut short says less than the one before it.
+                // The deadline cut the last attempt short, so the previous attempt's error is more
+                // useful.
                 Err(why @ Error::Unavailable(_)) => return Err(lacking.unwrap_or(why)),
                 Err(why) => return Err(why),
             }

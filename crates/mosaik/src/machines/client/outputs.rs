@@ -29,8 +29,8 @@ const CLOCK_MARGIN_MS: u64 = 60_000;
 
 /// Reads the outputs of a machine once and in order, and then waits for new ones.
 ///
-/// Servers keep the outputs in the topic `NAME.outputs`, whose retention decides how far back a reader
-/// can start. Without servers, the members keep the latest 16,384 outputs, up to 16 MiB.
+/// Servers keep the outputs in the topic `NAME.outputs`, whose retention decides how far back a
+/// reader can start. Without servers, the members keep the latest 16,384 outputs, up to 16 MiB.
 /// Each shard has outputs of [its own](Self::of_shard).
 ///
 /// # Cancel safety
@@ -54,7 +54,8 @@ enum Source<O> {
 }
 
 impl<O> Source<O> {
-    /// Begins with the members, which tell whether there is a topic.
+    /// Returns the initial source, which is the members. Their answer says whether there is a
+    /// topic.
     const fn at(position: &Position) -> Self {
         Self::Members {
             outputs: VecDeque::new(),
@@ -120,8 +121,8 @@ impl<O: Datum> Outputs<O> {
         )
     }
 
-    /// Opens the outputs of the shard with this index, from 0. `config` must have the machine's number
-    /// of shards. Servers keep these outputs in the topic `NAME.outputs.INDEX`.
+    /// Opens the outputs of the shard with this index, from 0. `config` must have the machine's
+    /// number of shards. Servers keep these outputs in the topic `NAME.outputs.INDEX`.
     ///
     /// # Errors
     /// Fails if `config` has no such shard.
@@ -170,8 +171,9 @@ impl<O: Datum> Outputs<O> {
     /// Returns the next output.
     ///
     /// # Errors
-    /// After [`Error::Gap`] and [`Error::Unreadable`], the next call continues with the first remaining
-    /// output that was emitted after the last one. After any other error, it continues where this call was.
+    /// After [`Error::Gap`] and [`Error::Unreadable`], the next call continues with the first
+    /// remaining output that was emitted after the last one. After any other error, it continues
+    /// where this call was.
     pub async fn next(&mut self) -> Result<O, Error> {
         loop {
             let output = match &mut self.source {
@@ -205,7 +207,7 @@ impl<O: Datum> Outputs<O> {
         }
     }
 
-    /// Starts again from a position after a gap at `offset`, and returns the error.
+    /// Moves to the position after a gap at `offset`, restarts reading, and returns the error.
     fn gap(&mut self, offset: u64) -> Error {
         self.position = self.position.after_gap(offset);
         self.source = Source::at(&self.position);
@@ -213,7 +215,7 @@ impl<O: Datum> Outputs<O> {
     }
 
     fn take_page(&mut self, page: Page) -> Result<(), Error> {
-        // A type that can decode none of the outputs must not skip them one by one.
+        // Fail if the type can decode none of the outputs, instead of skipping them one by one.
         for types in &page.types {
             Codec::<O>::new(types.output()).check_mostly_reads("outputs")?;
         }
@@ -253,7 +255,8 @@ impl<O: Datum> Outputs<O> {
         } else if end < position.offset() {
             return Err(self.gap(end));
         } else {
-            // Reading the last output again reveals another history even if that has no further output.
+            // Start at the last output that was already read. That reveals a different history even
+            // if it has no further output.
             position.offset() - 1
         };
         Ok(self.topic.reader(Start::Offset(start)))
@@ -266,9 +269,10 @@ impl<O: Datum> Outputs<O> {
     ) -> Result<Option<Decoded<O>>, Error> {
         let item = match item {
             Ok(item) => item.ok_or(Error::Closed)?,
-            // Retention has removed items. The next item shows whether any of them were due.
+            // Retention has removed items. The next item shows whether this reader missed an
+            // output.
             Err(mosaik_topics::Error::Gap { missed: 1.., .. }) => return Ok(None),
-            // The topic has gone back, and so may the machine have.
+            // The topic has gone back to an earlier state, and the machine may have too.
             Err(
                 mosaik_topics::Error::Gap { first: next, .. }
                 | mosaik_topics::Error::Ahead { next, .. },

@@ -21,9 +21,9 @@ use {
     tokio::sync::{Notify, watch},
 };
 
-/// What the member's tasks ask its replica.
+/// A query from the member's tasks to its replica.
 #[derive(Clone, Debug)]
-pub(super) enum Question {
+pub(super) enum ReplicaQuery {
     Nothing,
     Query(Encoded),
     Outputs(u64),
@@ -38,7 +38,7 @@ pub(super) enum Question {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Finding {
+pub(super) enum ReplicaAnswer {
     Nothing,
     Reply(Reply),
     /// `None` if the query is not in the active version.
@@ -66,11 +66,11 @@ impl<T: Send + 'static> Datum for Local<T> {
     }
 }
 
-/// What the member's tasks see of its replica without asking.
+/// The replica's state that the member's tasks can read without a query.
 #[derive(Clone, Default)]
 pub(super) struct Published {
     pub(super) status: watch::Sender<Status>,
-    /// The number of entries that have been applied. It changes too often for `status`.
+    /// The number of entries that have been applied. It changes too often to be part of `status`.
     pub(super) index: Arc<AtomicU64>,
     /// Wakes the task that exchanges messages, for each of the machine's shards.
     pub(super) exchanges: Arc<[Notify]>,
@@ -105,7 +105,7 @@ pub(super) struct Adapter {
     replica: Replica,
     published: Published,
     signature: UniqueId,
-    /// What precedes every entry and snapshot. Empty unless the group has had a predecessor.
+    /// The prefix of every entry and snapshot. Empty unless the group has had a predecessor.
     marker: &'static [u8],
     /// Holds the state until the group is converted, with the types that it is converted to.
     predecessor: Option<(Box<dyn Predecessor>, Types)>,
@@ -180,7 +180,8 @@ impl Adapter {
             self.has_converted = true;
             Ok(self.replica.apply(&founding, place))
         };
-        // A converted group may have `PanicPolicy::Skip`, which would leave half a batch applied.
+        // Catch panics here. A converted group may have `PanicPolicy::Skip`, which would leave half
+        // a batch applied.
         catch_unwind(AssertUnwindSafe(apply)).unwrap_or_else(|panic| {
             Err(Halted::Panicked {
                 index: context.committed().index(),
@@ -192,8 +193,8 @@ impl Adapter {
 
 impl StateMachine for Adapter {
     type Command = Raw;
-    type Query = Local<Question>;
-    type QueryResult = Local<Result<Finding, Error>>;
+    type Query = Local<ReplicaQuery>;
+    type QueryResult = Local<Result<ReplicaAnswer, Error>>;
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
@@ -210,7 +211,9 @@ impl StateMachine for Adapter {
                 break;
             }
             match self.run(&command, context) {
-                Ok(Some(reply)) => context.set_result(Local(Ok::<_, Error>(Finding::Reply(reply)))),
+                Ok(Some(reply)) => {
+                    context.set_result(Local(Ok::<_, Error>(ReplicaAnswer::Reply(reply))))
+                }
                 Ok(None) => {}
                 Err(why) => self.failure = Some(why),
             }
@@ -219,29 +222,32 @@ impl StateMachine for Adapter {
         self.publish();
     }
 
-    fn query(&self, Local(question): Local<Question>) -> Self::QueryResult {
+    fn query(&self, Local(question): Local<ReplicaQuery>) -> Self::QueryResult {
         let replica = &self.replica;
         Local(match question {
             _ if self.failure.is_some() => {
                 Err(Error::Unavailable("the member has stopped".to_owned()))
             }
-            Question::Nothing => Ok(Finding::Nothing),
-            // Earlier builds are still members, and could not decode an entry.
-            Question::Duties(..) if self.predecessor.is_some() => Ok(Finding::Nothing),
-            Question::Query(query) => replica.query(&query).map(Finding::Answer),
-            Question::Outputs(count) => replica.outputs(count).map(Finding::Page),
-            Question::Pending(to, received) => replica.pending(to, received).map(Finding::Pending),
-            Question::Duties(view, mut timers) => {
-                let entries = replica.duties(&view, &mut timers);
-                Ok(Finding::Duties(entries, timers))
+            ReplicaQuery::Nothing => Ok(ReplicaAnswer::Nothing),
+            // Propose nothing before the conversion. Earlier builds are still members, and could
+            // not decode an entry.
+            ReplicaQuery::Duties(..) if self.predecessor.is_some() => Ok(ReplicaAnswer::Nothing),
+            ReplicaQuery::Query(query) => replica.query(&query).map(ReplicaAnswer::Answer),
+            ReplicaQuery::Outputs(count) => replica.outputs(count).map(ReplicaAnswer::Page),
+            ReplicaQuery::Pending(to, received) => {
+                replica.pending(to, received).map(ReplicaAnswer::Pending)
             }
-            Question::Activation {
+            ReplicaQuery::Duties(view, mut timers) => {
+                let entries = replica.duties(&view, &mut timers);
+                Ok(ReplicaAnswer::Duties(entries, timers))
+            }
+            ReplicaQuery::Activation {
                 version,
                 roll,
                 voters,
             } => replica
                 .activation(version, roll, voters)
-                .map(Finding::Activation),
+                .map(ReplicaAnswer::Activation),
         })
     }
 
@@ -250,7 +256,8 @@ impl StateMachine for Adapter {
             return Err(io::Error::other(why.clone()));
         }
         if let Some((predecessor, _)) = &self.predecessor {
-            // The group asks only once whether it can be saved, and the machine can.
+            // Return an error rather than `false`. The group asks only once whether its state can
+            // be saved, and after the conversion it can.
             let cannot = || io::Error::other("the state can be saved once the group is a machine");
             return predecessor.save(out)?.then_some(true).ok_or_else(cannot);
         }
@@ -296,14 +303,15 @@ impl StateMachine for Adapter {
         Ok(Raw(bytes.clone()))
     }
 
-    /// A build with a changed rule must meet the records in its log before it can replace that log.
+    /// Allows compaction only before the conversion, or while the replica serves. A build with a
+    /// changed rule must be checked against the records in its log before it replaces that log.
     fn may_compact(&self) -> bool {
         self.predecessor.is_some() || self.replica.status().serving().is_ok()
     }
 
     fn review(&mut self) -> Result<(), Halted> {
         if let Some(job) = self.replica.take_job() {
-            // The job leaves its result in the replica, which the duties keep asking meanwhile.
+            // The job stores its result in the replica, which `duties::propose` keeps polling.
             drop(spawn_blocking(job));
         }
         let stopped = self.replica.stopped().cloned().map(Halted::Machine);

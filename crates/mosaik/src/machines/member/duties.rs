@@ -1,8 +1,9 @@
-//! The tasks of every member: proposing what its replica owes, and compacting its log on request.
+//! The background tasks of every member. They propose the entries that its replica asks for,
+//! compact its log on request, and report disputed digests.
 
 use {
     super::{
-        adapter::{Finding, Question},
+        adapter::{ReplicaAnswer, ReplicaQuery},
         host::Host,
     },
     core::time::Duration,
@@ -15,12 +16,13 @@ use {
     tokio::time::{Instant, sleep},
 };
 
-/// How often a busy replica is asked for its duties, and a failed one is repeated.
-const INTERVAL: Duration = Duration::from_millis(100);
-/// A dispute that is shorter than this is only waiting for another vote.
-const DISPUTE_PATIENCE: Duration = Duration::from_secs(3);
+/// How often a busy replica is polled for entries to propose, and a failed proposal is retried.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a dispute lasts before it is reported. A shorter one is only waiting for another vote.
+const DISPUTE_REPORT_DELAY: Duration = Duration::from_secs(3);
 
-/// `first` is the machine's first shard, whose id is the same for every number of shards.
+/// Proposes the entries that the replica asks for. `first` is the machine's first shard, whose id
+/// is the same for every number of shards.
 #[mosaik_macros::precompiled]
 pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>>) {
     let has_topic = keeper.is_some();
@@ -48,13 +50,13 @@ pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>
         };
         // Ask even while offline, because that also lets the replica notice a finished digest.
         match host
-            .ask(Question::Duties(view, timers), Consistency::Weak)
+            .ask(ReplicaQuery::Duties(view, timers), Consistency::Weak)
             .await
         {
-            Ok(Finding::Duties(entries, next)) if is_online => {
+            Ok(ReplicaAnswer::Duties(entries, next)) if is_online => {
                 timers = next;
                 let replies = join_all(entries.iter().map(|entry| host.propose(entry))).await;
-                // The replica names a failed duty again.
+                // Poll again. If a proposal has failed, the replica then asks for that entry again.
                 is_busy |= !replies.is_empty();
             }
             Ok(_) => {}
@@ -64,7 +66,7 @@ pub(super) async fn propose(host: Host, first: Host, keeper: Option<Weak<Keeper>
         tokio::select! {
             Ok(()) = leadership.changed() => {}
             Ok(()) = status.changed() => {}
-            () = sleep(INTERVAL), if is_busy && !host.group.shared().is_dormant() => {}
+            () = sleep(POLL_INTERVAL), if is_busy && !host.group.shared().is_dormant() => {}
             else => return,
         }
     }
@@ -84,7 +86,7 @@ pub(super) async fn compact(host: Host, groups: Groups) {
         else {
             return;
         };
-        // A replica that does not serve keeps its log.
+        // Stop compacting if the replica stops serving, because it must then keep its log.
         let interrupted = async {
             status
                 .wait_for(|status| status.serving().is_err())
@@ -98,7 +100,7 @@ pub(super) async fn compact(host: Host, groups: Groups) {
     }
 }
 
-/// Shows a problem while the members' digests differ without a majority.
+/// Reports a problem while the members' digests differ and no majority agrees.
 #[mosaik_macros::precompiled]
 pub(super) async fn report_disputes(host: Host) {
     let mut status = host.status.clone();
@@ -114,7 +116,7 @@ pub(super) async fn report_disputes(host: Host) {
                 .is_ok()
         };
         let mut settled = core::pin::pin!(settled);
-        if tokio::time::timeout(DISPUTE_PATIENCE, &mut settled)
+        if tokio::time::timeout(DISPUTE_REPORT_DELAY, &mut settled)
             .await
             .is_ok()
         {

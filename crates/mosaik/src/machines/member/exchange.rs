@@ -1,8 +1,8 @@
-//! The task with which a shard's leader applies other shards' messages, and the problems of messages
-//! that do not arrive (ADR 69).
+//! The task with which a shard's leader applies other shards' messages, and the task that reports
+//! undelivered messages (ADR 69).
 
 use {
-    super::{adapter::Question, host::Host, leading::Task, neighbours::Neighbour},
+    super::{adapter::ReplicaQuery, host::Host, leading::Task, neighbours::Neighbour},
     crate::machines::{Error, client::Connection},
     core::time::Duration,
     futures::future::select_all,
@@ -19,11 +19,11 @@ use {
 /// The shortest time between two entries that only confirm messages. Also how often a leader looks
 /// again at a shard that is down, or whose messages wait for a version.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// How long messages may wait before that is a problem, and how often that is checked.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long messages may stay unconfirmed before a problem is reported.
+const UNDELIVERED_REPORT_DELAY: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the leader of one shard needs.
+/// The state with which the leader of one shard exchanges messages.
 #[derive(Clone)]
 pub(super) struct Exchange {
     pub(super) host: Host,
@@ -42,7 +42,7 @@ impl Host {
         hosts: &[Self],
         machine: &Connection,
     ) -> Result<u32, Error> {
-        self.ask(Question::Nothing, Consistency::Strong).await?;
+        self.ask(ReplicaQuery::Nothing, Consistency::Strong).await?;
         let (types, status) = (self.online()?.id(), self.status.borrow().clone());
         let mut deliveries = Vec::new();
         for sender in hosts {
@@ -100,7 +100,7 @@ impl Exchange {
             let active = status.serving().map_err(|why| why.to_string())?;
             let (mut deliveries, mut confirmations) = (Vec::new(), Vec::new());
             let (mut bytes, mut is_unfinished, mut outcome) = (0, false, Ok(()));
-            // Begin with another sender each time, so that a busy one leaves room for the others.
+            // Begin with another sender each time, so that a busy one cannot starve the others.
             first = (first + 1) % count;
             for at in (first..count).chain(0..first) {
                 let (sender, from) = (&senders[at], at as u32);
@@ -143,7 +143,7 @@ impl Exchange {
                 proposed.map_err(|why| why.to_string())?;
             }
             outcome?;
-            // An entry that had an effect has woken this task.
+            // If the entry had an effect, applying it has already notified the waker.
             tokio::select! {
                 () = self.wakers[own as usize].notified() => {}
                 () = sleep(INTERVAL), if is_unfinished => {}
@@ -153,7 +153,7 @@ impl Exchange {
 }
 
 /// Raises or withdraws a problem about these other shards.
-fn show(
+fn update_problem(
     host: &Host,
     kind: &str,
     is_error: bool,
@@ -174,7 +174,7 @@ fn show(
     );
 }
 
-/// Shows the shard's stopped pairs, and the receivers that confirm nothing.
+/// Reports the shard's stopped pairs, and the receivers that confirm nothing.
 #[mosaik_macros::precompiled]
 pub(super) async fn report(host: Host) {
     let mut status = host.status.clone();
@@ -191,8 +191,8 @@ pub(super) async fn report(host: Host) {
             .collect();
         let late = waiting
             .iter()
-            .filter(|(_, (_, since))| *since + PATIENCE <= now);
-        show(
+            .filter(|(_, (_, since))| *since + UNDELIVERED_REPORT_DELAY <= now);
+        update_problem(
             &host,
             problem_kind::UNDELIVERED_COMMANDS,
             false,
@@ -202,7 +202,7 @@ pub(super) async fn report(host: Host) {
              This shard refuses clients once 16,384 commands or 16 MiB are waiting.",
         );
         let stopped = pairs.iter().filter(|(_, pair)| pair.is_stopped);
-        show(
+        update_problem(
             &host,
             problem_kind::LOST_COMMANDS,
             true,

@@ -1,12 +1,12 @@
 //! The leader's task that moves outputs from the replicated outbox into the machine's topic.
 //!
-//! Each item has its place in the chain as its id, so the topic drops those that an earlier leader has
-//! stored. A topic forgets old ids, so each batch also names the topic's end. A leader that was paused
-//! then fails, instead of appending old outputs.
+//! Each item's id is its link in the chain of outputs, so the topic drops the items that an earlier
+//! leader has stored. A topic forgets old ids, so each batch also states the topic's expected end.
+//! A leader that was paused then fails, instead of appending old outputs.
 
 use {
     super::{
-        adapter::{Finding, Question},
+        adapter::{ReplicaAnswer, ReplicaQuery},
         host::Host,
         leading::Task,
     },
@@ -21,7 +21,7 @@ use {
 };
 
 /// The shortest time between two entries that remove stored outputs from the outbox.
-const NOTE_INTERVAL: Duration = Duration::from_millis(250);
+const RECORD_STORED_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the topic may be unavailable before that is a problem.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -31,7 +31,7 @@ pub(super) fn task(host: Host, topic: Topic<Raw>) -> Task {
 }
 
 /// Returns the task that gives the machine's ticket rules to a topic that predates them.
-pub(super) fn protect(topic: Topic<Raw>, rules: mosaik_topics::Config) -> Task {
+pub(super) fn apply_ticket_rules(topic: Topic<Raw>, rules: mosaik_topics::Config) -> Task {
     Box::new(move |_| {
         let (topic, rules) = (topic.clone(), rules.clone());
         Box::pin(async move {
@@ -56,16 +56,20 @@ async fn export(host: Host, topic: Topic<Raw>, era: u64) -> Result<(), String> {
     let stored = watch::Sender::new(0);
     tokio::select! {
         failed = publish(&host, &topic, &stored) => failed,
-        failed = note(&host, era, stored.subscribe()) => failed,
+        failed = record_stored(&host, era, stored.subscribe()) => failed,
     }
 }
 
-async fn note(host: &Host, era: u64, mut stored: watch::Receiver<u64>) -> Result<(), String> {
+async fn record_stored(
+    host: &Host,
+    era: u64,
+    mut stored: watch::Receiver<u64>,
+) -> Result<(), String> {
     while stored.changed().await.is_ok() {
         let count = *stored.borrow_and_update();
         let noted = host.propose(&Entry::Stored { era, count }).await;
         noted.map_err(|why| why.to_string())?;
-        sleep(NOTE_INTERVAL).await;
+        sleep(RECORD_STORED_INTERVAL).await;
     }
     Ok(())
 }
@@ -86,8 +90,8 @@ async fn publish(
         if waiting.await.is_err() {
             return Ok(());
         }
-        let found = host.ask(Question::Outputs(sent), consistency).await;
-        let Finding::Page(page) = found.map_err(|why| why.to_string())? else {
+        let found = host.ask(ReplicaQuery::Outputs(sent), consistency).await;
+        let ReplicaAnswer::Page(page) = found.map_err(|why| why.to_string())? else {
             unreachable!("outputs come in a page");
         };
         consistency = Consistency::Weak;
@@ -99,7 +103,7 @@ async fn publish(
             publisher = Some((types.clone(), shaped.publisher()));
         }
         let (_, publisher) = publisher.as_ref().expect("it has just been set");
-        // Versions follow each other in a page, and the earliest is first.
+        // A page is sorted by version. Publish only the outputs of its first, earliest version.
         let count = page
             .outputs
             .partition_point(|output| output.value.types == types.id());

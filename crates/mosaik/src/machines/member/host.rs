@@ -1,7 +1,7 @@
 //! [`Host`]: a member's group for one shard, as its service and its tasks use it.
 
 use {
-    super::adapter::{Adapter, Finding, Local, Question},
+    super::adapter::{Adapter, Local, ReplicaAnswer, ReplicaQuery},
     crate::machines::{Error, Types, raw::Raw},
     bytes::Bytes,
     core::sync::atomic::AtomicU64,
@@ -24,13 +24,13 @@ pub(super) struct Host {
     pub(super) status: watch::Receiver<Status>,
     /// The number of entries that the replica has applied.
     pub(super) index: Arc<AtomicU64>,
-    /// What precedes every entry.
+    /// The prefix of every entry.
     pub(super) marker: &'static [u8],
 }
 
 impl Host {
-    /// Says why the group cannot serve, or else repeats `error`.
-    fn obstacle(&self, error: &dyn core::fmt::Display) -> String {
+    /// Returns why the group cannot serve, or the text of `error` if no reason is known.
+    fn why_unavailable(&self, error: &dyn core::fmt::Display) -> String {
         let obstacle = self.group.status().obstacle();
         obstacle.unwrap_or_else(|| error.to_string())
     }
@@ -64,11 +64,11 @@ impl Host {
             .is_some_and(|policy| policy.is_suspended)
         {
             let why = "the server's copy is from before a recovery, its cluster is disputed, or its registry has no leader";
-            return Err(Error::Unavailable(self.obstacle(&why)));
+            return Err(Error::Unavailable(self.why_unavailable(&why)));
         }
         if !shared.leadership.borrow().online {
             return Err(Error::Unavailable(
-                self.obstacle(&"the member has no leader"),
+                self.why_unavailable(&"the member has no leader"),
             ));
         }
         Ok(types)
@@ -76,14 +76,14 @@ impl Host {
 
     pub(super) fn ask(
         &self,
-        question: Question,
+        question: ReplicaQuery,
         consistency: Consistency,
-    ) -> Boxed<Result<Finding, Error>> {
+    ) -> Boxed<Result<ReplicaAnswer, Error>> {
         let (asked, host) = (self.group.query(Local(question), consistency), self.clone());
         Box::pin(asked.map(move |asked| match asked {
             Ok(at) => at.result.0,
             Err(error @ QueryError::Panicked(_)) => Err(Error::Invalid(error.to_string())),
-            Err(error) => Err(Error::Unavailable(host.obstacle(&error))),
+            Err(error) => Err(Error::Unavailable(host.why_unavailable(&error))),
         }))
     }
 
@@ -91,14 +91,14 @@ impl Host {
     pub(super) fn execute(&self, command: Bytes) -> Boxed<Result<Reply, Error>> {
         let (executed, host) = (self.group.execute_with_result(Raw(command)), self.clone());
         Box::pin(executed.map(move |executed| match executed {
-            Ok(Some(Local(Ok(Finding::Reply(reply))))) => Ok(reply),
+            Ok(Some(Local(Ok(ReplicaAnswer::Reply(reply))))) => Ok(reply),
             Ok(_) | Err(CommandError::NoResult(_)) => Err(Error::Unknown(
-                host.obstacle(&"the member has not applied the command itself"),
+                host.why_unavailable(&"the member has not applied the command itself"),
             )),
             Err(error) if error.is_surely_not_done() => {
-                Err(Error::Unavailable(host.obstacle(&error)))
+                Err(Error::Unavailable(host.why_unavailable(&error)))
             }
-            Err(error) => Err(Error::Unknown(host.obstacle(&error))),
+            Err(error) => Err(Error::Unknown(host.why_unavailable(&error))),
         }))
     }
 
@@ -118,8 +118,8 @@ impl Host {
         query: Encoded,
         consistency: Consistency,
     ) -> Result<Option<Bytes>, Error> {
-        match self.ask(Question::Query(query), consistency).await? {
-            Finding::Answer(answer) => Ok(answer),
+        match self.ask(ReplicaQuery::Query(query), consistency).await? {
+            ReplicaAnswer::Answer(answer) => Ok(answer),
             _ => unreachable!("a query gets an answer"),
         }
     }
@@ -129,8 +129,10 @@ impl Host {
         let types = self.status.borrow().serving().cloned();
         match types {
             Ok(types) if !*self.group.shared().ended.borrow() => Ok(types),
-            Ok(_) => Err(Error::Unavailable(self.obstacle(&"the member has left"))),
-            Err(Error::Unavailable(why)) => Err(Error::Unavailable(self.obstacle(&why))),
+            Ok(_) => Err(Error::Unavailable(
+                self.why_unavailable(&"the member has left"),
+            )),
+            Err(Error::Unavailable(why)) => Err(Error::Unavailable(self.why_unavailable(&why))),
             Err(error) => Err(error),
         }
     }

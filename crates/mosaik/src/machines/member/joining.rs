@@ -20,7 +20,7 @@ use {
     tokio::sync::Notify,
 };
 
-/// What is the same for all shards.
+/// The settings that all shards share.
 pub(super) struct Joining<'a> {
     pub(super) network: &'a Network,
     pub(super) name: &'a str,
@@ -88,7 +88,8 @@ impl Joining<'_> {
             .with_timings(timings)
             .with_state_machine_fn(adapter)
             .join_gated(&gate);
-        // If the node still has the group, joining has dropped the new adapter.
+        // If the node still has an earlier member's group, joining has dropped the new adapter,
+        // which closes `status`.
         if status.has_changed().is_err() && !*group.shared().ended.borrow() {
             let why = "this node's earlier member of the machine is still stopping";
             return Err(Error::Unavailable(why.to_owned()));

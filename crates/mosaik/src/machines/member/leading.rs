@@ -20,7 +20,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Starts a task in an era. The task's error is for the log.
 pub(super) type Task = Box<dyn FnMut(u64) -> Boxed<Result<(), String>> + Send>;
 
-/// The member behind a program's `Term`, which the program may keep after it has dropped the member.
+/// A weak reference to the member behind a `Term`, because the program may keep the `Term` after it
+/// has dropped the member.
 pub(super) struct WeakLeader {
     pub(super) service: Weak<Service>,
     pub(super) shard: usize,
@@ -86,14 +87,15 @@ pub(super) async fn run(host: Host, mut task: Task) {
     while let Some(era) = host.wait_for_era(|era| era.is_some()).await {
         let attempts = async {
             loop {
-                // The task's own state is dropped with a panic.
+                // `AssertUnwindSafe` holds because a panic drops the task's own state.
                 let attempt = AssertUnwindSafe(async { task(era).await }).catch_unwind();
                 let why = match attempt.await {
                     Ok(Ok(())) => return core::future::pending::<()>().await,
                     Ok(Err(why)) => why,
                     Err(_) => "the task has panicked".to_owned(),
                 };
-                // A failure that the end of the term has caused needs no warning.
+                // Wait before logging. If the end of the term caused the failure, this future is
+                // dropped meanwhile, and no warning is needed.
                 sleep(RESTART_DELAY).await;
                 if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                     logged_at = Some(Instant::now());

@@ -1,10 +1,11 @@
 //! [`Member`]: runs a machine's replica in a group, and serves its clients.
 //!
-//! Each shard has a group. The `adapter` is its state machine, and the `host` the handle through which
-//! everything else uses it. `service` answers clients, with the outcomes that are `unsent`. `duties`, `export` and `exchange`, which reads the
-//! `neighbours`, are the library's own tasks, and `leading` runs the last two and the program's tasks while this member leads. `joining`
-//! and `running` start all of them. A `predecessor` is the plain state machine that a group had before
-//! it became a machine.
+//! Each shard has a group. `adapter` is the group's state machine, and `host` is the handle through
+//! which everything else uses the group. `service` answers clients, and `unsent` keeps the outcomes
+//! that did not fit into an answer. `duties`, `export` and `exchange` are the library's background
+//! tasks; `exchange` reads other shards through `neighbours`. `leading` runs `export`, `exchange`
+//! and the program's tasks while this member leads. `joining` and `running` start all of these. A
+//! `predecessor` is the plain state machine that a group had before it became a machine.
 
 mod adapter;
 mod duties;
@@ -40,9 +41,10 @@ use {
 /// Dropping the member stops the replica and its tasks. A leader hands over first.
 ///
 /// On a [server](crate::keepers::Role), the servers vote, and every server's program must open the
-/// machine. On a node without a role, the members vote as they appear. The replica is durable if the
-/// node has a data directory. A member of a machine with [shards](Config::with_shards) has a replica of each.
-/// With more servers than copies, only the servers that hold the machine or a shard have its replica.
+/// machine. On a node without a role, the members vote as they appear. The replica is durable if
+/// the node has a data directory. A member of a machine with [shards](Config::with_shards) has a
+/// replica of each. With more servers than copies, only the servers that hold the machine or a
+/// shard have its replica.
 ///
 /// # Cancel safety
 /// `online`, `stopped` and `query_local` are cancel safe.
@@ -67,8 +69,8 @@ impl<M: Machine> Member<M> {
     ///
     /// # Errors
     /// Fails if the name or the machine's types are invalid, if this node has the role of a client,
-    /// or if it already has a member of this name. A ticket rule fails on a server without a rule for
-    /// keepers.
+    /// or if it already has a member of this name. A ticket rule fails on a server without a rule
+    /// for keepers.
     pub fn new(network: &Network, name: &str) -> Result<Self, Error> {
         Self::with_config(network, name, &Config::default())
     }
@@ -77,7 +79,7 @@ impl<M: Machine> Member<M> {
     pub fn with_config(network: &Network, name: &str, config: &Config) -> Result<Self, Error> {
         let key = UniqueId::hash(b"mosaik.machines").derive(name);
         // The first shard's id does not depend on the number of shards. A build with another number
-        // therefore meets the data, and stops.
+        // therefore finds the existing data, and stops.
         let groups = Shard::all(config.shards()?).map(|shard| match shard {
             Shard { index: 0, .. } => key,
             Shard { index, count } => key.derive(format!("shard {index} of {count}")),
@@ -88,10 +90,11 @@ impl<M: Machine> Member<M> {
 
     /// Opens an existing group of the state machine `S`, which is to become this machine in place.
     ///
-    /// `group` must have the group's key, settings and ticket rules, so that its id stays. The member
-    /// replicates `S`, which `make` creates, and serves nothing until [`convert`](Self::convert) has been
-    /// called. Until then, members with the earlier program keep working, and each node can go back to
-    /// it. Later builds must open the machine in the same way.
+    /// `group` must have the group's key, settings and ticket rules, so that its id stays. The
+    /// member replicates `S`, which `make` creates, and serves nothing until
+    /// [`convert`](Self::convert) has been called. Until then, members with the earlier program
+    /// keep working, and each node can go back to it. Later builds must open the machine in the
+    /// same way.
     ///
     /// # Errors
     /// Fails as [`new`](Self::new) does, and if `config` has shards.
@@ -115,14 +118,15 @@ impl<M: Machine> Member<M> {
         Self::start(network, name, config, vec![group], Some(Box::new(make)))
     }
 
-    /// Makes the group of a [`continuing`](Self::continuing) member a machine, whose state every member
-    /// converts from its own at one position of the log. Succeeds if the group is a machine already.
+    /// Makes the group of a [`continuing`](Self::continuing) member a machine, whose state every
+    /// member converts from its own at one position of the log. Succeeds if the group is a machine
+    /// already.
     ///
     /// **This cannot be undone**, and the earlier program stops from then on.
     ///
     /// # Errors
-    /// Fails at once with [`Error::VotersLackVersion`] unless every voter is connected and has opened
-    /// the machine.
+    /// Fails at once with [`Error::VotersLackVersion`] unless every voter is connected and has
+    /// opened the machine.
     pub async fn convert(&self) -> Result<(), Error> {
         self.running.convert().await
     }
@@ -149,13 +153,14 @@ impl<M: Machine> Member<M> {
         })
     }
 
-    /// Runs `task` in each term in which this member leads, once it has applied all earlier commands.
-    /// The task is cancelled when the term ends, or the member is dropped.
+    /// Runs `task` in each term in which this member leads, once it has applied all earlier
+    /// commands. The task is cancelled when the term ends, or the member is dropped.
     ///
-    /// If the task fails or panics while the term lasts, it starts again after 100 ms, and the error
-    /// is logged. After `Ok`, it starts again in the next term.
+    /// If the task fails or panics while the term lasts, it starts again after 100 ms, and the
+    /// error is logged. After `Ok`, it starts again in the next term.
     ///
-    /// With shards, a task runs for each shard that this member leads, and its `Term` is that shard's.
+    /// With shards, a task runs for each shard that this member leads, and its `Term` is that
+    /// shard's.
     pub fn while_leading<F, E>(&self, task: impl FnMut(Term<M>) -> F + Send + 'static)
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -195,8 +200,8 @@ impl<M: Machine> Member<M> {
             .await
     }
 
-    /// Waits until this member has caught up, has matched the recorded digests, and has a leader, in every shard.
-    /// A shard that other servers hold must be serving there.
+    /// Waits until this member has caught up, has matched the recorded digests, and has a leader,
+    /// in every shard. A shard that other servers hold must be serving there.
     ///
     /// # Errors
     /// Fails if the member [stops](Self::stopped) first.
@@ -210,8 +215,9 @@ impl<M: Machine> Member<M> {
         self.running.stopped().await
     }
 
-    /// Returns the active version as this member knows it, or `None` before the machine has started.
-    /// With shards, this is the lowest of their versions. Only the replicas on this node count.
+    /// Returns the active version as this member knows it, or `None` before the machine has
+    /// started. With shards, this is the lowest of their versions. Only the replicas on this node
+    /// count.
     pub fn version(&self) -> Option<u32> {
         let active = |host: &Host| Some(host.status.borrow().versions.last()?.version());
         let held = self
@@ -226,7 +232,8 @@ impl<M: Machine> Member<M> {
         self.hosts()[0].group.status()
     }
 
-    /// Hands the leadership of every shard over, as [`Group::transfer_leadership`](crate::Group::transfer_leadership) does.
+    /// Hands the leadership of every shard over, as
+    /// [`Group::transfer_leadership`](crate::Group::transfer_leadership) does.
     pub fn transfer_leadership(&self, peer: Option<PeerId>) {
         for host in self.hosts() {
             host.group.transfer_leadership(peer);

@@ -1,11 +1,11 @@
 //! [`Neighbour`]: another shard, as the leader of one shard reads it (ADR 70).
 //!
-//! A replica on the leader's own node is read directly. Otherwise one of the shard's holders answers a
-//! request whenever its side of the pair has changed.
+//! A replica on the leader's own node is read directly. Otherwise the leader long-polls one of the
+//! shard's holders, which answers when its side of the pair changes.
 
 use {
     super::{
-        adapter::{Finding, Question},
+        adapter::{ReplicaAnswer, ReplicaQuery},
         host::Host,
     },
     crate::machines::{
@@ -26,9 +26,9 @@ use {
 };
 
 /// How long a holder waits for a change. A holder that dies is noticed sooner, by its connection.
-const POLL: Duration = Duration::from_secs(10);
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a leader looks whether a shard has moved to its node or away, or answers again.
+/// How often a leader checks whether a shard has moved to or from its node, or answers again.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct Neighbour {
@@ -46,16 +46,16 @@ impl Host {
         consistency: Consistency,
     ) -> Result<Pending, Error> {
         match self
-            .ask(Question::Pending(to, received), consistency)
+            .ask(ReplicaQuery::Pending(to, received), consistency)
             .await?
         {
-            Finding::Pending(pending) => Ok(pending),
+            ReplicaAnswer::Pending(pending) => Ok(pending),
             _ => unreachable!("the question is for messages"),
         }
     }
 
-    /// Returns the messages after `received`. A mismatch counts only after a strong read, because this
-    /// replica may merely be behind.
+    /// Returns the messages after `received`. A mismatch counts only after a strong read, because
+    /// this replica may merely be behind.
     async fn messages(&self, to: u32, received: Link) -> Result<Pending, Error> {
         match self.pending(to, received, Consistency::Weak).await? {
             pending if pending.is_mismatch() => {
@@ -66,7 +66,7 @@ impl Host {
     }
 
     /// Answers the leader of another shard.
-    pub(super) async fn glance(
+    pub(super) async fn answer_pair_request(
         &self,
         glance: Glance,
         closing: impl Future,
@@ -86,7 +86,7 @@ impl Host {
             );
         };
         tokio::select! {
-            _ = timeout(POLL, changed) => {}
+            _ = timeout(POLL_TIMEOUT, changed) => {}
             () = self.group.when().offline() => {}
             _ = closing => {}
         }
@@ -112,14 +112,15 @@ impl Neighbour {
         }
     }
 
-    /// Returns whether this node's replica is of use. It is not while the shard moves here, or is elsewhere.
+    /// Returns whether the shard can be read from this node's replica. It cannot while the shard is
+    /// moving here, or is on other servers.
     fn is_local(&self) -> bool {
         !self.connection.is_on_server() || self.host.online().is_ok()
     }
 
     async fn ask(&self, glance: Glance) -> Result<(Pair, Option<Pending>), Error> {
         let waiting = if glance.known.is_some() {
-            POLL
+            POLL_TIMEOUT
         } else {
             Duration::ZERO
         };
@@ -141,7 +142,8 @@ impl Neighbour {
         if let Some(pair) = latest.filter(|_| !self.is_local()) {
             return (pair, true);
         }
-        // The borrow must end first: `online` borrows the status too, and would wait behind a writer.
+        // End this borrow before calling `online`, which borrows the status too and would wait
+        // behind a writer.
         let pair = self.host.status.borrow().pair(own.shard.index);
         (pair, self.host.online().is_ok())
     }
@@ -166,7 +168,7 @@ impl Neighbour {
         timeout(INTERVAL, self.ask(glance)).await.ok()?.ok()?.1
     }
 
-    /// Like [`Self::read`], with every command that the neighbour has acknowledged.
+    /// Like [`Self::read`], but reflects every command that the neighbour has acknowledged.
     pub(super) async fn read_strongly(&self, own: &Host, received: Link) -> Result<Pending, Error> {
         let from = own.shard.index;
         if self.is_local() {
@@ -182,7 +184,8 @@ impl Neighbour {
         self.ask(glance).await?.1.ok_or_else(unanswered)
     }
 
-    /// Keeps the neighbour's side up to date while it is on other nodes, and wakes the leader of `own`.
+    /// Keeps the neighbour's side up to date while it is on other nodes, and wakes the leader of
+    /// `own`.
     pub(super) async fn follow(&self, own: &Host, leader: &Notify) -> Infallible {
         let (from, sender) = (own.shard.index, self.host.shard.index);
         let mut leadership = self.host.group.shared().leadership.subscribe();
@@ -190,7 +193,7 @@ impl Neighbour {
             leadership.mark_unchanged();
             if self.is_local() {
                 // The group keeps the channel open.
-                drop(timeout(POLL, leadership.changed()).await);
+                drop(timeout(POLL_TIMEOUT, leadership.changed()).await);
                 continue;
             }
             let received = own.status.borrow().pair(sender).received;

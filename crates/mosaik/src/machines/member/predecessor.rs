@@ -1,7 +1,8 @@
 //! [`Predecessor`]: the plain [`StateMachine`] of a group that becomes a machine in place.
 //!
-//! Until the conversion, the group's log and snapshots are that state machine's, so its earlier builds
-//! remain members. The first entry with [`MARKER`] converts the state, and all later entries have it.
+//! Until the conversion, the group's log and snapshots are that state machine's, so its earlier
+//! builds remain members. The first entry with [`MARKER`] converts the state, and all later entries
+//! have it.
 
 use {
     crate::machines::{Machine, Types},
@@ -81,8 +82,9 @@ pub(super) fn conversion(types: &Types) -> Bytes {
     [MARKER, &found.encode()].concat().into()
 }
 
-/// Returns the entry that founds the machine with the converted state. The state may be too large for
-/// the log, so every member converts its own, which requires the types that the `command` names.
+/// Returns the entry that founds the machine with the converted state. The state may be too large
+/// for the log, so every member converts its own. That fails unless this build has the types that
+/// `command` names.
 pub(super) fn founding(
     predecessor: Box<dyn Predecessor>,
     command: &[u8],

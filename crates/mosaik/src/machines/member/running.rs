@@ -37,7 +37,7 @@ use {
 };
 
 const MAX_CALLS: usize = 65_536;
-/// How often a starting member looks whether other servers hold a shard, and serve it.
+/// How often a starting member checks whether other servers hold a shard and serve it.
 const DORMANCY_INTERVAL: Duration = Duration::from_millis(100);
 
 type Handler = positional::Handler<Call, Response, Error, MAX_CALL_BYTES>;
@@ -71,7 +71,8 @@ impl Running {
                  give servers and clients credentials, `require_keeper_ticket` or `with_keeper_ids`".to_owned(),
             ));
         }
-        // The handler comes first, so that a second member of this name never joins the group.
+        // Register the handler first, so that a second member of this name fails before it joins
+        // the group.
         let serving = Arc::new(OnceLock::new());
         let handler = serve(network, name, Arc::clone(&serving))?;
 
@@ -130,7 +131,10 @@ impl Running {
                 let topic = MachineDescription::topic_of(name, host.shard);
                 let topic = Topic::with_config(network, &topic, config.of_topic());
                 if !config.validators.is_empty() {
-                    running.lead(host, export::protect(topic.clone(), config.of_topic()));
+                    running.lead(
+                        host,
+                        export::apply_ticket_rules(topic.clone(), config.of_topic()),
+                    );
                 }
                 running.lead(host, export::task(host.clone(), topic));
                 running.spawn(export::withdraw_problem(host.clone()));
@@ -179,7 +183,7 @@ impl Running {
         if !host.group.shared().leadership.borrow().online {
             return Err(Error::Unavailable("the member has no leader".to_owned()));
         }
-        // Earlier builds cannot answer through the log, so their discovery entries have to tell.
+        // Earlier builds cannot answer through the log, so check their discovery entries instead.
         let (function, bonds) = (wire::function(target.label()), host.group.bonds());
         let has_machine = |peer: &PeerId| {
             let entry = discovery.entry(peer).filter(|_| bonds.contains_peer(peer));
@@ -215,7 +219,7 @@ impl Running {
                     sleep(DORMANCY_INTERVAL).await;
                 }
                 let shard = self.service.machine.to_shard(host.shard);
-                while shard.greet().await.is_err() {
+                while shard.check_reachable().await.is_err() {
                     sleep(DORMANCY_INTERVAL).await;
                 }
             };
@@ -242,7 +246,8 @@ impl Running {
         let ((), first, _) = select_all(ends).await;
         let group = &hosts[first].group;
         if group.shared().is_dropped() {
-            // Let the erasure finish. A program that exited sooner would stop again at its next start.
+            // Wait until the data is erased. A program that exited sooner would stop again at its
+            // next start.
             if let Some(keeper) = self.service.keeper.as_ref().and_then(Weak::upgrade) {
                 drop(keeper.lifecycle.lock().await);
             }

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        adapter::{Finding, Question},
+        adapter::{ReplicaAnswer, ReplicaQuery},
         host::Host,
         unsent::Unsent,
     },
@@ -77,7 +77,7 @@ pub(in crate::machines) async fn check_tickets(
 }
 
 /// Derives a session or an id that only its `owner` can use.
-fn owned(owner: &[u8], number: u128) -> u128 {
+fn scoped_to(owner: &[u8], number: u128) -> u128 {
     let digest = Digest::hash(owner).derive(number.to_le_bytes());
     u128::from_le_bytes(*digest.as_bytes().first_chunk().expect("32 bytes"))
 }
@@ -130,7 +130,8 @@ impl request::Request for Incoming<'_> {
     }
 
     async fn check_tickets(&mut self) -> Result<(), Refusal> {
-        // Only servers get an answer about a pair, and those have met the rules as members.
+        // Skip the check for `Request::Pair`. Only servers get an answer to it, and they have met
+        // the rules as members.
         let Some(client) = self
             .client
             .filter(|_| !matches!(self.request, Some(Request::Pair(_))))
@@ -256,7 +257,7 @@ impl Service {
         Ok(match request {
             Request::Pair(glance) => {
                 let keeper = self.keeper.as_ref().and_then(Weak::upgrade);
-                // The commands between shards are no client's to read.
+                // Clients must not read the commands between shards.
                 if !keeper
                     .is_some_and(|keeper| client.is_none_or(|client| keeper.is_server(client)))
                 {
@@ -264,11 +265,11 @@ impl Service {
                         "only connected servers may ask".to_owned(),
                     ));
                 }
-                Box::pin(host.glance(glance, self.functions.closing())).await?
+                Box::pin(host.answer_pair_request(glance, self.functions.closing())).await?
             }
             Request::Hello => Answer::Done,
             Request::Version => {
-                host.ask(Question::Nothing, Consistency::Strong).await?;
+                host.ask(ReplicaQuery::Nothing, Consistency::Strong).await?;
                 Answer::Done
             }
             Request::Execute(..) | Request::Query(_) if types != Some(active.id()) => {
@@ -345,16 +346,17 @@ impl Service {
         }
         let holder = self.discovery.access().zip(client);
         let holder = holder.and_then(|(access, client)| Some(access.holder(client)?.0));
-        // Ids belong to a service, and sessions to a node, so that nobody gets another's outcomes.
+        // Scope ids to a service and sessions to a node, so that no client gets another's outcomes.
         let owner = holder.as_ref().map_or_default(Holder::id_scope);
         let sender = match holder {
             Some(Holder::Service(name)) => Some(name),
             _ => None,
         };
         let peer = self.id_of(client);
-        // A merge submits the batches of a losing fork again, which must not count as late ones.
+        // Scope sessions to the lineage too. A merge submits the batches of a losing fork again,
+        // and they must not count as late ones.
         let own_turn = Turn {
-            session: owned(lineage.derive(peer.as_bytes()).as_bytes(), turn.session),
+            session: scoped_to(lineage.derive(peer.as_bytes()).as_bytes(), turn.session),
             ..turn
         };
 
@@ -368,7 +370,7 @@ impl Service {
         self.build.check_commands(active, &mut commands);
         let orders = ids.iter().zip(&commands).map(|(id, command)| {
             Some(Order {
-                id: id.map(|id| owned(owner.as_bytes(), id)),
+                id: id.map(|id| scoped_to(owner.as_bytes(), id)),
                 command: command.as_ref().ok()?.clone(),
             })
         });
@@ -380,7 +382,7 @@ impl Service {
             },
             orders: orders.collect(),
         };
-        // Only servers' groups never fork.
+        // Any group can fork, except one that runs on servers.
         let entry = match self.keeper {
             Some(_) => Entry::Submit(batch),
             None => Entry::SubmitWhole(batch),
@@ -411,12 +413,13 @@ impl Service {
             _ = timeout(POLL, changed) => {}
             () = self.functions.closing() => {}
         }
-        // A replica that lags would take the reader's position for one of another history.
+        // Use a strong read. A lagging replica would mistake the reader's position for one from
+        // another history.
         match host
-            .ask(Question::Outputs(count), Consistency::Strong)
+            .ask(ReplicaQuery::Outputs(count), Consistency::Strong)
             .await?
         {
-            Finding::Page(page) => Ok(Answer::Page(page)),
+            ReplicaAnswer::Page(page) => Ok(Answer::Page(page)),
             _ => unreachable!("outputs come in a page"),
         }
     }
@@ -427,13 +430,13 @@ impl Service {
             return Err(Error::Unavailable("the machine has no majority".to_owned()));
         };
         loop {
-            let question = Question::Activation {
+            let question = ReplicaQuery::Activation {
                 version,
                 roll,
                 voters: host.voters(),
             };
             let why = match host.ask(question, Consistency::Weak).await {
-                Ok(Finding::Activation(Some(entry))) => match host.propose(&entry).await? {
+                Ok(ReplicaAnswer::Activation(Some(entry))) => match host.propose(&entry).await? {
                     Reply::Done => return Ok(()),
                     Reply::NotActivated(why) => why,
                     _ => Error::Unavailable("the leader has changed".to_owned()),

@@ -10,8 +10,8 @@ use {
     std::{collections::HashMap, sync::Arc},
 };
 
-/// How long outcomes wait for a client, which may have stopped.
-const PATIENCE: Duration = Duration::from_mins(2);
+/// How long unsent outcomes are kept for a client, which may have stopped.
+const OUTCOME_RETENTION: Duration = Duration::from_mins(2);
 /// The most bytes in an answer with several outcomes.
 const PAGE_BYTES: usize = 8 << 20;
 
@@ -22,7 +22,7 @@ type BatchId = (PeerId, u128, u64);
 pub(super) struct Unsent {
     discovery: Discovery,
     /// How many bytes of outcomes fit into a frame, beside the rest of a response.
-    room: usize,
+    max_bytes: usize,
     batches: Arc<Mutex<HashMap<BatchId, Vec<Outcome>>>>,
 }
 
@@ -31,7 +31,7 @@ impl Unsent {
         let frame_bytes = discovery.links().limits().frame_bytes;
         Self {
             discovery: discovery.clone(),
-            room: frame_bytes - frame_bytes / 64,
+            max_bytes: frame_bytes - frame_bytes / 64,
             batches: Arc::default(),
         }
     }
@@ -41,13 +41,13 @@ impl Unsent {
         let (mut bytes, mut fitting) = (0, 0);
         for outcome in &mut outcomes {
             match outcome.as_ref().map_or(0, |outcome| outcome.bytes.len()) {
-                size if size > self.room => {
+                size if size > self.max_bytes => {
                     *outcome = Err(Error::Unreadable(format!(
                         "the outcome has {size} bytes, and the limit is {}",
-                        self.room
+                        self.max_bytes
                     )));
                 }
-                size if fitting > 0 && bytes + size > self.room.min(PAGE_BYTES) => break,
+                size if fitting > 0 && bytes + size > self.max_bytes.min(PAGE_BYTES) => break,
                 size => bytes += size,
             }
             fitting += 1;
@@ -59,15 +59,15 @@ impl Unsent {
             self.batches.lock().insert(batch, rest);
             let batches = Arc::clone(&self.batches);
             self.discovery.tasks().spawn(async move {
-                tokio::time::sleep(PATIENCE).await;
+                tokio::time::sleep(OUTCOME_RETENTION).await;
                 batches.lock().remove(&batch);
             });
         }
         Answer::Executed { outcomes, unsent }
     }
 
-    /// Answers with the first of the batch's last `count` outcomes. A late attempt at the batch may have
-    /// put earlier ones back.
+    /// Answers with the batch's last `count` outcomes, or as many of them as fit. More may be
+    /// stored, because a delayed attempt at the batch can put earlier ones back.
     pub(super) fn next(&self, client: PeerId, turn: &Turn, count: usize) -> Answer {
         let batch = (client, turn.session, turn.number);
         let mut rest = self.batches.lock().remove(&batch).unwrap_or_default();

@@ -154,8 +154,8 @@ impl CollateralService {
         self
     }
 
-    /// Makes nodes fetch and renew the collateral of `store` from this server, whatever their preset
-    /// and the environment say.
+    /// Makes nodes fetch and renew the collateral of `store` from this server, whatever their
+    /// preset and the environment say.
     pub fn supply(self, store: &CollateralStore) {
         Supply::of(store).choose(Some(self));
     }
@@ -184,9 +184,9 @@ impl CollateralService {
             [enclave, list, root_list].map(|url| Box::pin(self.get(url)));
         let (enclave, list, root_list) = tokio::try_join!(enclave, list, root_list)?;
         let answers = Answers {
-            levels: chained(&levels, "TCB-Info-Issuer-Chain")?,
-            enclave: chained(&enclave, "SGX-Enclave-Identity-Issuer-Chain")?,
-            revocations: chained(&list, "SGX-PCK-CRL-Issuer-Chain")?,
+            levels: body_and_chain(&levels, "TCB-Info-Issuer-Chain")?,
+            enclave: body_and_chain(&enclave, "SGX-Enclave-Identity-Issuer-Chain")?,
+            revocations: body_and_chain(&list, "SGX-PCK-CRL-Issuer-Chain")?,
             root_revocations: &root_list.body,
         };
         let collateral = answers.parse().map_err(FetchError::Answer)?;
@@ -237,7 +237,7 @@ fn without_credentials(url: &Url) -> String {
 
 /// Returns an answer's body and the certificate chain in its header `name`. Older caches put
 /// `SGX-` before every such name.
-fn chained<'a>(answer: &'a Response, name: &str) -> Result<(&'a [u8], &'a str), FetchError> {
+fn body_and_chain<'a>(answer: &'a Response, name: &str) -> Result<(&'a [u8], &'a str), FetchError> {
     let chain = (answer.header(name)).or_else(|| answer.header(&format!("SGX-{name}")));
     let missing = || Refusal::Malformed(format!("the header {name} is missing"));
     let chain = chain.ok_or_else(missing).map_err(FetchError::Answer)?;

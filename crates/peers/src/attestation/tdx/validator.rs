@@ -27,8 +27,11 @@ impl Attests for Tdx {
         let version = self.collateral().version();
         let admission = self.check(ticket, peer.id().as_bytes(), peer.network_id(), now);
         let needs_collateral = match &admission {
-            // This spares parsing the certificates each time an admitted peer is checked again.
-            Ok(it) => !(it.claims.family.parse()).is_ok_and(|family| supply.touch(family)),
+            // If the family is already scheduled, avoid parsing the certificates each time that an
+            // admitted peer is checked again.
+            Ok(admitted) => {
+                !(admitted.claims.family.parse()).is_ok_and(|family| supply.touch(family))
+            }
             Err(why) => matches!(
                 why,
                 Refusal::NoCollateral(_)

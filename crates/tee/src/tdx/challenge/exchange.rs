@@ -1,7 +1,7 @@
 //! The messages of a challenge.
 //!
-//! The challenger opens a sub-stream without a greeting, which the guest accepts at once. Evidence that other
-//! connections may share follows, with a `u32` length.
+//! The challenger opens a sub-stream with an empty handshake, which the guest accepts at once. The
+//! guest then sends its evidence, after a `u32` length. Other connections may share that evidence.
 
 use {
     super::{QUOTE_TIMEOUT, Tdx, quotes::Quotes},
@@ -49,14 +49,14 @@ pub(in crate::tdx) fn answer(links: &Links, source: Arc<dyn Source>) {
 }
 
 async fn respond(quotes: Arc<Quotes>, incoming: Incoming, max_wait: Duration) {
-    let Some(order) = quotes.order(incoming.link()) else {
+    let Some(pending) = quotes.request_evidence(incoming.link()) else {
         return incoming.refuse(TooManyConnections).await;
     };
     let Some((mut send, _recv, _link)) = incoming.accept(Bytes::new()).await else {
         return;
     };
     // A sub-stream that ends without evidence tells the challenger to stop waiting.
-    let Some(evidence) = order.evidence().await else {
+    let Some(evidence) = pending.evidence().await else {
         return;
     };
     let message = [&(evidence.len() as u32).to_be_bytes()[..], &evidence].concat();

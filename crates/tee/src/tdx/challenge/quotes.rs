@@ -38,7 +38,7 @@ pub(super) struct Quotes {
 
 #[derive(Default)]
 struct State {
-    /// Includes the connections whose quote is being made.
+    /// The connections that wait for a quote, including those whose quote is being made.
     waiting: HashMap<Secret, Waiting>,
     answered: VecDeque<(Secret, Bytes)>,
     has_worker: bool,
@@ -49,10 +49,10 @@ struct Waiting {
     evidence: watch::Sender<Option<Bytes>>,
 }
 
-/// Evidence that has been ordered for one connection.
-pub(super) struct Order(watch::Receiver<Option<Bytes>>);
+/// The evidence that one connection is waiting for.
+pub(super) struct PendingEvidence(watch::Receiver<Option<Bytes>>);
 
-impl Order {
+impl PendingEvidence {
     /// Waits for the evidence. Returns `None` if the quote failed or the connection closed.
     pub(super) async fn evidence(mut self) -> Option<Bytes> {
         self.0.wait_for(Option::is_some).await.ok()?.clone()
@@ -71,12 +71,12 @@ impl Quotes {
         })
     }
 
-    /// Orders evidence for a connection. Returns `None` if too many connections are waiting.
-    pub(super) fn order(self: &Arc<Self>, link: &LinkUse) -> Option<Order> {
+    /// Requests evidence for a connection. Returns `None` if too many connections are waiting.
+    pub(super) fn request_evidence(self: &Arc<Self>, link: &LinkUse) -> Option<PendingEvidence> {
         let key = secret(link);
         let mut state = self.state.lock();
         if let Some((_, evidence)) = state.answered.iter().find(|(known, _)| *known == key) {
-            return Some(Order(watch::channel(Some(evidence.clone())).1));
+            return Some(PendingEvidence(watch::channel(Some(evidence.clone())).1));
         }
         if state.waiting.len() >= MAX_WAITING && !state.waiting.contains_key(&key) {
             return None;
@@ -85,13 +85,13 @@ impl Quotes {
             link: link.clone(),
             evidence: watch::Sender::new(None),
         });
-        let order = Order(waiting.evidence.subscribe());
+        let pending = PendingEvidence(waiting.evidence.subscribe());
         let has_worker = core::mem::replace(&mut state.has_worker, true);
         drop(state);
         if !has_worker {
             self.tasks.spawn(Arc::clone(self).work());
         }
-        Some(order)
+        Some(pending)
     }
 
     /// Makes quotes until no connection waits.
@@ -130,7 +130,7 @@ impl Quotes {
         None
     }
 
-    /// Ends the wait of `channels`, without evidence if there is none.
+    /// Gives each of `channels` its evidence. If there is none, its wait ends without any.
     fn deliver(&self, channels: &[Channel], mut all: impl Iterator<Item = Vec<u8>>) {
         for channel in channels {
             let (key, evidence) = (channel.secret, all.next().map(Bytes::from));

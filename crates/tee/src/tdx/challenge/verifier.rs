@@ -103,7 +103,8 @@ impl Challenged {
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let inner = inner.clone();
             Inner {
-                // A copy of the key is of no use without the guest's quotes.
+                // Provided keys are safe here, because a copied key is useless without the guest's
+                // quotes.
                 policy: policy.allow_provided_keys(),
                 links: links.clone(),
                 peers: Mutex::default(),
@@ -178,7 +179,7 @@ impl Inner {
             signer.is_some().then_some(Evidence { quote, signer })
         };
         let Ok(Some(evidence)) = mosaik_peers::util::spawn_blocking(check).await else {
-            self.cut(&link);
+            self.close_unattested(&link);
             return;
         };
         let mut peers = self.peers.lock();
@@ -227,11 +228,15 @@ impl Inner {
     }
 
     /// Validates the proof of each connection, and challenges connections that have none.
-    fn judge(self: &Arc<Self>, peer: &PeerId, mut machine: Machine) -> Result<Machine, Denial> {
-        let (mut is_proven, mut refused, mut open) = (false, Vec::new(), Vec::new());
+    fn validate_connections(
+        self: &Arc<Self>,
+        peer: &PeerId,
+        mut machine: Machine,
+    ) -> Result<Machine, Denial> {
+        let (mut is_proven, mut refused, mut unproven) = (false, Vec::new(), Vec::new());
         for (secret, link, proof) in self.connections(peer) {
             let Some(Proof::Received(evidence)) = proof else {
-                open.push((secret, link, proof));
+                unproven.push((secret, link, proof));
                 continue;
             };
             let checked = self.check(&evidence.quote, peer, secret);
@@ -249,7 +254,7 @@ impl Inner {
             }
         }
         let mut denial = None;
-        for (secret, link, proof) in open {
+        for (secret, link, proof) in unproven {
             match proof {
                 Some(Proof::Missing(_)) if is_proven => refused.push((link, UNPROVEN)),
                 Some(Proof::Missing(since)) if since.elapsed() < RETRY_DELAY => {
@@ -265,7 +270,7 @@ impl Inner {
         for (link, why) in refused {
             if is_proven {
                 // The peer has attested another connection, so close only the one that failed.
-                self.cut(&link);
+                self.close_unattested(&link);
             } else {
                 denial = Some(why);
             }
@@ -274,7 +279,7 @@ impl Inner {
     }
 
     /// Closes a connection whose remote end has the peer's key but is not the attested guest.
-    fn cut(&self, link: &LinkUse) {
+    fn close_unattested(&self, link: &LinkUse) {
         link.cut(NotAllowed);
         let peer = link.peer();
         let mut peers = self.peers.lock();
@@ -361,6 +366,6 @@ impl TicketValidator for Challenged {
 impl Attests for Challenged {
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial> {
         let machine = self.0.policy.machine(ticket, peer)?;
-        self.0.judge(peer.id(), machine)
+        self.0.validate_connections(peer.id(), machine)
     }
 }

@@ -49,7 +49,8 @@ pub enum OwnerError {
         /// The number of members that voted when the newest keyring was written.
         members: usize,
     },
-    /// The manifest would evict so many members that the rest have no majority. It was not published.
+    /// The manifest would evict so many members that the rest have no majority. It was not
+    /// published.
     #[error(
         "the manifest evicts {evicted} of {members} members, which would stop the zone; replace them \
          first, or force it and then recover the zone"

@@ -44,7 +44,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Reports = BTreeMap<PeerId, Report>;
 
-/// A zone's owner on the parent network. It needs no trusted hardware, and only runs to give orders.
+/// A zone's owner on the parent network. It needs no trusted hardware, and only runs to give
+/// orders.
 ///
 /// # Cancel safety
 /// `status` is cancel safe. Guests may still act on a cancelled `found`, `publish` or `recover`, as
@@ -114,10 +115,9 @@ impl Owner {
         let deadline = Instant::now() + self.timeout;
         self.publishing(async {
             let reports = self.gather(deadline).await?;
-            if reports
-                .values()
-                .any(|it| it.secrets > 0 || it.backup.is_some() || !it.stored.is_empty())
-            {
+            if reports.values().any(|report| {
+                report.secrets > 0 || report.backup.is_some() || !report.stored.is_empty()
+            }) {
                 return Err(OwnerError::AlreadyFounded);
             }
             let backup = Backup::empty(self.secret.token(self.trust.id()));
@@ -126,7 +126,7 @@ impl Owner {
                 .expect("at least one guest answered");
             self.order(first, &Order::Start(backup)).await?;
             while !are_members(&self.reports().await) {
-                pause(deadline, "the guests to join").await?;
+                wait_for_next_poll(deadline, "the guests to join").await?;
             }
             Ok(())
         })
@@ -141,10 +141,13 @@ impl Owner {
         let (trust, tag) = (self.trust.clone(), self.trust.member_tag());
         let members = guests
             .into_iter()
-            .filter(move |it| it.tags().contains(&tag));
+            .filter(move |guest| guest.tags().contains(&tag));
         let evicted: Vec<_> =
-            blocking(move || members.map(|it| trust.excludes(&it)).collect()).await;
-        let (members, evicted) = (evicted.len(), evicted.into_iter().filter(|it| *it).count());
+            blocking(move || members.map(|member| trust.excludes(&member)).collect()).await;
+        let (members, evicted) = (
+            evicted.len(),
+            evicted.into_iter().filter(|is_evicted| *is_evicted).count(),
+        );
         if evicted > 0 && evicted * 2 >= members && !self.force {
             return Err(OwnerError::EvictsMajority { evicted, members });
         }
@@ -153,18 +156,18 @@ impl Owner {
                 self.check_is_newest()?;
                 let (guests, encoded) = (self.guest_entries(), self.manifest.encode());
                 let admitted = Arc::clone(&self.caller.candidates().borrow());
-                let has_it =
+                let has_manifest =
                     |guest: &SignedPeerEntry| self.trust.published_by(guest) == Some(&encoded);
                 if guests
                     .iter()
-                    .any(|it| has_it(it) && attested.contains(it.id()))
+                    .any(|guest| has_manifest(guest) && attested.contains(guest.id()))
                     && guests
                         .iter()
-                        .all(|it| has_it(it) || !admitted.contains_key(it.id()))
+                        .all(|guest| has_manifest(guest) || !admitted.contains_key(guest.id()))
                 {
                     return Ok(());
                 }
-                pause(deadline, "the guests to take the manifest").await?;
+                wait_for_next_poll(deadline, "the guests to take the manifest").await?;
             }
         })
         .await
@@ -182,11 +185,15 @@ impl Owner {
     fn check_is_newest(&self) -> Result<(), ManifestError> {
         let own = self.manifest.encode();
         for guest in self.guest_entries() {
-            let other = self.trust.published_by(&guest).filter(|it| **it != *own);
-            let other = other.and_then(|it| Manifest::parse(it).ok());
-            let other = other.filter(|it| self.trust.zone().check_origin(it).is_ok());
+            let other = self
+                .trust
+                .published_by(&guest)
+                .filter(|encoded| **encoded != *own);
+            let other = other.and_then(|encoded| Manifest::parse(encoded).ok());
+            let other = other.filter(|other| self.trust.zone().check_origin(other).is_ok());
             let version = self.manifest.version();
-            if let Some(other) = other.filter(|it| it.version() >= version && *it != self.manifest)
+            if let Some(other) =
+                other.filter(|other| other.version() >= version && *other != self.manifest)
             {
                 let newest = other.version();
                 return Err(ManifestError::Outdated { version, newest });
@@ -200,20 +207,23 @@ impl Owner {
         let (catalog, tag) = (self.discovery.catalog(), self.trust.guest_tag());
         catalog
             .signed_peers()
-            .filter(|it| it.tags().contains(&tag))
+            .filter(|peer| peer.tags().contains(&tag))
             .cloned()
             .collect()
     }
 
-    /// Returns the guests that satisfy the owner's manifest or the one that they use, after giving
-    /// the others time to appear. The rest may be strangers, who must not influence the result.
+    /// Returns the guests that satisfy either the owner's manifest or the manifest that they use,
+    /// after waiting for more to appear. Other peers may be strangers, which must not influence the
+    /// result.
     async fn attested_guests(&self, deadline: Instant) -> Result<Vec<SignedPeerEntry>, OwnerError> {
         let mut found = None;
         loop {
             self.check_is_newest()?;
             let (trust, mut guests) = (self.trust.clone(), self.guest_entries());
             let guests = blocking(move || {
-                guests.retain(|guest| trust.admits(guest).is_ok() || trust.admitted_earlier(guest));
+                guests.retain(|guest| {
+                    trust.admits(guest).is_ok() || trust.satisfies_own_manifest(guest)
+                });
                 guests
             });
             let guests = guests.await;
@@ -221,13 +231,13 @@ impl Owner {
             {
                 return Ok(guests);
             }
-            if pause(deadline, "guests").await.is_err() {
-                return Err(self.too_few(&Reports::new()).await);
+            if wait_for_next_poll(deadline, "guests").await.is_err() {
+                return Err(self.too_few_guests(&Reports::new()).await);
             }
         }
     }
 
-    async fn too_few(&self, reports: &Reports) -> OwnerError {
+    async fn too_few_guests(&self, reports: &Reports) -> OwnerError {
         let (mut guests, mut refused) = (self.guest_entries(), Vec::new());
         guests.retain(|guest| !reports.contains_key(guest.id()));
         for guest in guests.into_iter().take(MAX_REASONS) {
@@ -252,8 +262,8 @@ impl Owner {
             if count >= self.guests && since.elapsed() >= SETTLE_TIME {
                 return Ok(reports);
             }
-            if pause(deadline, "guests").await.is_err() {
-                return Err(self.too_few(&reports).await);
+            if wait_for_next_poll(deadline, "guests").await.is_err() {
+                return Err(self.too_few_guests(&reports).await);
             }
         }
     }
@@ -316,10 +326,10 @@ fn are_members(reports: &Reports) -> bool {
     !reports.is_empty()
         && reports
             .values()
-            .all(|it| it.has_joined && it.register.has_leader)
+            .all(|report| report.has_joined && report.register.has_leader)
 }
 
-async fn pause(deadline: Instant, what: &'static str) -> Result<(), OwnerError> {
+async fn wait_for_next_poll(deadline: Instant, what: &'static str) -> Result<(), OwnerError> {
     sleep(POLL_INTERVAL).await;
     (Instant::now() < deadline)
         .then_some(())

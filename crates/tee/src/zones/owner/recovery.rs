@@ -1,7 +1,9 @@
 //! Recovers a zone: first the register with its keys, then the groups.
 
 use {
-    super::{Owner, OwnerError, REPORT_TIMEOUT, Reports, SETTLE_TIME, are_members, pause},
+    super::{
+        Owner, OwnerError, REPORT_TIMEOUT, Reports, SETTLE_TIME, are_members, wait_for_next_poll,
+    },
     crate::zones::{
         ManifestError, OrderError,
         keyring::Backup,
@@ -22,8 +24,8 @@ impl Owner {
     /// majority continue. A healthy zone is left as it is.
     ///
     /// A group continues once the disks of a majority of its voters are back. Nothing that was
-    /// acknowledged is then lost, **unless the host has rolled back those disks**. Make sure that no
-    /// member is running out of reach, because the zone would then exist twice.
+    /// acknowledged is then lost, **unless the host has rolled back those disks**. Make sure that
+    /// no member is running out of reach, because the zone would then exist twice.
     pub async fn recover(&self) -> Result<(), OwnerError> {
         let deadline = Instant::now() + self.timeout;
         self.publishing(async {
@@ -31,12 +33,12 @@ impl Owner {
             let mut resumed = HashMap::new();
             while !are_members(&reports) {
                 match self.recover_register(&reports).await {
-                    Ok(groups) => resumed.extend(groups.into_iter().map(|it| (it, None))),
+                    Ok(groups) => resumed.extend(groups.into_iter().map(|group| (group, None))),
                     // A member that has just been killed takes a few seconds to be noticed.
                     Err(OwnerError::Refused(_, OrderError::AlreadyRunning)) => {}
                     Err(error) => return Err(error),
                 }
-                pause(deadline, "the guests to join").await?;
+                wait_for_next_poll(deadline, "the guests to join").await?;
                 reports = self.reports().await;
             }
             self.recover_groups(resumed, deadline).await
@@ -48,8 +50,12 @@ impl Owner {
     /// continue.
     async fn recover_register(&self, reports: &Reports) -> Result<Vec<GroupId>, OwnerError> {
         let members = reports.iter().filter(|(_, report)| report.secrets > 0);
-        if let Some(member) = members.max_by_key(|(_, it)| (it.secrets, it.register.commands)) {
-            if member.1.register.is_stalled && reports.values().all(|it| !it.register.has_leader) {
+        if let Some(member) =
+            members.max_by_key(|(_, report)| (report.secrets, report.register.commands))
+        {
+            if member.1.register.is_stalled
+                && reports.values().all(|report| !report.register.has_leader)
+            {
                 self.order(member, &Order::ContinueRegister).await?;
             }
             return Ok(Vec::new());
@@ -60,10 +66,11 @@ impl Owner {
         let backup = self.newest_backup(reports)?;
         let groups = backup.groups.clone();
         let mut report = self.order(first, &Order::Start(backup)).await?;
-        // The guest still has to open its envelope, and would look as if it needed the order again.
+        // Wait until the guest has opened its envelope. Until then, it looks as if it needed the
+        // order again.
         let deadline = Instant::now() + REPORT_TIMEOUT;
         while report.secrets == 0 {
-            pause(deadline, "the first guest to join").await?;
+            wait_for_next_poll(deadline, "the first guest to join").await?;
             report = self.order((first.0, &report), &Order::Report).await?;
         }
         Ok(groups)
@@ -75,13 +82,13 @@ impl Owner {
         let (key, token) = (self.secret.recovery_key(zone), self.secret.token(zone));
         let sealed: Vec<_> = reports
             .values()
-            .filter_map(|it| it.backup.as_ref())
+            .filter_map(|report| report.backup.as_ref())
             .collect();
         let opened = sealed
             .iter()
-            .filter_map(|it| Backup::open(&key, &token, zone, it));
+            .filter_map(|sealed| Backup::open(&key, &token, zone, sealed));
         let mut backups: Vec<_> = opened.collect();
-        backups.sort_by_key(|it| (it.keyring.secrets.len(), it.position));
+        backups.sort_by_key(|backup| (backup.keyring.secrets.len(), backup.position));
         let rejected = sealed.len() - backups.len();
         let mut newest = backups.pop().ok_or(OwnerError::NoKeyring { rejected })?;
         if rejected > 0 {
@@ -102,7 +109,7 @@ impl Owner {
             backups
                 .iter()
                 .chain([&newest])
-                .any(|it| it.writer == Some(**voter))
+                .any(|backup| backup.writer == Some(**voter))
         };
         let (found, members) = (
             newest.voters.iter().filter(has_backup).count(),
@@ -114,33 +121,34 @@ impl Owner {
         for older in &backups {
             newest.keyring.merge(&older.keyring);
         }
-        // A group may have reached a disk just before the keyring beside it was written again.
+        // Add the groups found on the disks. One may have been stored just before the backup on
+        // that disk was updated.
         newest
             .groups
-            .extend(reports.values().flat_map(|it| &it.stored));
+            .extend(reports.values().flat_map(|report| &report.stored));
         newest.groups.sort_unstable();
         newest.groups.dedup();
         Ok(newest)
     }
 
-    /// Waits until all open groups have a leader. `resumed` holds the groups that may continue, with
-    /// the time since which each has been stalled nonetheless.
+    /// Waits until all open groups have a leader. `resumed` holds the groups that are allowed to
+    /// continue, each with the time since which it has stayed stalled anyway.
     async fn recover_groups(
         &self,
         mut resumed: HashMap<GroupId, Option<Instant>>,
         deadline: Instant,
     ) -> Result<(), OwnerError> {
-        // Programs open their groups after they have joined, so look for a while.
+        // Programs open their groups after they have joined, so keep checking for a while.
         let (mut healthy_since, mut forced) = (Instant::now(), HashMap::new());
         while healthy_since.elapsed() < SETTLE_TIME {
-            pause(deadline, "the groups to elect leaders").await?;
+            wait_for_next_poll(deadline, "the groups to elect leaders").await?;
             let reports = self.reports().await;
             let all = || reports.values().flat_map(|report| &report.groups);
-            let led: BTreeSet<_> = all()
-                .filter(|(_, it)| it.has_leader)
+            let with_leader: BTreeSet<_> = all()
+                .filter(|(_, group)| group.has_leader)
                 .map(|(id, _)| id)
                 .collect();
-            let leaderless = || all().filter(|(id, _)| !led.contains(id));
+            let leaderless = || all().filter(|(id, _)| !with_leader.contains(id));
             if leaderless().next().is_some() || !are_members(&reports) {
                 healthy_since = Instant::now();
             }
@@ -152,14 +160,14 @@ impl Owner {
                 continue;
             }
             let stalled = leaderless()
-                .filter(|(_, it)| it.is_stalled)
+                .filter(|(_, group)| group.is_stalled)
                 .map(|(id, _)| *id);
             let stalled: BTreeSet<_> = stalled.collect();
             let new = stalled.iter().filter(|id| !resumed.contains_key(id));
             let new: Vec<_> = new.copied().collect();
             if let Some(member) = reports
                 .iter()
-                .find(|(_, it)| it.secrets > 0 && !new.is_empty())
+                .find(|(_, report)| report.secrets > 0 && !new.is_empty())
             {
                 self.order(member, &Order::Resume(new.clone())).await?;
                 resumed.extend(new.into_iter().map(|id| (id, None)));
@@ -186,10 +194,10 @@ impl Owner {
             if let Some(group) = overdue.into_iter().find(is_due) {
                 let commands = |report: &Report| report.groups.get(&group)?.commands;
                 let is_chosen = |peer| forced.get(&group).is_none_or(|(chosen, _)| chosen == peer);
-                let able = reports
+                let candidates = reports
                     .iter()
-                    .filter(|(peer, it)| commands(it).is_some() && is_chosen(*peer));
-                let best = able.max_by_key(|(_, it)| commands(it));
+                    .filter(|(peer, report)| commands(report).is_some() && is_chosen(*peer));
+                let best = candidates.max_by_key(|(_, report)| commands(report));
                 let best = best.ok_or_else(|| OwnerError::Incomplete(vec![group]))?;
                 self.order(best, &Order::Force(group)).await?;
                 warn!(

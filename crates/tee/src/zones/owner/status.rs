@@ -1,7 +1,7 @@
 //! Lists a zone's guests for its owner.
 
 use {
-    super::{Owner, OwnerError, SETTLE_TIME, pause},
+    super::{Owner, OwnerError, SETTLE_TIME, wait_for_next_poll},
     crate::zones::{Manifest, trust::measurements_of},
     mosaik_peers::util::PeerId,
     tokio::time::{Instant, sleep},
@@ -51,7 +51,7 @@ impl Owner {
     pub async fn status(&self) -> Result<Vec<GuestStatus>, OwnerError> {
         let deadline = Instant::now() + self.timeout;
         while self.guest_entries().is_empty() {
-            pause(deadline, "a guest of the zone to appear in the network").await?;
+            wait_for_next_poll(deadline, "a guest of the zone to appear in the network").await?;
         }
         sleep(SETTLE_TIME).await;
         let guests = self.guest_entries();
@@ -70,22 +70,22 @@ impl Owner {
                         .groups
                         .values()
                         .chain([&report.register])
-                        .filter(|it| it.is_stalled)
+                        .filter(|group| group.is_stalled)
                         .count(),
                 },
             };
             let manifest = self
                 .trust
                 .published_by(&guest)
-                .and_then(|it| Manifest::parse(it).ok());
+                .and_then(|encoded| Manifest::parse(encoded).ok());
             let image = measurements_of(&guest).and_then(|measurements| {
                 let mut manifests = [&self.manifest].into_iter().chain(&manifest);
-                manifests.find_map(|it| Some(it.image_of(&measurements)?.name.clone()))
+                manifests.find_map(|manifest| Some(manifest.image_of(&measurements)?.name.clone()))
             });
             all.push(GuestStatus {
                 peer: *guest.id(),
                 image,
-                manifest_version: manifest.map(|it| it.version()),
+                manifest_version: manifest.map(|manifest| manifest.version()),
                 state,
             });
         }

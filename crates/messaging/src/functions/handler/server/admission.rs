@@ -29,7 +29,7 @@ pub(in crate::functions::handler) struct Caller {
     function: FunctionId,
     /// When the caller was last looked up in discovery, and the result of that lookup.
     known: Option<(Instant, PeerInfo)>,
-    /// The proof of the latest call's guest, which need not be verified again.
+    /// The latest call's guest and its proof, cached so that the same proof is not verified again.
     guest: Option<(Bytes, PeerInfo)>,
 }
 
@@ -81,7 +81,7 @@ impl Caller {
         Ok(node
             .rtt()
             .into_iter()
-            .fold(guest, |it, rtt| it.with_rtt(rtt)))
+            .fold(guest, |guest, rtt| guest.with_rtt(rtt)))
     }
 }
 

@@ -49,7 +49,7 @@ impl<'f> Responder<'f> {
         let nested = ask
             .described
             .as_ref()
-            .and_then(|it| serving.types.nested_for(Peer::Caller, it));
+            .and_then(|described| serving.types.nested_for(Peer::Caller, described));
         let described = if ask.types == serving.types.fingerprint() {
             Bytes::new()
         } else {
@@ -111,11 +111,13 @@ impl<'f> Responder<'f> {
     }
 
     fn nest(&self, outcome: Outcome) -> Outcome {
-        let nested = match (self.nested.as_ref().map(|it| &it.chosen), outcome) {
-            (Some(forms), Outcome::Answer(it)) => {
-                nest(it, forms.response.as_ref()).map(Outcome::Answer)
+        let nested = match (self.nested.as_ref().map(|types| &types.chosen), outcome) {
+            (Some(forms), Outcome::Answer(message)) => {
+                nest(message, forms.response.as_ref()).map(Outcome::Answer)
             }
-            (Some(forms), Outcome::Error(it)) => nest(it, forms.error.as_ref()).map(Outcome::Error),
+            (Some(forms), Outcome::Error(message)) => {
+                nest(message, forms.error.as_ref()).map(Outcome::Error)
+            }
             (_, outcome) => return outcome,
         };
         nested.unwrap_or_else(|why| {

@@ -22,7 +22,8 @@ pub(super) struct RunningCall<'f> {
     permit: CallPermit,
     context: CallContext,
     is_answered: bool,
-    /// The call's key in the handler's timing. A stream of responses may rightly run forever.
+    /// The call's key in the handler's timing. `None` for a stream of responses, which may
+    /// legitimately run forever.
     timed: Option<usize>,
     /// Whether the function has returned, with a response or an error.
     has_returned: bool,
@@ -91,7 +92,7 @@ impl<'f> RunningCall<'f> {
         if let Some(shared) = claims.shared {
             shared.settle(&outcome).await;
         }
-        // A cancelled request has run in part, so it keeps its key too.
+        // Store the outcome even if the request was cancelled, because it has run in part.
         if let Some(claim) = claims.own {
             claim.settle(outcome.clone());
         }

@@ -15,7 +15,8 @@ fn frames(chunk: &Chunk) -> impl Iterator<Item = Bytes> {
 }
 
 impl Fanout {
-    /// Returns the stream's items up to the latest subscription, while the first ones are held.
+    /// Returns the stream's items from the first one up to the start of the latest subscription.
+    /// Valid only while the first items are held.
     pub(in crate::streams::producer) fn first_items(&self) -> impl Iterator<Item = Bytes> {
         self.ring.iter().flat_map(frames)
     }
@@ -34,7 +35,7 @@ impl Fanout {
         if self.holds_first {
             self.seal();
             self.holds_first = false;
-            self.pass(0, self.head);
+            self.release_range(0, self.head);
         }
     }
 

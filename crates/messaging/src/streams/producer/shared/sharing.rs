@@ -1,7 +1,8 @@
 //! Divides items among the consumers that share a name, called workers here.
 //!
-//! The workers with one name and equal criteria form a [`Pool`], which has one queue. Each worker is a filtered
-//! subscription that gets the next item whenever its program has taken an earlier one.
+//! The workers with one name and equal criteria form a [`Pool`], which has one queue. Each worker
+//! is a filtered subscription that gets the next item whenever its program has taken an earlier
+//! one.
 
 use {
     super::{Shared, State, Subscription, SubscriptionInfo},
@@ -26,13 +27,13 @@ use {
 };
 
 /// How many items a worker may have that its program has not taken.
-const WINDOW: usize = 4;
+const MAX_UNTAKEN_ITEMS: usize = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Presence {
     Connecting,
     Present,
-    /// The worker was its pool's last, and holds the pool's place for a successor.
+    /// The pool's last worker has disconnected. It stays, to keep the pool for a successor.
     Away,
 }
 
@@ -50,7 +51,8 @@ struct Pool {
     workers: Vec<Worker>,
     queue: VecDeque<Bytes>,
     bytes: usize,
-    /// The stream's length when the pool was created, and its history, until a worker has chosen where to start.
+    /// The stream's length when the pool was created, and the history to replay. Cleared once a
+    /// worker has chosen where to start.
     past: Option<(u64, VecDeque<Bytes>)>,
 }
 
@@ -60,14 +62,14 @@ impl Pool {
             + self
                 .workers
                 .iter()
-                .map(|it| it.untaken.len())
+                .map(|worker| worker.untaken.len())
                 .sum::<usize>()
     }
 
     fn present(&self) -> usize {
         self.workers
             .iter()
-            .filter(|it| it.presence == Presence::Present)
+            .filter(|worker| worker.presence == Presence::Present)
             .count()
     }
 
@@ -85,11 +87,12 @@ impl Pool {
     }
 }
 
-/// Sorted by name, and then by age.
+/// A producer's pools, sorted by name and then by age.
 #[derive(Default)]
 pub(super) struct Pools(Vec<Pool>);
 
-/// Queues an item in the least busy of one name's pools that want it. Returns whether there is one.
+/// Queues an item in the least busy pool that wants it, and returns whether any pool does. All of
+/// `pools` have the same name.
 fn offer(
     pools: &mut [Pool],
     mut wants: impl FnMut(&mut Selector) -> bool,
@@ -120,21 +123,21 @@ impl Pools {
     }
 
     fn find(&self, id: SubscriptionId) -> Option<(usize, usize)> {
-        self.0
-            .iter()
-            .enumerate()
-            .find_map(|(at, pool)| Some((at, pool.workers.iter().position(|it| it.id == id)?)))
+        self.0.iter().enumerate().find_map(|(at, pool)| {
+            Some((at, pool.workers.iter().position(|worker| worker.id == id)?))
+        })
     }
 
     fn named(&self, name: Digest) -> core::ops::Range<usize> {
-        self.0.partition_point(|it| it.name < name)..self.0.partition_point(|it| it.name <= name)
+        self.0.partition_point(|pool| pool.name < name)
+            ..self.0.partition_point(|pool| pool.name <= name)
     }
 
     pub(super) fn contains(&self, id: SubscriptionId) -> bool {
         self.find(id).is_some()
     }
 
-    /// Returns whether this worker may still have to take items over.
+    /// Returns whether any pool of this worker's name has items, which it may have to take over.
     pub(super) fn is_needed(&self, id: SubscriptionId) -> bool {
         self.find(id).is_some_and(|(at, _)| {
             self.0[self.named(self.0[at].name)]
@@ -164,10 +167,11 @@ impl Pools {
             ..
         } in &mut self.0
         {
-            let has_room =
-                |it: &Worker| it.presence == Presence::Present && it.untaken.len() < WINDOW;
+            let accepts_item = |worker: &Worker| {
+                worker.presence == Presence::Present && worker.untaken.len() < MAX_UNTAKEN_ITEMS
+            };
             while let Some(at) = (0..workers.len())
-                .filter(|at| has_room(&workers[*at]))
+                .filter(|at| accepts_item(&workers[*at]))
                 .min_by_key(|at| workers[*at].untaken.len())
                 && let Some(frame) = queue.pop_front()
             {
@@ -191,7 +195,8 @@ impl State {
         self.release(wake);
     }
 
-    /// Follows up on a confirmation, if it came from a worker.
+    /// Forgets the items that a worker has confirmed, and dispatches more. Does nothing if `id` is
+    /// not a worker.
     pub(super) fn on_taken(&mut self, id: SubscriptionId, wake: &mut Vec<Waker>) {
         let Some((pool, worker)) = self.pools.find(id) else {
             return;
@@ -202,10 +207,11 @@ impl State {
                 .len()
                 .saturating_sub(self.fanout.outstanding(id) as usize),
         );
-        // A name counts as one consumer, which has not stalled while any of its workers takes items.
+        // A name counts as one consumer, which has not stalled while any of its workers takes
+        // items.
         for worker in self.pools.0[self.pools.named(self.pools.0[pool].name)]
             .iter()
-            .flat_map(|it| &it.workers)
+            .flat_map(|pool| &pool.workers)
         {
             worker.writer_state.on_report();
         }
@@ -236,7 +242,8 @@ impl Shared {
         result
     }
 
-    /// Returns whether a name has items left. A producer accepts its workers even after it has closed.
+    /// Returns whether any name that `is_meant` selects has items left. The producer accepts
+    /// workers of such a name even after it has closed.
     pub(in crate::streams) fn has_work(&self, is_meant: impl Fn(Digest) -> bool) -> bool {
         self.state
             .lock()
@@ -254,7 +261,7 @@ impl Shared {
         criteria: &Criteria,
         resume: Option<Resume>,
     ) -> Result<Subscription, Reason> {
-        let resume = resume.filter(|it| it.subscribed.session == self.session);
+        let resume = resume.filter(|resume| resume.subscribed.session == self.session);
         let mut state = self.state.lock();
         let known = state
             .pools
@@ -353,7 +360,7 @@ impl Shared {
                         past = fanout
                             .first_items()
                             .take(len as usize)
-                            .filter(|it| (self.matches)(&mut selector, it))
+                            .filter(|frame| (self.matches)(&mut selector, frame))
                             .collect();
                     } else if since == Since::First {
                         subscription.missed = Missed::Uncounted;
@@ -373,7 +380,7 @@ impl Shared {
                 pools.0[at].workers[worker].presence = Presence::Present;
                 for predecessor in pools.0[at]
                     .workers
-                    .extract_if(.., |it| it.presence == Presence::Away)
+                    .extract_if(.., |worker| worker.presence == Presence::Away)
                 {
                     fanout.unsubscribe(predecessor.id);
                     infos.remove(&predecessor.id);
@@ -382,7 +389,8 @@ impl Shared {
         );
     }
 
-    /// Takes back the items of a worker that has gone. Returns whether its place is kept for a successor.
+    /// Takes back the items of a worker that has gone. Returns whether its subscription is kept
+    /// until a successor arrives.
     pub(in crate::streams::producer) fn detach_worker(
         &self,
         id: SubscriptionId,
@@ -401,7 +409,8 @@ impl Shared {
         })
     }
 
-    /// Like `unsubscribe`, for a worker. The items of a pool that ends go to the name's other pools, or are lost.
+    /// Like `unsubscribe`, for a worker. If it was its pool's last worker, the pool's items go to
+    /// the name's other pools. Items that none of those wants are lost.
     pub(super) fn remove_worker(&self, id: SubscriptionId, ended: Ended) {
         let lost = self.change(
             |State {
@@ -424,7 +433,7 @@ impl Shared {
                     for frame in pool.queue {
                         lost += u64::from(!offer(
                             &mut pools.0[others.clone()],
-                            |it| (self.matches)(it, &frame),
+                            |selector| (self.matches)(selector, &frame),
                             || frame.clone(),
                         ));
                     }

@@ -184,7 +184,7 @@ impl Shared {
     }
 
     /// Rewinds a new subscription to the start of the stream if `since` is `Since::First`.
-    pub(in crate::streams::producer) fn since(
+    pub(in crate::streams::producer) fn rewind_if_first(
         &self,
         subscription: &mut Subscription,
         since: Since,
@@ -341,7 +341,8 @@ impl Shared {
             state.fanout.park(id, cx.waker());
             return Poll::Pending;
         }
-        // A confirmation counts only once its whole batch is written, and a worker confirms each item.
+        // Send a worker one item per batch. It confirms each item separately, and a confirmation
+        // counts only once the item's whole batch is written.
         let max_bytes = if state.pools.contains(id) {
             1
         } else {

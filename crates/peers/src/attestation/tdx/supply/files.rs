@@ -77,7 +77,7 @@ impl Files {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let path = entry?.path();
-            if (path.extension()).is_some_and(|it| it.eq_ignore_ascii_case("json")) {
+            if (path.extension()).is_some_and(|extension| extension.eq_ignore_ascii_case("json")) {
                 files.push(path);
             }
         }

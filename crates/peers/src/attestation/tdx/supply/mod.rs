@@ -1,7 +1,7 @@
 //! Keeps a [`CollateralStore`](mosaik_attest::tdx::CollateralStore) filled while nodes verify peers with it.
 //!
-//! Validators only note which families they need. `worker` gets the collateral in the background,
-//! from a server and from `files`, and `schedule` decides when to fetch and when to warn.
+//! Validators only record which families they need. `worker` gets the collateral in the background,
+//! from a server and from `files`. `schedule` decides when to fetch and when to warn.
 
 mod files;
 mod schedule;

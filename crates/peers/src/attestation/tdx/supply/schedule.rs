@@ -11,13 +11,14 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The delay after a first failure. It doubles with each further one.
 const MIN_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
-/// Collateral lasts a month, but a revocation should not take that long to arrive.
+/// The longest time between renewals. Collateral lasts a month, but a revocation should not take
+/// that long to arrive.
 const RENEWAL_INTERVAL: Duration = Duration::from_hours(12);
 /// Collateral with less time left is reported as expiring.
 const WARNING_PERIOD: Duration = Duration::from_hours(7 * 24);
 const MISSING_WARNING_INTERVAL: Duration = Duration::from_mins(10);
 const EXPIRING_WARNING_INTERVAL: Duration = Duration::from_hours(6);
-/// A family that no peer has had for this long causes no warnings, and may give way to another.
+/// A family that no peer has used for this long causes no warnings, and may be evicted for another.
 const IDLE_TIME: Duration = Duration::from_hours(1);
 
 /// The families that peers have had, at most [`MAX_FAMILIES`].
@@ -32,7 +33,7 @@ pub(super) struct Schedule {
 struct Wanted {
     used: Instant,
     due: Instant,
-    /// Until when peers wait for the first attempt, if it has not ended.
+    /// Until when peers wait for the first attempt. `None` once that attempt has ended.
     awaited_until: Option<Instant>,
     /// The delay after the last attempt and its error, if it failed.
     failure: Option<(Duration, String)>,
@@ -56,8 +57,8 @@ impl Schedule {
         wanted.map(|wanted| wanted.used = now).is_some()
     }
 
-    /// Adds a family, unless the schedule is full of families that are in use. Replacing those would
-    /// let peers cause any number of first attempts.
+    /// Adds a family, unless the schedule is full of families that are in use. Replacing those
+    /// would let peers cause any number of first attempts.
     pub(super) fn want(&mut self, family: Family, now: Instant) {
         if self.wanted.len() >= MAX_FAMILIES {
             self.wanted
@@ -76,7 +77,10 @@ impl Schedule {
 
     /// Returns whether peers should wait for the family's collateral instead of being refused.
     pub(super) fn is_awaited(&self, family: Family, now: Instant) -> bool {
-        let until = self.wanted.get(&family).and_then(|it| it.awaited_until);
+        let until = self
+            .wanted
+            .get(&family)
+            .and_then(|wanted| wanted.awaited_until);
         until.is_some_and(|until| now < until)
     }
 

@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The cache files in use, each with the node that has it. One store at a time writes to a file.
 static CACHES: Mutex<Vec<(PathBuf, Weak<Host>)>> = Mutex::new(Vec::new());
 
-/// What is kept with a store to supply it. Any number of policies and nodes can share it.
+/// The state that keeps one store supplied. Any number of policies and nodes can share it.
 #[derive(Default)]
 pub struct Supply {
     choice: Mutex<Choice>,
@@ -44,7 +44,7 @@ pub struct Supply {
     schedule: Mutex<Schedule>,
     wake: Notify,
     /// Held by the node that does the work. When it closes, the next one takes over.
-    turn: tokio::sync::Mutex<()>,
+    worker_lock: tokio::sync::Mutex<()>,
 }
 
 /// The server that the program has chosen.
@@ -63,12 +63,13 @@ impl Supply {
     }
 
     pub(crate) fn choose(&self, service: Option<CollateralService>) {
-        *self.choice.lock() = service.map_or(Choice::Never, |it| Choice::Server(Box::new(it)));
+        *self.choice.lock() =
+            service.map_or(Choice::Never, |service| Choice::Server(Box::new(service)));
         self.schedule.lock().restart(Instant::now());
         self.wake.notify_one();
     }
 
-    /// Has this process's nodes in `network` supply the store until they close.
+    /// Makes this process's nodes in `network` supply the store until they close.
     ///
     /// The first call for a node reads its cache before it returns, so that no peer is verified
     /// without the revocations that the node knew before it restarted.
@@ -99,13 +100,13 @@ impl Supply {
             || variables::unquoted(COLLATERAL_ENV).is_some()
     }
 
-    /// Notes that a peer has `family`, and returns whether its collateral is looked after already.
+    /// Records that a peer has `family`, and returns whether the family is already scheduled.
     pub(crate) fn touch(&self, family: Family) -> bool {
         self.schedule.lock().touch(family, Instant::now())
     }
 
-    /// Starts looking after the collateral of the quote's family, if a genuine processor signed the
-    /// quote. Anybody can write any family into a forged one. Returns whether to wait for it.
+    /// Schedules the quote's family, and returns whether to wait for its collateral. Does so only
+    /// if a genuine processor signed the quote, because a forged quote can name any family.
     pub(crate) fn want(&self, quote: &Quote, anchor: &TrustAnchor) -> bool {
         let Ok(family) = quote.check_origin(anchor).and_then(|()| quote.family()) else {
             return false;
@@ -119,7 +120,7 @@ impl Supply {
     }
 
     async fn work(self: Arc<Self>, store: CollateralStore) {
-        let _turn = self.turn.lock().await;
+        let _guard = self.worker_lock.lock().await;
         // Load the files first, so that no warning is about collateral that they have.
         let mut files = load(Files::from_env(), &store).await;
         let watch = async {
@@ -143,7 +144,7 @@ impl Supply {
                 warn(shortage);
             }
             if due.is_none() {
-                // Being woken and timing out both mean that it is time to look again.
+                // Check again, whether the task was woken or the wait timed out.
                 let _ = tokio::time::timeout(POLL_INTERVAL, self.wake.notified()).await;
             }
         }
