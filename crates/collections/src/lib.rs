@@ -77,6 +77,7 @@ pub use {
 /// The id of a collection. A name converts to an id by hashing.
 pub type StoreId = mosaik_peers::primitives::UniqueId;
 
+// The handles' types use `true` and `false`, because rustdoc garbles another crate's constants.
 /// Marks handles that can write.
 pub const WRITER: bool = true;
 /// Marks handles that only read.

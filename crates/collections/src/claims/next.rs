@@ -6,7 +6,7 @@ use {
         search::{Outcome, Search},
     },
     crate::{
-        Error, Key, OrderedKey, PriorityQueue, Value, WRITER,
+        Error, Key, OrderedKey, PriorityQueue, Value,
         config::warn_if_split_brain_possible,
         machine::candidates::{CANDIDATE_COUNTS, first_candidates},
         reading::cancelled::Terms,
@@ -23,7 +23,7 @@ use {
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, true> {
     /// Claims the free entry with the lowest priority for `lease`, if there is one.
     ///
     /// The entry stays visible, but cannot be claimed again until the lease expires. Remove it with

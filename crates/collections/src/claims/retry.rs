@@ -3,7 +3,7 @@
 use {
     super::repairs::{Jobs, delays, repairs},
     crate::{
-        Error, Key, OrderedKey, PriorityQueue, Progress, Unreadable, Value, Version, WRITER,
+        Error, Key, OrderedKey, PriorityQueue, Progress, Unreadable, Value, Version,
         reading::try_key,
         state::{Policy, QueueOperation, Raw, Repair},
         types::queue::pushed,
@@ -85,7 +85,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 }
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, true> {
     repairs!(shared, [] K);
 
     delays!(P, K, V);

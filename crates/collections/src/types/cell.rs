@@ -8,7 +8,7 @@
 use {
     super::handle::{handle, single},
     crate::{
-        CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
+        CollectionConfig, Error, StoreId, Unreadable, Value, Version,
         reading::unreadable::Place,
         replicated::{Blueprint, Opening, Replicated, Role, Typed},
         state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
@@ -35,22 +35,22 @@ use {
 /// ```
 ///
 /// See [the module](crate) for what all collections have in common.
-pub struct Cell<T: Value, const IS_WRITER: bool = WRITER> {
+pub struct Cell<T: Value, const IS_WRITER: bool = true> {
     shared: Replicated<Single<CellKind>>,
     types: PhantomData<fn() -> T>,
 }
 
 /// A read-only [`Cell`] handle.
-pub type CellReader<T> = Cell<T, READER>;
+pub type CellReader<T> = Cell<T, false>;
 /// A writable [`Cell`] handle.
-pub type CellWriter<T> = Cell<T, WRITER>;
+pub type CellWriter<T> = Cell<T, true>;
 
 handle!(Cell [T: Value] [T] T);
 single!(Cell, CellReader, CellKind, "cell");
 
 const fn check_config(_: &Network, _: Role, _: &CollectionConfig) {}
 
-impl<T: Value> Cell<T, WRITER> {
+impl<T: Value> Cell<T, true> {
     /// Replaces the value as a whole.
     ///
     /// Fails if the previous value is [`Unreadable`], or has fields that this program does not

@@ -91,7 +91,7 @@ macro_rules! handle {
             }
         }
 
-        impl<$($generics)*> $name<$($args)*, WRITER> {
+        impl<$($generics)*> $name<$($args)*, true> {
             /// Opens the collection as a writer.
             pub fn writer(network: &Network, store_id: impl Into<StoreId>) -> Self {
                 Self::writer_with_config(network, store_id, CollectionConfig::default())
@@ -164,8 +164,8 @@ macro_rules! handle {
         impl<$($generics)*, const IS_WRITER: bool> $crate::CollectionFromDef
             for $name<$($args)*, IS_WRITER>
         {
-            type Reader = $name<$($args)*, READER>;
-            type Writer = $name<$($args)*, WRITER>;
+            type Reader = $name<$($args)*, false>;
+            type Writer = $name<$($args)*, true>;
 
             fn reader_with_config(
                 network: &Network,

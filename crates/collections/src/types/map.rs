@@ -8,8 +8,7 @@
 use {
     super::handle::handle,
     crate::{
-        CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Unreadable, Value,
-        Version, WRITER,
+        CollectionConfig, Error, Integer, Key, StoreId, Transaction, Unreadable, Value, Version,
         error::WriteRejection,
         reading::{replacing::Exchange, try_key, unreadable::Place},
         replicated::{Blueprint, Opening, Replicated, Role, Typed},
@@ -75,15 +74,15 @@ impl Conflicts {
 /// ```
 ///
 /// See [the module](crate) for what all collections have in common.
-pub struct Map<K: Key, V: Value, const IS_WRITER: bool = WRITER> {
+pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true> {
     pub(crate) shared: Replicated<Keyed<MapKind>>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
 /// A read-only [`Map`] handle.
-pub type MapReader<K, V> = Map<K, V, READER>;
+pub type MapReader<K, V> = Map<K, V, false>;
 /// A writable [`Map`] handle.
-pub type MapWriter<K, V> = Map<K, V, WRITER>;
+pub type MapWriter<K, V> = Map<K, V, true>;
 
 handle!(Map [K: Key, V: Value] [K, V] (K, V));
 
@@ -241,7 +240,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     }
 }
 
-impl<K: Key, V: Value> Map<K, V, WRITER> {
+impl<K: Key, V: Value> Map<K, V, true> {
     /// Appends a value that is written whatever the preceding key holds.
     fn overwriting(&self, encoded: Encoded, value: &V) -> Result<Encoded, WriteRejection> {
         let key = encoded.last();
@@ -477,7 +476,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     }
 }
 
-impl<K: Key, V: Integer> Map<K, V, WRITER> {
+impl<K: Key, V: Integer> Map<K, V, true> {
     /// Atomically adds to the value of a key, treating an absent key as 0. Has no effect on
     /// overflow, see [`Version::applied`]. Concurrent additions never conflict. Use [`Map::update`]
     /// if you need the sum.

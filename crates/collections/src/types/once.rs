@@ -3,7 +3,7 @@
 use {
     super::handle::{handle, single},
     crate::{
-        CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
+        CollectionConfig, Error, StoreId, Unreadable, Value, Version,
         config::warn_if_split_brain_possible,
         reading::unreadable::Place,
         replicated::{Blueprint, Opening, Replicated, Role, Typed},
@@ -39,15 +39,15 @@ use {
 /// survives when the partition heals, see [`CollectionConfig::with_consensus`].
 ///
 /// See [the module](crate) for what all collections have in common.
-pub struct Once<T: Value, const IS_WRITER: bool = WRITER> {
+pub struct Once<T: Value, const IS_WRITER: bool = true> {
     shared: Replicated<Single<OnceKind>>,
     types: PhantomData<fn() -> T>,
 }
 
 /// A read-only [`Once`] handle.
-pub type OnceReader<T> = Once<T, READER>;
+pub type OnceReader<T> = Once<T, false>;
 /// A writable [`Once`] handle.
-pub type OnceWriter<T> = Once<T, WRITER>;
+pub type OnceWriter<T> = Once<T, true>;
 
 handle!(Once [T: Value] [T] T);
 single!(Once, OnceReader, OnceKind, "value");
@@ -94,7 +94,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     }
 }
 
-impl<T: Value> Once<T, WRITER> {
+impl<T: Value> Once<T, true> {
     /// Sets the value if there is none. [`Version::applied`] tells whether this write won.
     pub fn write(
         &self,

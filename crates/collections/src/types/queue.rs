@@ -13,7 +13,7 @@ pub use admission::Admission;
 use {
     super::handle::handle,
     crate::{
-        CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
+        CollectionConfig, Error, Key, OrderedKey, StoreId, Value, Version,
         description::Order,
         reading::{jobs::without_priority, unreadable::Place},
         replicated::{Blueprint, Opening, Replicated, Role, Typed},
@@ -60,7 +60,7 @@ pub struct PriorityQueue<
     K: Key,
     V: Value,
     const CAP: u64 = { u64::MAX },
-    const IS_WRITER: bool = WRITER,
+    const IS_WRITER: bool = true,
 > {
     pub(crate) shared: Replicated<Queue<P>>,
     types: PhantomData<fn() -> (P, K, V)>,
@@ -68,15 +68,15 @@ pub struct PriorityQueue<
 
 /// A read-only [`PriorityQueue`] handle.
 pub type PriorityQueueReader<P, K, V, const CAP: u64 = { u64::MAX }> =
-    PriorityQueue<P, K, V, CAP, READER>;
+    PriorityQueue<P, K, V, CAP, false>;
 /// A writable [`PriorityQueue`] handle.
 pub type PriorityQueueWriter<P, K, V, const CAP: u64 = { u64::MAX }> =
-    PriorityQueue<P, K, V, CAP, WRITER>;
+    PriorityQueue<P, K, V, CAP, true>;
 /// A [`PriorityQueue`] of at most `CAP` entries.
-pub type BoundedPriorityQueue<P, K, V, const CAP: u64, const IS_WRITER: bool = WRITER> =
+pub type BoundedPriorityQueue<P, K, V, const CAP: u64, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, CAP, IS_WRITER>;
 /// A [`PriorityQueue`] of any number of entries.
-pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = WRITER> =
+pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER>;
 
 handle!(PriorityQueue [P: OrderedKey, K: Key, V: Value, const CAP: u64] [P, K, V, CAP] (P, K, V));
@@ -250,7 +250,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 }
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, true> {
     /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and
     /// the queue is full, see [`Version::applied`].
     ///

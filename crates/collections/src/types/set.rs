@@ -3,7 +3,7 @@
 use {
     super::handle::handle,
     crate::{
-        CollectionConfig, Error, Key, READER, StoreId, Unreadable, Version, WRITER,
+        CollectionConfig, Error, Key, StoreId, Unreadable, Version,
         reading::try_key,
         replicated::{Blueprint, Opening, Replicated, Role, Typed},
         state::{
@@ -31,15 +31,15 @@ use {
 /// ```
 ///
 /// See [the module](crate) for what all collections have in common.
-pub struct Set<T: Key, const IS_WRITER: bool = WRITER> {
+pub struct Set<T: Key, const IS_WRITER: bool = true> {
     pub(crate) shared: Replicated<Keyed<SetKind>>,
     types: PhantomData<fn() -> T>,
 }
 
 /// A read-only [`Set`] handle.
-pub type SetReader<T> = Set<T, READER>;
+pub type SetReader<T> = Set<T, false>;
 /// A writable [`Set`] handle.
-pub type SetWriter<T> = Set<T, WRITER>;
+pub type SetWriter<T> = Set<T, true>;
 
 handle!(Set [T: Key] [T] T);
 
@@ -145,7 +145,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     }
 }
 
-impl<T: Key> Set<T, WRITER> {
+impl<T: Key> Set<T, true> {
     /// Removes all values.
     pub fn clear(
         &self,

@@ -3,7 +3,7 @@
 use {
     super::handle::handle,
     crate::{
-        CollectionConfig, Error, READER, StoreId, Unreadable, Value, Version, WRITER,
+        CollectionConfig, Error, StoreId, Unreadable, Value, Version,
         reading::unreadable::Place,
         replicated::{Blueprint, Opening, Replicated, Role, Typed},
         state::{Item, List, ListOperation, Raw, Schema},
@@ -36,15 +36,15 @@ use {
 /// error instead.
 ///
 /// See [the module](crate) for what all collections have in common.
-pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
+pub struct Vec<T: Value, const IS_WRITER: bool = true> {
     shared: Replicated<List>,
     types: PhantomData<fn() -> T>,
 }
 
 /// A read-only [`Vec`] handle.
-pub type VecReader<T> = Vec<T, READER>;
+pub type VecReader<T> = Vec<T, false>;
 /// A writable [`Vec`] handle.
-pub type VecWriter<T> = Vec<T, WRITER>;
+pub type VecWriter<T> = Vec<T, true>;
 
 handle!(Vec [T: Value] [T] (u64, T));
 
@@ -186,7 +186,7 @@ enum InsertPosition {
     At(u64),
 }
 
-impl<T: Value> Vec<T, WRITER> {
+impl<T: Value> Vec<T, true> {
     /// Removes all values.
     pub fn clear(
         &self,

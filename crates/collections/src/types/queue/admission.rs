@@ -3,7 +3,7 @@
 use {
     super::{PriorityQueue, pushed},
     crate::{
-        Error, Key, OrderedKey, Unreadable, Value, Version, WRITER,
+        Error, Key, OrderedKey, Unreadable, Value, Version,
         state::{End, QueueOperation},
         value::Encoded,
     },
@@ -19,7 +19,7 @@ pub struct Admission<P, K, V> {
     pub evicted: Option<Result<(P, K, V), Unreadable>>,
 }
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, true> {
     /// Adds an entry unless its key is in the queue, whether free, claimed, delayed or a dead
     /// letter. [`Version::applied`] is `false` in that case, and if the queue is full.
     ///
