@@ -4,7 +4,7 @@
 use {
     crate::{
         cargo::{call, stdout},
-        soak, test,
+        library, soak, test,
     },
     std::{
         env, fs,
@@ -196,11 +196,8 @@ impl Toolchain {
                 target,
                 "--target-dir=target/platforms",
             ])
-            .args([
-                "--package=mosaik",
-                "--package=mosaik-storage",
-                "--package=mosaik-cli",
-            ]);
+            .args(library::packages().flat_map(|package| ["--package", package]))
+            .args(["--package=mosaik-storage", "--package=mosaik-cli"]);
         let suffix = target.replace('-', "_");
         let linker = format!("CARGO_TARGET_{}_LINKER", suffix.to_uppercase());
         match self.platform {
