@@ -29,7 +29,7 @@ impl PlatformKey {
             return Err(malformed(format!("more than {MAX_FILE_MIB} MiB")));
         }
         let json = text::decode(json).map_err(|why| malformed(why.to_string()))?;
-        let all = match text::strip_bom(&json).parse() {
+        let all = match json.parse() {
             Ok(Value::Array(all)) => all,
             Ok(one) => vec![one],
             Err(why) => return Err(malformed(text::json_error(&json, why))),

@@ -193,8 +193,8 @@ impl EventLog {
             return Err(malformed("too long"));
         }
         let json = text::decode(json).map_err(|why| malformed(&why.to_string()))?;
-        let listed: Vec<JsonEvent> = serde_json::from_str(text::strip_bom(&json))
-            .map_err(|why| malformed(&text::json_error(&json, why)))?;
+        let listed: Vec<JsonEvent> =
+            serde_json::from_str(&json).map_err(|why| malformed(&text::json_error(&json, why)))?;
         let events = listed.iter().zip(1..).map(|(event, number): (_, usize)| {
             let invalid = |what| malformed(&format!("event {number} has {what}"));
             if event.imr >= 4 {

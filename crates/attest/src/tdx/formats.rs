@@ -5,7 +5,7 @@ use {
     super::{Collateral, MAX_COLLATERAL},
     crate::Refusal,
     dcap_qvl::QuoteCollateralV3,
-    mosaik_primitives::text::{json_error, strip_bom_bytes},
+    mosaik_primitives::text::{decode, json_error},
     serde_json::value::RawValue,
     std::collections::BTreeMap,
 };
@@ -76,7 +76,8 @@ impl Collateral {
     ///   collateral is used.
     pub fn all_from_json(json: &[u8]) -> Result<Vec<Self>, Refusal> {
         check_size(json, MAX_BUNDLE)?;
-        let json = strip_bom_bytes(json).trim_ascii();
+        let json = decode(json).map_err(|why| unreadable(&why.to_string()))?;
+        let json = json.as_bytes().trim_ascii();
         let all = if json.starts_with(b"[") {
             let all: Vec<&RawValue> =
                 serde_json::from_slice(json).map_err(|why| unreadable(&json_error(json, why)))?;
@@ -84,8 +85,6 @@ impl Collateral {
                 .iter()
                 .map(|json| Self::from_object(json.get().as_bytes()));
             all.collect::<Result<_, _>>()?
-        } else if json.starts_with(&[0xff, 0xfe]) || json.starts_with(&[0xfe, 0xff]) {
-            return Err(malformed("the collateral is in UTF-16; save it as UTF-8"));
         } else {
             let object = Object(
                 serde_json::from_slice(json).map_err(|why| unreadable(&json_error(json, why)))?,

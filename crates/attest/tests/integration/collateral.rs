@@ -367,6 +367,11 @@ fn bundles_are_read_and_other_files_are_named() {
             (2, Ok(()))
         );
     }
+    let marked = format!("\u{feff}{bundle}");
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(order).collect();
+        assert_eq!(Collateral::all_from_json(&utf16).unwrap().len(), 2);
+    }
     for (json, named) in [
         (bundle.to_string().into_bytes(), "2 families"),
         (
@@ -378,7 +383,7 @@ fn bundles_are_read_and_other_files_are_named() {
             br#"{"collaterals": {}}"#.into(),
             "lacks the field `certificates`",
         ),
-        (b"\xff\xfe{\0}\0".into(), "UTF-16"),
+        (b"\xff\xfe{\0}".into(), "invalid character encoding"),
         (b"[]".into(), "no collateral for TDX"),
     ] {
         let why = Collateral::from_json(&json).unwrap_err().to_string();

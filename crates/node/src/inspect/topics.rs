@@ -125,14 +125,12 @@ fn stalled_groups_and_incomplete_copies_reach_the_problems_and_the_metrics() {
         name: "billing".into(),
         lag: 7,
         stalled_ms: STALLED_AFTER_MS,
-        ..Default::default()
     });
     let topic = report!(TopicReport {
         exists: true,
         bytes: 1,
         groups: vec![billing],
         incomplete: nodes[1..].to_vec(),
-        ..Default::default()
     });
     let members = nodes
         .map(|node| {
@@ -149,7 +147,6 @@ fn stalled_groups_and_incomplete_copies_reach_the_problems_and_the_metrics() {
         can_lose: Some(1),
         members,
         topic: Some(topic),
-        ..Default::default()
     }));
     diagnose(&mut report.groups[0], &mut report.problems);
     assert_eq!(report.groups[0].can_lose, Some(0));

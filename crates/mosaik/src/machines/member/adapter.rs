@@ -212,7 +212,7 @@ impl StateMachine for Adapter {
             }
             match self.run(&command, context) {
                 Ok(Some(reply)) => {
-                    context.set_result(Local(Ok::<_, Error>(ReplicaAnswer::Reply(reply))))
+                    context.set_result(Local(Ok::<_, Error>(ReplicaAnswer::Reply(reply))));
                 }
                 Ok(None) => {}
                 Err(why) => self.failure = Some(why),
