@@ -23,7 +23,7 @@ pub(crate) const CRATES: &[Crate] = &[
         &["lanes", "store", "sync"], &["founding"], &["driver"], &["replica"], &["applier"], &["registry"],
     ] },
     Crate { folder: "node", package: "mosaik-node", uses: &["mosaik-groups", "mosaik-messaging"], layers: &[
-        &["keys", "prometheus"], &["cluster"], &["control", "derived", "environment"], &["inspect"],
+        &["derived", "prometheus"], &["keys"], &["cluster"], &["control", "environment"], &["inspect"],
     ] },
     Crate { folder: "collections", package: "mosaik-collections", uses: &["mosaik-node"], layers: &[
         &["wire"], &["machine"], &["reading"], &["replicated"], &["remote"], &["locks"], &["types"], &["claims"],
