@@ -1,7 +1,10 @@
 //! [`Claims`]: a token's parsed claims, before policy checks.
 
 use {
-    crate::{keys::public_key, refusal::Refusal},
+    crate::{
+        keys::{key_from_hex, public_key},
+        refusal::Refusal,
+    },
     chrono::{DateTime, TimeDelta, Utc},
     data_encoding::BASE64URL_NOPAD as BASE64,
     serde_json::{Map, Value, json},
@@ -83,7 +86,7 @@ impl Claims {
                 let key = confirmed(confirmation);
                 Subject::Peer(key.ok_or_else(|| refused("cnf", confirmation))?)
             }
-            None => match subject.as_deref().and_then(peer) {
+            None => match subject.as_deref().and_then(key_from_hex) {
                 Some(peer) => Subject::Peer(peer),
                 None => Subject::Bearer,
             },
@@ -116,10 +119,4 @@ fn confirmed(confirmation: &Value) -> Option<[u8; 32]> {
     }
     let x = BASE64.decode(key.get("x")?.as_str()?.as_bytes()).ok()?;
     x.try_into().ok()
-}
-
-/// Parses a claim as a peer's key in hexadecimal.
-pub(crate) fn peer(subject: &str) -> Option<[u8; 32]> {
-    let key = data_encoding::HEXLOWER_PERMISSIVE.decode(subject.as_bytes());
-    key.ok()?.try_into().ok()
 }

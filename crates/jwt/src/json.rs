@@ -7,7 +7,7 @@ use {
     core::fmt,
     serde::{
         Deserialize, Deserializer,
-        de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor},
+        de::{self, MapAccess, SeqAccess, Visitor},
     },
     serde_json::{Map, Value},
     std::collections::HashSet,
@@ -18,26 +18,16 @@ pub(crate) fn object(text: &[u8]) -> Result<Map<String, Value>, serde_json::Erro
     // Parse twice: first to find duplicate keys, then to build the values. Building them in
     // the visitor would be fragile, because `serde_json` represents numbers differently
     // depending on Cargo features that any crate in the build can enable.
-    serde_json::from_slice::<Checked>(text)?;
+    serde_json::from_slice::<Unique>(text)?;
     serde_json::from_slice(text)
-}
-
-struct Checked;
-
-impl<'de> Deserialize<'de> for Checked {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Unique.deserialize(deserializer).map(|()| Self)
-    }
 }
 
 /// A visitor that fails on duplicate keys and discards the values.
 struct Unique;
 
-impl<'de> DeserializeSeed<'de> for Unique {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_any(self)
+impl<'de> Deserialize<'de> for Unique {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self).map(|()| Self)
     }
 }
 
@@ -73,14 +63,14 @@ impl<'de> Visitor<'de> for Unique {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        while seq.next_element_seed(Self)?.is_some() {}
+        while seq.next_element::<Self>()?.is_some() {}
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let mut names = HashSet::new();
         while let Some(name) = map.next_key::<String>()? {
-            map.next_value_seed(Self)?;
+            map.next_value::<Self>()?;
             if let Some(name) = names.replace(name) {
                 let twice = format_args!("`{name}` appears twice");
                 return Err(de::Error::custom(twice));

@@ -3,9 +3,10 @@
 use {
     crate::{
         Changes, KeySet, Revocations, VerifyingKey,
-        claims::{Claims, Subject, peer},
+        claims::{Claims, Subject},
         compact::Compact,
         key_set::Keys,
+        keys::key_from_hex,
         refusal::Refusal,
     },
     chrono::{DateTime, Duration, TimeDelta, Utc},
@@ -337,7 +338,9 @@ impl Jwt {
             Some(Value::Array(values)) => &values[..],
             value => value.map_or_default(slice::from_ref),
         };
-        let peers = values.iter().filter_map(|value| peer(value.as_str()?));
+        let peers = values
+            .iter()
+            .filter_map(|value| key_from_hex(value.as_str()?));
         // The issuer's binding in `cnf` holds as well.
         let confirmed = named.filter(|_| claims.all.contains_key("cnf"));
         peers

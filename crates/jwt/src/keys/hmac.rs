@@ -51,8 +51,26 @@ macro_rules! hmac {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(stringify!($name))
             }
+        })*
+
+        /// Creates a signing key. Returns `None` for an unknown algorithm or a secret shorter than
+        /// the hash.
+        pub(super) fn signing_secret(algorithm: &str, secret: &[u8]) -> Option<SigningKey> {
+            $(if algorithm == $alg && secret.len() >= $bytes {
+                return Some(SigningKey::custom(Secret::<$hash>::new(secret), $alg));
+            })*
+            None
         }
-    )* };
+
+        /// Creates a verifying key. Returns `None` for an unknown algorithm or a secret shorter
+        /// than the hash.
+        pub(super) fn secret(algorithm: &str, secret: &[u8]) -> Option<VerifyingKey> {
+            $(if algorithm == $alg && secret.len() >= $bytes {
+                return Some(VerifyingKey::custom(Secret::<$hash>::new(secret), secret, $alg));
+            })*
+            None
+        }
+    };
 }
 
 hmac! {
@@ -90,46 +108,4 @@ impl<D: EagerHash> VerifyingAlgorithm for Secret<D> {
             .verify_slice(signature)
             .is_ok()
     }
-}
-
-/// Creates a signing key. Returns `None` for an unknown algorithm or a secret shorter than the
-/// hash.
-pub(super) fn signing_secret(algorithm: &str, secret: &[u8]) -> Option<SigningKey> {
-    let (key, bytes) = match algorithm {
-        "HS256" => (
-            SigningKey::custom(Secret::<Sha256>::new(secret), "HS256"),
-            32,
-        ),
-        "HS384" => (
-            SigningKey::custom(Secret::<Sha384>::new(secret), "HS384"),
-            48,
-        ),
-        "HS512" => (
-            SigningKey::custom(Secret::<Sha512>::new(secret), "HS512"),
-            64,
-        ),
-        _ => return None,
-    };
-    (secret.len() >= bytes).then_some(key)
-}
-
-/// Creates a verifying key. Returns `None` for an unknown algorithm or a secret shorter than the
-/// hash.
-pub(super) fn secret(algorithm: &str, secret: &[u8]) -> Option<VerifyingKey> {
-    let (key, bytes) = match algorithm {
-        "HS256" => (
-            VerifyingKey::custom(Secret::<Sha256>::new(secret), secret, "HS256"),
-            32,
-        ),
-        "HS384" => (
-            VerifyingKey::custom(Secret::<Sha384>::new(secret), secret, "HS384"),
-            48,
-        ),
-        "HS512" => (
-            VerifyingKey::custom(Secret::<Sha512>::new(secret), secret, "HS512"),
-            64,
-        ),
-        _ => return None,
-    };
-    (secret.len() >= bytes).then_some(key)
 }

@@ -19,7 +19,10 @@ pub use {
 };
 
 use {core::fmt, mosaik_primitives::Digest, std::sync::Arc};
-pub(crate) use {eddsa::public_key, text::PublicKeys};
+pub(crate) use {
+    eddsa::public_key,
+    text::{PublicKeys, key_from_hex},
+};
 
 /// Signs messages. Implement this trait for external keys, such as those in a hardware module.
 pub trait SigningAlgorithm {

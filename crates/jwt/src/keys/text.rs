@@ -36,7 +36,7 @@ impl SigningKey {
     /// An RSA key signs with `RS256`, unless it is a JWK with another `alg` or an RSA-PSS key.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
         let text = strip_bom(text).trim();
-        if let Some(key) = hex(text) {
+        if let Some(key) = key_from_hex(text) {
             return Ok(EdDsaSigningKey::from_bytes(key).into());
         }
         check_strays(text)?;
@@ -105,7 +105,7 @@ impl PublicKeys {
     pub(crate) fn read(text: &str) -> Result<Self, Unrecognized> {
         let text = strip_bom(text).trim();
         check_strays(text).map_err(Unrecognized::Other)?;
-        let keys = if let Some(key) = hex(text) {
+        let keys = if let Some(key) = key_from_hex(text) {
             vec![Ok(EdDsa::new(key).into())]
         } else if text.starts_with('{') {
             let fields = json::object(text.as_bytes())?;
@@ -164,7 +164,8 @@ impl EdDsaSigningKey {
     }
 }
 
-fn hex(text: &str) -> Option<[u8; 32]> {
+/// Parses a key of 32 bytes in hexadecimal, such as a peer's.
+pub(crate) fn key_from_hex(text: &str) -> Option<[u8; 32]> {
     let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?;
     bytes.try_into().ok()
 }

@@ -5,6 +5,7 @@
 
 use {
     super::{MAX_REVOCATIONS, Revocation, Revocations, RevocationsError, Revoked},
+    crate::keys::key_from_hex,
     chrono::{DateTime, Datelike, SecondsFormat, Utc},
     core::{fmt, str::FromStr},
     data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE},
@@ -179,19 +180,17 @@ fn check_unquoted(kind: &str, name: &str) -> Result<(), Invalid> {
 }
 
 fn target(kind: &str, name: &str) -> Result<Revoked, Invalid> {
-    let hex = || HEXLOWER_PERMISSIVE.decode(name.as_bytes()).ok();
     match kind {
         _ if name.trim().is_empty() => Err("the name is missing"),
         "token" => Ok(Revoked::Token(name.into())),
         "issuer" => Ok(Revoked::Issuer(name.into())),
-        "peer" => {
-            let key = hex().and_then(|key| key.try_into().ok());
-            key.map(Revoked::Peer)
-                .ok_or("a peer's id has 64 hexadecimal digits")
-        }
-        "processor" => hex()
+        "peer" => key_from_hex(name)
+            .map(Revoked::Peer)
+            .ok_or("a peer's id has 64 hexadecimal digits"),
+        "processor" => HEXLOWER_PERMISSIVE
+            .decode(name.as_bytes())
             .map(|id| Revoked::Processor(HEXLOWER.encode(&id)))
-            .ok_or("a processor's id consists of hexadecimal digits"),
+            .map_err(|_| "a processor's id consists of hexadecimal digits"),
         _ => Err(BAD_KIND),
     }
 }
